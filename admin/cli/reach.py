@@ -1,0 +1,55 @@
+"""Prints the reach of a command that destroys something, before the command does it.
+
+The reach never stops a real run: a login may have the right to destroy what it may not describe.
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import Annotated
+
+import typer
+
+from quorate.admin.cli.command import CommandSession
+from quorate.admin.cli.output import Printer
+from quorate.admin.client.reach import Reach
+from quorate.admin.client.results import check_items
+from quorate.admin.text.wording import printable
+from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.metadata.explained import ExplainedError
+from quorate.metadata.network.failures import CallFailed
+
+DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show what this would destroy; change nothing.")]
+
+
+async def show_reach(
+    session: CommandSession, read: Callable[[], Awaitable[Reach]], *, dry_run: bool = False
+) -> Reach | None:
+    """Prints the reach as the result of a dry run, or else its warnings. Returns None if it cannot be read."""
+    if dry_run:
+        reach = await read()
+        show_dry_run(session.printer, reach)
+        return reach
+    # A cluster that is down fails the command here, after one timeout instead of two.
+    await session.client.call_any(API_VERSIONS, session.timeout_ms)
+    try:
+        reach = await read()
+    except (ExplainedError, CallFailed) as error:
+        session.printer.warn([f"could not read what this destroys: {' '.join(str(error).split())}"])
+        return None
+    session.printer.warn(map(printable, reach.warnings))
+    return reach
+
+
+def show_dry_run(printer: Printer, reach: Reach) -> None:
+    """Prints the result of a dry run, and fails if an item is missing."""
+    printer.warn(map(printable, reach.warnings))
+    printer.show(
+        {
+            "dry_run": True,
+            "would": [*reach.targets],
+            "warnings": [*reach.warnings],
+            "missing": [error.item for error in reach.missing],
+        },
+        *(f"Would {printable(target)}." for target in reach.targets),
+        "Nothing was changed." if reach.targets else "There is nothing to change.",
+    )
+    check_items("found", reach.missing, len(reach.targets) + len(reach.missing))

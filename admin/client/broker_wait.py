@@ -1,0 +1,171 @@
+"""Waits in a rolling restart until a broker is back, and the next one may stop.
+
+The cluster's metadata alone cannot tell. A killed broker stays in every ISR until its session expires, so each broker
+must respond itself. A broker serves only after it has replayed its new registration, so its own metadata never has the
+ISRs of its former process. A broker that was just told to stop still responds, so the result must hold for a while.
+"""
+
+import contextlib
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from quorate.admin.client.parts import in_parts
+from quorate.admin.client.quorum_view import call_nodes
+from quorate.admin.client.reach import hidden_topic_warnings, partition_names
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.text.partition_files import Place
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.explained import Kind
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.cluster_client import NoResponse
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse, MetadataResponsePartition
+from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
+
+_POLL_S: Final = 1.0
+_AT_ONCE: Final = 100
+_ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
+_NO_TOPICS: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
+
+_Partitions = Mapping[Place, MetadataResponsePartition]
+
+
+@attrs.frozen
+class Look:
+    """The cluster at one moment. Without obstacles, it has the awaited broker's address and metadata."""
+
+    obstacles: Sequence[str]
+    partitions: _Partitions = attrs.Factory(dict)
+    address: Address | None = None
+
+
+async def wait_until_stable(
+    look: Callable[[], Awaitable[Look]], report: Callable[[str], None], *, wait_s: float, stable_s: float
+) -> Look:
+    """Returns when there has been no obstacle for `stable_s`, or with the first obstacles after `wait_s`."""
+    deadline = trio.current_time() + wait_s
+    clear_since: float | None = None
+    reported: Sequence[str] = ()
+    while True:
+        began = trio.current_time()
+        seen = await look()
+        if seen.obstacles:
+            clear_since = None
+            if trio.current_time() >= deadline:
+                return seen
+            if seen.obstacles != reported:
+                report(f"Waiting: {'; '.join(seen.obstacles)}.")
+        else:
+            clear_since = began if clear_since is None else clear_since
+            if began - clear_since >= stable_s:
+                return seen
+        reported = seen.obstacles
+        await trio.sleep(_POLL_S)
+
+
+async def look_at(session: Session, broker: int) -> Look:
+    """Silence is an obstacle and no error, because the bootstrap server may be the broker that restarts."""
+    try:
+        return await _look_at(session, broker)
+    except (NoResponse, TimedOut, Refused) as error:
+        if isinstance(error, NoResponse) and error.kind is Kind.REFUSED:
+            raise
+        return Look([" ".join(str(error).split())])
+
+
+async def _look_at(session: Session, broker: int) -> Look:
+    cluster = await session.write(_ALL_TOPICS)
+    addresses = {node.node_id: Address(node.host, node.port) for node in cluster.brokers}
+    if broker not in addresses:
+        return Look([f"broker {broker} is fenced or not registered"])
+    partitions = _partitions(cluster)
+    adding = await _adding_replicas(session)
+    holders = {broker}.union(*(partition.isr_nodes for partition in partitions.values()))
+    obstacles = [*replica_obstacles(partitions, adding)]
+    for part in in_parts(sorted(holders & addresses.keys()), _AT_ONCE):
+        requests = {id: (addresses[id], _NO_TOPICS) for id in part}
+        for id, response in (await call_nodes(requests, session.request_options)).items():
+            if isinstance(response, Failure):
+                obstacles.append(f"broker {id} does not respond at {addresses[id]}: {response.text}")
+    if obstacles:
+        return Look(obstacles)
+    own = await session.client.call_at(addresses[broker], _ALL_TOPICS, session.timeout_ms)
+    if own.cluster_id != cluster.cluster_id or all(node.node_id != broker for node in own.brokers):
+        return Look([f"the process at {addresses[broker]} does not serve as broker {broker} yet"])
+    partitions = _partitions(own)
+    return Look([*replica_obstacles(partitions, adding)], partitions, addresses[broker])
+
+
+def replica_obstacles(partitions: _Partitions, adding: Mapping[Place, Collection[int]]) -> Iterator[str]:
+    """Every broker's replicas count, because any may stop next. Those that a reassignment is adding do not."""
+    behind: defaultdict[int, list[Place]] = defaultdict(list)
+    for place, partition in partitions.items():
+        for replica in {*partition.replica_nodes} - {*partition.isr_nodes, *adding.get(place, ())}:
+            behind[replica].append(place)
+    for replica, places in sorted(behind.items()):
+        yield f"broker {replica} is not in sync in {partition_names(places)}"
+    if leaderless := [place for place, partition in partitions.items() if partition.leader_id < 0]:
+        yield f"there is no leader in {partition_names(leaderless)}"
+
+
+async def lasting_risks(session: Session, seen: Look) -> list[str]:
+    """Returns warnings of what no waiting mends."""
+    if seen.address is None or seen.obstacles:
+        return []
+    minimums: dict[str, int] = {}
+    topics = sorted({topic for topic, _ in seen.partitions})
+    with contextlib.suppress(NoResponse):
+        for part in in_parts(topics):
+            response = await session.client.call_at(seen.address, _min_isr_request(part), session.timeout_ms)
+            for result in response.results:
+                minimums |= {result.resource_name: int(config.value) for config in result.configs}
+    tight = [
+        place for place, partition in seen.partitions.items() if len(partition.isr_nodes) <= minimums.get(place[0], 1)
+    ]
+    warnings = await hidden_topic_warnings(session)
+    if len(minimums) < len(topics):
+        warnings.append("could not read min.insync.replicas of all topics, and assumed 1 for the others")
+    if tight:
+        warnings.append(
+            f"there is no replica beyond min.insync.replicas in {partition_names(tight)}: "
+            "writes with acks=all fail there while one of the replicas is stopped"
+        )
+    return warnings
+
+
+def _min_isr_request(topics: Sequence[str]) -> DescribeConfigsRequest:
+    keys = ("min.insync.replicas",)
+    return DescribeConfigsRequest(
+        resources=tuple(
+            DescribeConfigsResource(resource_type=ResourceType.TOPIC, resource_name=topic, configuration_keys=keys)
+            for topic in topics
+        )
+    )
+
+
+async def _adding_replicas(session: Session) -> dict[Place, tuple[int, ...]]:
+    """The response also shows that there is an active controller, which the next broker needs for its shutdown."""
+    response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
+    if response.error_code is not ErrorCode.cluster_authorization_failed:
+        check_response("Could not list the reassignments.", response.error_code, response.error_message)
+    return {
+        (topic.name, partition.partition_index): partition.adding_replicas
+        for topic in response.topics
+        for partition in topic.partitions
+    }
+
+
+def _partitions(response: MetadataResponse) -> _Partitions:
+    return {
+        (topic.name or "", partition.partition_index): partition
+        for topic in response.topics
+        for partition in topic.partitions
+    }

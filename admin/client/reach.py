@@ -1,0 +1,182 @@
+"""Reads what a command would destroy. `cli/reach.py` prints it, and `config_reach.py` has the rules for configs."""
+
+import uuid
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.results import ItemError, check_response
+from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused
+from quorate.admin.text.partition_files import Place
+from quorate.admin.text.wording import first_names, plural
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic, MetadataResponseTopic
+from quorate.metadata.protocol.credentials import DescribeUserScramCredentialsRequest, UserName
+from quorate.metadata.protocol.tokens import DescribeDelegationTokenRequest
+from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
+
+_INTERNAL_CONTENTS: Final = {
+    "__consumer_offsets": "the committed offsets of all consumer groups",
+    "__transaction_state": "the state of all transactions",
+    "__share_group_state": "the progress of all share groups",
+    "__remote_log_metadata": "the index of all segments in tiered storage",
+}
+
+
+@attrs.frozen(kw_only=True)
+class Reach:
+    """What a command would destroy."""
+
+    targets: Sequence[str] = ()
+    """What it would do, such as "delete topic orders". A dry run lists these."""
+    warnings: Sequence[str] = ()
+    """The losses that the command line does not show. Every run prints these."""
+    missing: Sequence[ItemError] = ()
+    """The items that do not exist. They fail a dry run, as they would fail the command."""
+
+
+def partition_names(places: Iterable[Place]) -> str:
+    """Counts partitions, and names the first ones."""
+    names = [f"{topic}-{index}" for topic, index in sorted(places)]
+    return f"{plural(len(names), 'partition')} ({first_names(names)})"
+
+
+async def hidden_topic_warnings(session: Session) -> list[str]:
+    """A list of all topics silently omits the forbidden ones. The error for an unused name shows such a login."""
+    (topic,) = await _topics(session, [f"quorate-unused-{uuid.uuid4()}"])
+    if topic.error_code is ErrorCode.topic_authorization_failed:
+        return ["this login may not describe all topics, so the others were not checked"]
+    return []
+
+
+async def of_topic_deletion(session: Session, names: Sequence[str], *, if_exists: bool) -> Reach:
+    targets, warnings, missing = [], [], []
+    for topic in await _topics(session, names):
+        item = f"topic {topic.name}"
+        if topic.error_code is ErrorCode.topic_authorization_failed:
+            targets.append(f"delete {item}, if it exists")
+            warnings.append(f"this login may not describe {item}, so its partitions are unknown")
+        elif topic.partitions:
+            targets.append(f"delete {item}, and the messages of its {plural(len(topic.partitions), 'partition')}")
+        else:
+            if not if_exists:
+                missing.append(ItemError(item=item, code=topic.error_code, message=None))
+            continue
+        if topic.name in _INTERNAL_CONTENTS:
+            warnings.append(f"{item} is internal: deleting it destroys {_INTERNAL_CONTENTS[topic.name]}")
+    return Reach(targets=targets, warnings=warnings, missing=missing)
+
+
+async def of_added_partitions(session: Session, names: Sequence[str], count: int) -> Reach:
+    internal = [name for name in names if name in _INTERNAL_CONTENTS]
+    if not internal:
+        return Reach()
+    warnings = [
+        f"topic {topic.name} is internal, and holds {_INTERNAL_CONTENTS[topic.name or '']}: brokers find an entry "
+        f"by the number of partitions, so with {count} they lose track of existing entries. This cannot be undone"
+        for topic in await _topics(session, internal)
+        if topic.error_code is not ErrorCode.unknown_topic_or_partition and len(topic.partitions) < count
+    ]
+    return Reach(warnings=warnings)
+
+
+async def of_unregistration(session: Session, broker: int) -> Reach:
+    listed, has_fenced = await session.brokers()
+    is_complete = has_fenced and listed.error_code is ErrorCode.none
+    missing = []
+    if is_complete and all(other.broker_id != broker for other in listed.brokers):
+        missing = [ItemError(item=f"broker {broker}", code=ErrorCode.broker_id_not_registered, message=None)]
+    only, last_in_sync, others = [], [], []
+    for place, partition in (await read_partitions(session)).items():
+        if partition.replica_nodes == (broker,):
+            only.append(place)
+        elif broker not in partition.replica_nodes:
+            continue
+        elif {*partition.isr_nodes} <= {broker}:
+            last_in_sync.append(place)
+        else:
+            others.append(place)
+    warnings = await hidden_topic_warnings(session)
+    if only:
+        warnings.append(
+            f"broker {broker} holds the only replica of {partition_names(only)}: "
+            "without it, the messages are lost. Start it and drain it"
+        )
+    if last_in_sync:
+        warnings.append(
+            f"broker {broker} holds a replica of {partition_names(last_in_sync)}, and no other replica is in sync: "
+            "without it, the newest messages may be lost. Start it and drain it"
+        )
+    if others:
+        warnings.append(
+            f"broker {broker} holds a replica of {partition_names(others)}, which nothing replaces "
+            f"until you run `quorate brokers drain --id {broker}`"
+        )
+    return Reach(targets=[] if missing else [f"unregister broker {broker}"], warnings=warnings, missing=missing)
+
+
+async def of_election(session: Session, places: Sequence[Place] | None, *, is_unclean: bool) -> Reach:
+    """Without `places`, the election is for all partitions."""
+    partitions = await read_partitions(session, None if places is None else (topic for topic, _ in places))
+    warnings = await hidden_topic_warnings(session) if places is None else []
+    targets, leaderless, missing = [], [], []
+    for place in sorted(partitions if places is None else places):
+        item = f"partition {place[0]}-{place[1]}"
+        partition = partitions.get(place)
+        if partition is None:
+            missing.append(ItemError(item=item, code=ErrorCode.unknown_topic_or_partition, message=None))
+        elif is_unclean and partition.leader_id < 0:
+            leaderless.append(place)
+            targets.append(f"ask for any running replica to lead {item}")
+        elif not is_unclean and partition.leader_id != partition.replica_nodes[0]:
+            targets.append(f"ask for broker {partition.replica_nodes[0]} to lead {item}")
+    if leaderless:
+        warnings.append(
+            f"an unclean election in {partition_names(leaderless)} destroys the messages that the new leader lacks, "
+            "even if the former leader returns"
+        )
+    return Reach(targets=targets, warnings=warnings, missing=missing)
+
+
+async def of_passwords(
+    session: Session, users: Sequence[str], added: Collection[int], removed: Mapping[int, Sequence[str]]
+) -> Reach:
+    """`added` has the mechanisms that all users get, and `removed` the users who lose each mechanism."""
+    response = await session.read(DescribeUserScramCredentialsRequest(users=tuple(UserName(name=user) for user in users)))
+    check_response("Could not describe the users.", response.error_code, response.error_message)
+    targets, warnings, missing = [], [], []
+    for result in response.results:
+        if result.error_code is not ErrorCode.resource_not_found:
+            check_response("Could not describe the users.", result.error_code, result.error_message)
+        present = {info.mechanism for info in result.credential_infos}
+        lost = {mechanism for mechanism, losers in removed.items() if result.user in losers}
+        for mechanism in sorted({*added, *lost}):
+            item = f"the {SCRAM_MECHANISMS[mechanism]} password of user {result.user}"
+            if mechanism in added:
+                targets.append(f"{'replace' if mechanism in present else 'set'} {item}")
+            elif mechanism in present:
+                targets.append(f"delete {item}")
+            else:
+                missing.append(ItemError(item=item, code=ErrorCode.resource_not_found, message=None))
+        if present and present <= lost and not added:
+            warnings.append(f"user {result.user} loses the last password, and can no longer log in with SCRAM")
+    return Reach(targets=targets, warnings=warnings, missing=missing)
+
+
+async def of_token_expiry(session: Session, hmac: bytes) -> Reach:
+    response = await session.read(DescribeDelegationTokenRequest(owners=None))
+    check_response("Could not describe the tokens.", response.error_code, None)
+    for token in response.tokens:
+        if token.hmac == hmac:
+            item = f"token {token.token_id} of {token.principal_type}:{token.principal_name}"
+            return Reach(targets=[f"expire {item}"], warnings=[f"clients cannot log in with {item} once it expires"])
+    raise Refused("No token that this login may describe has this HMAC.", remedy="check `quorate tokens describe`")
+
+
+async def _topics(session: Session, names: Sequence[str]) -> list[MetadataResponseTopic]:
+    named = tuple(MetadataRequestTopic(name=name) for name in names)
+    response = await session.write(MetadataRequest(topics=named, allow_auto_topic_creation=False))
+    return sorted(response.topics, key=lambda topic: topic.name or "")
