@@ -82,7 +82,10 @@ DirectoryOption = Annotated[
 ]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
 ValidateOnly = Annotated[
-    bool, typer.Option("--validate-only", help="Have the controller validate the request; change nothing.")
+    bool,
+    typer.Option(
+        "--validate-only", "--dry-run", help="Have the controller validate the request; change nothing."
+    ),
 ]
 AcceptOption = Annotated[
     list[str] | None,

@@ -15,9 +15,10 @@ from quorate.admin.client.results import check_items
 from quorate.admin.text.wording import printable
 from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.explained import ExplainedError
-from quorate.metadata.network.failures import CallFailed
 
-DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Show what this would destroy; change nothing.")]
+DryRunOption = Annotated[
+    bool, typer.Option("--dry-run", help="Show what this would destroy; change nothing.")
+]
 
 
 async def show_reach(
@@ -32,7 +33,7 @@ async def show_reach(
     await session.client.call_any(API_VERSIONS, session.timeout_ms)
     try:
         reach = await read()
-    except (ExplainedError, CallFailed) as error:
+    except ExplainedError as error:
         session.printer.warn([f"could not read what this destroys: {' '.join(str(error).split())}"])
         return None
     session.printer.warn(map(printable, reach.warnings))

@@ -30,6 +30,7 @@ from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse,
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 
+DEFAULT_WAIT_S: Final = 3600
 _POLL_S: Final = 1.0
 _AT_ONCE: Final = 100
 _ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
@@ -125,10 +126,15 @@ async def lasting_risks(session: Session, seen: Look) -> list[str]:
     with contextlib.suppress(NoResponse):
         for part in in_parts(topics):
             response = await session.client.call_at(seen.address, _min_isr_request(part), session.timeout_ms)
-            for result in response.results:
-                minimums |= {result.resource_name: int(config.value) for config in result.configs}
+            minimums |= {
+                result.resource_name: int(config.value)
+                for result in response.results
+                for config in result.configs
+            }
     tight = [
-        place for place, partition in seen.partitions.items() if len(partition.isr_nodes) <= minimums.get(place[0], 1)
+        place
+        for place, partition in seen.partitions.items()
+        if len(partition.isr_nodes) <= minimums.get(place[0], 1)
     ]
     warnings = await hidden_topic_warnings(session)
     if len(minimums) < len(topics):
@@ -145,7 +151,9 @@ def _min_isr_request(topics: Sequence[str]) -> DescribeConfigsRequest:
     keys = ("min.insync.replicas",)
     return DescribeConfigsRequest(
         resources=tuple(
-            DescribeConfigsResource(resource_type=ResourceType.TOPIC, resource_name=topic, configuration_keys=keys)
+            DescribeConfigsResource(
+                resource_type=ResourceType.TOPIC, resource_name=topic, configuration_keys=keys
+            )
             for topic in topics
         )
     )

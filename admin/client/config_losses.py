@@ -21,7 +21,10 @@ _LIMITS: Final = {
 }
 """For each limit, the policy that applies it, and the effect of a lower value."""
 _SWITCHES: Final = {
-    "unclean.leader.election.enable": ("true", "a replica that lacks messages may lead, and these are then lost"),
+    "unclean.leader.election.enable": (
+        "true",
+        "a replica that lacks messages may lead, and these are then lost",
+    ),
     "remote.storage.enable": ("false", "the messages in tiered storage are deleted"),
 }
 """For each switch, the harmful value and its effect."""
@@ -54,7 +57,7 @@ def inherited(layers: Layers) -> dict[str, str]:
 
 
 def altered(own: Values, changes: Iterable[IncrementalAlterableConfig]) -> dict[str, str]:
-    """Applies changes as a controller does: a list that is not set starts from Kafka's default, not the inherited one."""
+    """Applies changes as a controller does: an unset list starts from Kafka's default, not the inherited one."""
     values = dict(own)
     for change in changes:
         present = _items(values.get(change.name, TOPIC_KEYS[_POLICY].default or ""))

@@ -88,7 +88,10 @@ async def of_broker_configs(session: Session, names: Sequence[str], changes: _Ch
     hit: dict[str, set[str]] = {}
     for broker, layers in (assumed | brokers).items():
         changed = dict(layers)
-        for name, source in ((_ALL_BROKERS, ConfigSource.DYNAMIC_DEFAULT_BROKER), (broker, ConfigSource.DYNAMIC_BROKER)):
+        for name, source in (
+            (_ALL_BROKERS, ConfigSource.DYNAMIC_DEFAULT_BROKER),
+            (broker, ConfigSource.DYNAMIC_BROKER),
+        ):
             if name in names:
                 changed[source] = altered(layers.get(source, {}), changes)
         before, after = inherited(layers), inherited(changed)
@@ -138,7 +141,9 @@ async def _addresses(session: Session) -> Mapping[str, Address]:
     with contextlib.suppress(NeedsBroker):
         nodes = (await session.read(DescribeClusterRequest())).brokers
         controllers = (await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))).brokers
-        return {str(node.broker_id): Address(node.host, node.port) for node in nodes if node not in controllers}
+        return {
+            str(node.broker_id): Address(node.host, node.port) for node in nodes if node not in controllers
+        }
     return {}
 
 

@@ -60,7 +60,9 @@ async def of_topic_deletion(session: Session, names: Sequence[str], *, if_exists
             targets.append(f"delete {item}, if it exists")
             warnings.append(f"this login may not describe {item}, so its partitions are unknown")
         elif topic.partitions:
-            targets.append(f"delete {item}, and the messages of its {plural(len(topic.partitions), 'partition')}")
+            targets.append(
+                f"delete {item}, and the messages of its {plural(len(topic.partitions), 'partition')}"
+            )
         else:
             if not if_exists:
                 missing.append(ItemError(item=item, code=topic.error_code, message=None))
@@ -115,7 +117,9 @@ async def of_unregistration(session: Session, broker: int) -> Reach:
             f"broker {broker} holds a replica of {partition_names(others)}, which nothing replaces "
             f"until you run `quorate brokers drain --id {broker}`"
         )
-    return Reach(targets=[] if missing else [f"unregister broker {broker}"], warnings=warnings, missing=missing)
+    return Reach(
+        targets=[] if missing else [f"unregister broker {broker}"], warnings=warnings, missing=missing
+    )
 
 
 async def of_election(session: Session, places: Sequence[Place] | None, *, is_unclean: bool) -> Reach:
@@ -145,7 +149,9 @@ async def of_passwords(
     session: Session, users: Sequence[str], added: Collection[int], removed: Mapping[int, Sequence[str]]
 ) -> Reach:
     """`added` has the mechanisms that all users get, and `removed` the users who lose each mechanism."""
-    response = await session.read(DescribeUserScramCredentialsRequest(users=tuple(UserName(name=user) for user in users)))
+    response = await session.read(
+        DescribeUserScramCredentialsRequest(users=tuple(UserName(name=user) for user in users))
+    )
     check_response("Could not describe the users.", response.error_code, response.error_message)
     targets, warnings, missing = [], [], []
     for result in response.results:
@@ -162,7 +168,9 @@ async def of_passwords(
             else:
                 missing.append(ItemError(item=item, code=ErrorCode.resource_not_found, message=None))
         if present and present <= lost and not added:
-            warnings.append(f"user {result.user} loses the last password, and can no longer log in with SCRAM")
+            warnings.append(
+                f"user {result.user} loses the last password, and can no longer log in with SCRAM"
+            )
     return Reach(targets=targets, warnings=warnings, missing=missing)
 
 
@@ -172,8 +180,12 @@ async def of_token_expiry(session: Session, hmac: bytes) -> Reach:
     for token in response.tokens:
         if token.hmac == hmac:
             item = f"token {token.token_id} of {token.principal_type}:{token.principal_name}"
-            return Reach(targets=[f"expire {item}"], warnings=[f"clients cannot log in with {item} once it expires"])
-    raise Refused("No token that this login may describe has this HMAC.", remedy="check `quorate tokens describe`")
+            return Reach(
+                targets=[f"expire {item}"], warnings=[f"clients cannot log in with {item} once it expires"]
+            )
+    raise Refused(
+        "No token that this login may describe has this HMAC.", remedy="check `quorate tokens describe`"
+    )
 
 
 async def _topics(session: Session, names: Sequence[str]) -> list[MetadataResponseTopic]:

@@ -9,11 +9,13 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup, confirm
 from quorate.admin.cli.options import command_group
+from quorate.admin.cli.reach import show_reach
+from quorate.admin.client.reach import Reach
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing, value_warnings
 from quorate.admin.text.table import Table
-from quorate.admin.text.wording import plural
+from quorate.admin.text.wording import first_names, plural, printable
 from quorate.metadata.acls.conversion import convert_acl
 from quorate.metadata.acls.hosts import unmatched_host_warnings
 from quorate.metadata.acls.permissions import (
@@ -274,19 +276,44 @@ async def remove_acls(
         )
     else:
         filters = tuple(_all_of(target, pattern) for target in targets)
+    requests = [DescribeAclsRequest(**attrs.asdict(one)) for one in filters]
     if dry_run:
-        acls = await _found(session, (DescribeAclsRequest(**attrs.asdict(one)) for one in filters))
+        acls = await _found(session, requests)
+        session.printer.warn(_reach(acls, targets).warnings)
         session.printer.show(
             {"acls": [_document(acl) for acl in acls]},
             _table(acls),
             f"Would remove {plural(len(acls), 'ACL')}.",
         )
         return
+
+    async def read() -> Reach:
+        return _reach(await _found(session, requests), targets)
+
+    reach = await show_reach(session, read)
     if not yes:
         named = ", ".join(f"{target.type.name.lower()} {target.name}" for target in targets)
         what = "the given ACLs" if grantees else "ALL ACLs"
-        confirm([f"This removes {what} of: {named}."], "Remove them?")
+        heading = f"This removes {what} of: {named} (pattern type {resources.resource_pattern_type})."
+        matched = [] if reach is None else reach.targets or ["remove no ACL, since none matches"]
+        confirm([heading, *(f"Would {printable(target)}." for target in matched)], "Remove them?")
     await _remove(session, filters)
+
+
+def _reach(acls: Sequence[Acl], targets: Sequence[_Target]) -> Reach:
+    named = {(int(target.type), target.name) for target in targets}
+    warnings = []
+    if wider := [_entry(acl) for acl in acls if (acl.resource_type, acl.resource_name) not in named]:
+        warnings.append(f"this also removes ACLs of resources that you did not name: {first_names(wider)}")
+    if denials := [_entry(acl) for acl in acls if acl.permission_type == Permission.DENY]:
+        warnings.append(f"removing a DENY can grant access: {first_names(denials)}")
+    return Reach(targets=[f"remove {_entry(acl)}" for acl in acls], warnings=warnings)
+
+
+def _entry(acl: Acl) -> str:
+    right = f"{Permission(acl.permission_type).name} {_camel(Operation(acl.operation))}"
+    kind = f"{Pattern(acl.pattern_type).name} {Resource(acl.resource_type).name}".lower()
+    return f"{right} on {kind} {acl.resource_name} for {acl.principal} from host {acl.host}"
 
 
 async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]) -> None:

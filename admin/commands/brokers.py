@@ -14,13 +14,14 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup, confirm
 from quorate.admin.cli.options import YesOption, command_group
 from quorate.admin.cli.output import announce
-from quorate.admin.client import running_brokers
+from quorate.admin.cli.reach import DryRunOption, show_reach
+from quorate.admin.client import broker_wait, reach, running_brokers
 from quorate.admin.client.partitions import read_partitions
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.drain.plan import Move
 from quorate.admin.drain.run import Brokers, Drain
 from quorate.admin.drain.state import DrainState, StateFile, open_state, read_state
-from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.errors import Refused, TimedOut, WrongUsage
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -315,11 +316,47 @@ def _ids(brokers: Sequence[int]) -> str:
     return ",".join(map(str, brokers))
 
 
+@app.command("wait")
+@cluster_command
+async def wait_for_broker(
+    session: CommandSession,
+    id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The restarted broker's id.")],
+    stable: Annotated[
+        int,
+        typer.Option("--stable", metavar="SECONDS", min=0, max=3600, help="How long all must stay in sync."),
+    ] = 5,
+) -> None:
+    """Waits until a restarted broker is in sync, and the next one may stop.
+
+    The brokers must respond, and all replicas of the cluster must be in sync. It gives up after --timeout, or else
+    after an hour, with exit code 3.
+    """
+    wait_s = session.given_timeout_s or broker_wait.DEFAULT_WAIT_S
+    look = partial(broker_wait.look_at, session, id)
+    seen = await broker_wait.wait_until_stable(look, announce, wait_s=wait_s, stable_s=stable)
+    warnings = await broker_wait.lasting_risks(session, seen)
+    session.printer.warn(warnings)
+    document = {"id": id, "ready": not seen.obstacles, "obstacles": [*seen.obstacles], "warnings": warnings}
+    if seen.obstacles:
+        session.printer.show(document)
+        raise TimedOut(
+            f"After {wait_s:g} s, the next broker must not stop yet.",
+            why="\n".join(seen.obstacles),
+            remedy="start or drain the brokers that are down, and repeat the command. "
+            "If a running broker does not respond, use --bootstrap and --command-config of a broker's listener",
+        )
+    held = sum(id in partition.isr_nodes for partition in seen.partitions.values())
+    session.printer.show(
+        document, f"Broker {id} has {plural(held, 'replica')} in sync. The next broker may stop."
+    )
+
+
 @app.command("unregister")
 @cluster_command
 async def unregister_broker(
     session: CommandSession,
     id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The broker's id.")],
+    dry_run: DryRunOption = False,
 ) -> None:
     """Removes a broker's registration. Stop the broker first: a running broker registers again."""
     with contextlib.suppress(NeedsBroker):
@@ -329,6 +366,9 @@ async def unregister_broker(
             for one in unfenced.brokers
             if one.broker_id == id
         )
+    await show_reach(session, partial(reach.of_unregistration, session, id), dry_run=dry_run)
+    if dry_run:
+        return
     response = await session.write(UnregisterBrokerRequest(broker_id=id))
     document = {"id": id, "error": error_document(response.error_code, response.error_message)}
     ok = response.error_code is ErrorCode.none

@@ -2,6 +2,7 @@
 
 import pathlib
 from collections.abc import Sequence
+from functools import partial
 from typing import Annotated, Any, Final
 
 import attrs
@@ -11,6 +12,8 @@ from quorate.admin.cli import completion
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
+from quorate.admin.cli.reach import show_reach
+from quorate.admin.client.config_reach import of_broker_configs, of_topic_configs
 from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import WrongUsage
@@ -333,7 +336,19 @@ async def alter_configs(
             for warning in value_warnings.for_broker_config(one.name)
         )
     await _check_deletions(session, entities, parsing.names(delete_config or ()))
+    await _show_losses(session, entities, changes)
     await _alter(session, entities, changes, validate_only=validate_only)
+
+
+async def _show_losses(
+    session: CommandSession, entities: Sequence[_Entity], changes: Sequence[IncrementalAlterableConfig]
+) -> None:
+    for kind, read_reach in (
+        (ResourceType.TOPIC, of_topic_configs),
+        (ResourceType.BROKER, of_broker_configs),
+    ):
+        if names := [entity.name for entity in entities if entity.type is kind]:
+            await show_reach(session, partial(read_reach, session, names, changes))
 
 
 async def _altered(session: CommandSession, request: IncrementalAlterConfigsRequest) -> list[Any]:

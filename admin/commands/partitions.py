@@ -10,13 +10,15 @@ import pathlib
 import random
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Annotated, Any, Final
 
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.client import elections, running_brokers
+from quorate.admin.cli.reach import DryRunOption, show_reach
+from quorate.admin.client import elections, reach, running_brokers
 from quorate.admin.client.partitions import by_topic
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
@@ -289,6 +291,7 @@ async def elect_leaders(
         pathlib.Path | None,
         typer.Option("--path-to-json-file", metavar="FILE", help="JSON file with the partitions."),
     ] = None,
+    dry_run: DryRunOption = False,
 ) -> None:
     """Elects preferred or unclean leaders."""
     if (topic is None) != (partition is None):
@@ -299,12 +302,20 @@ async def elect_leaders(
             remedy="add --all-topic-partitions, --topic with --partition, or --path-to-json-file",
         )
     number = _NUMBERS[election_type]
+    places = None if path_to_json_file is None else read_places(path_to_json_file)
     if topic is not None and partition is not None:
-        results = await elections.elect(session, number, [(topic, partition)])
-    elif path_to_json_file is not None:
-        results = await elections.elect(session, number, read_places(path_to_json_file))
-    else:
+        places = [(topic, partition)]
+    is_unclean = number == elections.UNCLEAN
+    if is_unclean or dry_run:
+        await show_reach(
+            session, partial(reach.of_election, session, places, is_unclean=is_unclean), dry_run=dry_run
+        )
+    if dry_run:
+        return
+    if places is None:
         results = await elections.elect_all(session, number)
+    else:
+        results = await elections.elect(session, number, places)
     not_needed = {one for one, (code, _) in results.items() if code is ErrorCode.election_not_needed}
     outcomes = {one: (ErrorCode.none, None) if one in not_needed else results[one] for one in results}
     errors = _failed(outcomes)

@@ -4,12 +4,15 @@ import base64
 import binascii
 import datetime
 from collections.abc import Sequence
+from functools import partial
 from typing import Annotated, Any
 
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
+from quorate.admin.cli.reach import DryRunOption, show_reach
+from quorate.admin.client import reach
 from quorate.admin.client.results import check_response
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text.parsing import principal
@@ -108,9 +111,13 @@ async def expire_token(
     expiry_time_period: Annotated[
         int, typer.Option(metavar="MS", help="Time from now until it expires; -1: remove it immediately.")
     ] = -1,
+    dry_run: DryRunOption = False,
 ) -> None:
     """Expires a delegation token."""
     request = ExpireDelegationTokenRequest(hmac=_hmac(hmac), expiry_time_period_ms=expiry_time_period)
+    await show_reach(session, partial(reach.of_token_expiry, session, request.hmac), dry_run=dry_run)
+    if dry_run:
+        return
     response = await session.write(request)
     check_response("The token was not expired.", response.error_code, None)
     removed = expiry_time_period < 0

@@ -3,12 +3,15 @@
 import pathlib
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import Annotated, Any
 
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
+from quorate.admin.cli.reach import DryRunOption, show_reach
+from quorate.admin.client import reach
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text import parsing, value_warnings
@@ -152,6 +155,7 @@ async def alter_users(
     delete_config: Annotated[
         list[str] | None, typer.Option(metavar="MECHANISM,…", help="Remove the password for this mechanism.")
     ] = None,
+    dry_run: DryRunOption = False,
 ) -> None:
     """Sets and removes passwords.
 
@@ -165,12 +169,14 @@ async def alter_users(
             "No change given.",
             remedy="add --add-config 'SCRAM-SHA-256=[password=secret]' or --delete-config SCRAM-SHA-256",
         )
-    await _alter(session, names, added, dict.fromkeys(removed, names), verb="altered")
+    await _alter(session, names, added, dict.fromkeys(removed, names), verb="altered", dry_run=dry_run)
 
 
 @app.command("delete")
 @cluster_command
-async def delete_users(session: CommandSession, user: UserOption = None) -> None:
+async def delete_users(
+    session: CommandSession, user: UserOption = None, dry_run: DryRunOption = False
+) -> None:
     """Deletes users' passwords for all mechanisms."""
     names = _required(user)
     request = DescribeUserScramCredentialsRequest(users=tuple(UserName(name=name) for name in names))
@@ -186,7 +192,7 @@ async def delete_users(session: CommandSession, user: UserOption = None) -> None
         ]
         for mechanism in SCRAM_MECHANISMS
     }
-    await _alter(session, names, [], removed, verb="deleted")
+    await _alter(session, names, [], removed, verb="deleted", dry_run=dry_run)
 
 
 async def _alter(
@@ -196,12 +202,18 @@ async def _alter(
     removed: Mapping[int, Sequence[str]],
     *,
     verb: str,
+    dry_run: bool = False,
 ) -> None:
     """`removed`: for each mechanism, the users whose password is removed."""
     _check(added, removed)
     if added:
         session.printer.warn(warning for name in names for warning in value_warnings.for_user("--user", name))
         session.printer.warn(warning for one in added for warning in password_warnings(one))
+    if removed or dry_run:
+        read = partial(reach.of_passwords, session, names, [text.mechanism for text in added], removed)
+        await show_reach(session, read, dry_run=dry_run)
+    if dry_run:
+        return
     # Kafka's controllers accept one change per user in a request, so each mechanism has its own request.
     results: dict[str, AlterUserScramCredentialsResult] = {}
     for request in (*_deletions(removed), *_upsertions(names, added)):

@@ -81,11 +81,15 @@ class Rotation:
         finally:
             self._remove_unfinished()
 
+    def beyond(self, keep: int) -> list[pathlib.Path]:
+        """Returns the backups that are old enough to go once the new one is stored."""
+        older = [path for path in self._files(r"\.backup") if path != self.path]
+        return older[keep - 1 :]
+
     def remove_old(self, new: BackupHeader, keep: int) -> Rotated:
         """Keeps the new backup and the `keep - 1` before it."""
-        older = [path for path in self._files(r"\.backup") if path != self.path]
         removed, spared = [], []
-        for path in older[keep - 1 :]:
+        for path in self.beyond(keep):
             try:
                 may_go = supersedes(new, read_backup_header(path)) and not _has_shrunk(self.path, path)
             except (Refused, OSError):

@@ -6,9 +6,11 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.reach import show_dry_run
 from quorate.admin.client import quorum_voters as voters
 from quorate.admin.client.quorum_voters import check_stopped
-from quorate.admin.client.results import check_response, error_document
+from quorate.admin.client.reach import Reach
+from quorate.admin.client.results import ItemError, check_response, error_document
 from quorate.admin.errors import Refused, option_value
 from quorate.admin.mixed_quorum.removal_check import check_removal
 from quorate.admin.mixed_quorum.voter_check import check_new_voter, wait_for_observer
@@ -124,6 +126,7 @@ async def replace_controller(
 async def unregister_controller(
     session: CommandSession,
     id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The controller's node.id.")],
+    dry_run: DryRun = False,
 ) -> None:
     """Unregisters a permanently removed controller.
 
@@ -131,6 +134,11 @@ async def unregister_controller(
     it from the voters and stop it.
     """
     is_registered = await check_stopped(session, id)
+    if dry_run:
+        absent = ItemError(item=f"controller {id}", code=ErrorCode.controller_id_not_registered, message=None)
+        reach = Reach(targets=[f"unregister controller {id}"]) if is_registered else Reach(missing=[absent])
+        show_dry_run(session.printer, reach)
+        return
     response = await session.write(UnregisterControllerRequest(controller_id=id))
     code, message = response.error_code, response.error_message
     failed = f"Controller {id} was not unregistered."

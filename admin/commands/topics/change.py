@@ -1,6 +1,7 @@
 """`quorate topics create`, `alter` (add partitions) and `delete`."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Annotated, Any
 
 import typer
@@ -8,7 +9,9 @@ import typer
 from quorate.admin.cli import completion
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import ValidateOnly
+from quorate.admin.cli.reach import DryRunOption, show_reach
 from quorate.admin.cli.topic_names import ABSENT, IfExists, TopicsOption, literal, required
+from quorate.admin.client import reach
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing
@@ -170,6 +173,7 @@ async def alter_topics(
             for brokers in parsing.replica_assignment("--replica-assignment", replica_assignment)
         )
     )
+    await show_reach(session, partial(reach.of_added_partitions, session, wanted, partitions))
     request = CreatePartitionsRequest(
         topics=tuple(
             CreatePartitionsTopic(name=name, count=partitions, assignments=added) for name in wanted
@@ -204,10 +208,17 @@ async def alter_topics(
 
 @cluster_command
 async def delete_topics(
-    session: CommandSession, topic: TopicsOption = None, if_exists: IfExists = False
+    session: CommandSession,
+    topic: TopicsOption = None,
+    if_exists: IfExists = False,
+    dry_run: DryRunOption = False,
 ) -> None:
     """Deletes topics and their data. Names are taken literally, never as patterns."""
     wanted = await literal(session, "delete", topic, if_exists=if_exists)
+    read = partial(reach.of_topic_deletion, session, wanted, if_exists=if_exists)
+    await show_reach(session, read, dry_run=dry_run)
+    if dry_run:
+        return
     request = DeleteTopicsRequest(
         topics=tuple(DeleteTopicState(name=name) for name in wanted), timeout_ms=session.timeout_ms
     )

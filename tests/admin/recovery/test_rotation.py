@@ -60,6 +60,15 @@ def test_rotation_keeps_the_newest_backups_and_records_the_last_time(rotate, dis
     check_documented("snapshot rotate", runs[-1])
 
 
+def test_a_dry_run_names_the_backup_that_may_go_and_changes_nothing(rotate, disk, folder):
+    rotate(disk)
+    before = stored(folder)
+    (old,) = folder.glob("*.backup")
+
+    assert f"remove {old}" in str(rotate(disk, "--dry-run"))
+    assert stored(folder) == before
+
+
 def test_rotation_leaves_foreign_and_later_files(rotate, disk, folder):
     first = rotate(disk)["file"]
     for name in ("by-hand", "quorate-test-20200101T000000.000Z", "quorate-20990101T000000.000Z"):

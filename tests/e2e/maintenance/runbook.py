@@ -38,14 +38,11 @@ class Operator:
         await node.start()
         await self._cluster.quorate(*printed("Rolling restart", "quorum watch"), *self._options)
         if node.kind.role == "broker":
-            await self._cluster.until(lambda: self._is_unfenced(node), f"{node} is unfenced")
-            await self.wait_for_replicas()
+            await self.wait_for_replicas(node)
 
-    async def wait_for_replicas(self) -> None:
-        async def are_in_sync() -> bool:
-            return not (await self.run(*printed("Rolling restart", "topics describe")))["topics"]
-
-        await self._cluster.until(are_in_sync, "all replicas are in sync")
+    async def wait_for_replicas(self, broker: Node) -> None:
+        """Gives the printed line this broker's id."""
+        await self.run(*printed("Rolling restart", "brokers wait")[:-1], broker.id)
 
     async def elect_preferred_leaders(self) -> int:
         """Returns the number of elections."""
@@ -63,7 +60,3 @@ class Operator:
         code = await node.stop(self._cluster.within_s)
         assert code == (_JVM_AFTER_SIGTERM if node.kind.is_kafkas else 0), node.last_output()
         assert not node.has_logged("shutdown timed out"), node.last_output()
-
-    async def _is_unfenced(self, node: Node) -> bool:
-        listed = await self.run(*printed("Rolling restart", "brokers list"))
-        return any(broker["id"] == node.id and not broker["fenced"] for broker in listed["brokers"])

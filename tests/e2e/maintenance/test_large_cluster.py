@@ -25,10 +25,10 @@ class PatientOperator(Operator):
         super().__init__(cluster, cluster.bootstrap_controllers)
         self._replication = replication
 
-    async def wait_for_replicas(self):
+    async def wait_for_replicas(self, broker):
         committed = (await self._cluster.report()).high_watermark
         await self._cluster.until(lambda: self._replication.is_done(committed), "the followers catch up", 900)
-        await super().wait_for_replicas()
+        await super().wait_for_replicas(broker)
 
 
 async def add_broker(cluster, id):
