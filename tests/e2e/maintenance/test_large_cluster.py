@@ -19,13 +19,14 @@ LAYOUT = Layout(
 
 
 class PatientOperator(Operator):
-    """It lists the lagging partitions only when it expects none, because all of them are 100 MB of JSON."""
+    """It runs `brokers wait` only when it expects no lagging partition, because each look reads all of them."""
 
     def __init__(self, cluster, replication):
         super().__init__(cluster, cluster.bootstrap_controllers)
         self._replication = replication
 
     async def wait_for_replicas(self, broker):
+        await self._cluster.ready()
         committed = (await self._cluster.report()).high_watermark
         await self._cluster.until(lambda: self._replication.is_done(committed), "the followers catch up", 900)
         await super().wait_for_replicas(broker)
