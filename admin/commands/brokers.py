@@ -326,7 +326,7 @@ async def wait_for_broker(
         typer.Option("--stable", metavar="SECONDS", min=0, max=3600, help="How long all must stay in sync."),
     ] = 5,
 ) -> None:
-    """Waits until a restarted broker is in sync, and the next one may stop.
+    """Waits for a restarted broker. The next one may then stop.
 
     The brokers must respond, and all replicas of the cluster must be in sync. It gives up after --timeout, or else
     after an hour, with exit code 3.

@@ -17,7 +17,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.reach import DryRunOption, show_reach
+from quorate.admin.cli.reach import DryRunOption, show_dry_run, show_reach
 from quorate.admin.client import elections, reach, running_brokers
 from quorate.admin.client.partitions import by_topic
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
@@ -155,6 +155,7 @@ async def execute(
             help="Give replicas even to a broker that has rejected its dynamic configs.",
         ),
     ] = False,
+    dry_run: DryRunOption = False,
 ) -> None:
     """Starts a reassignment. Prints the current assignment, for a rollback."""
     wanted = read_assignments(reassignment_json_file)
@@ -168,6 +169,14 @@ async def execute(
     found = await _described(session, {topic for topic, _ in wanted})
     current = _replicas(found)
     await _check_receivers(session, wanted, current, allow_rejected_configs)
+    if dry_run:
+        targets = [
+            f"move {topic}-{index} from {_ids(current.get((topic, index), ()))} to {_ids(replicas)}"
+            for (topic, index), replicas in sorted(wanted.items())
+        ]
+        warnings = dropped_replica_warnings(wanted, current, ongoing)
+        show_dry_run(session.printer, reach.Reach(targets=targets, warnings=warnings))
+        return
     errors = await _alter(session, wanted, may_resize=not disallow_replication_factor_change)
     before = assignments_document({one: current[one] for one in wanted if one in current})
     done = len(wanted) - len(_failed(errors))
