@@ -1,13 +1,20 @@
 """The programs of docs/coordination.md, and the README's election, run as printed, except for the server's address."""
 
+import contextlib
+import http.client
+import os
 import re
+import signal
 import subprocess
 import sys
 
 import pytest
 
 from tests import ROOT
+from tests.library.rig import queue_has
 from tests.rigs.ports import free_port
+from tests.rigs.waiting import wait_until
+from tests.testing.kazoo_client import WITHIN_S
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
 
@@ -17,7 +24,9 @@ def programs_of(page):
     return [block for block in blocks if "Coordinator" in block]
 
 
-_PROGRAMS = programs_of("docs/coordination.md") + programs_of("README.md")
+_ALL = programs_of("docs/coordination.md") + programs_of("README.md")
+_SERVICES = {block.split()[1]: block for block in _ALL if block.startswith("# ")}
+_PROGRAMS = [block for block in _ALL if block not in _SERVICES.values()]
 _FIRST_LINES = [
     r"step 0 with token \d+\nstep 1 .*\nstep 2 .*\n",
     r"leading with token \d+\n",
@@ -45,3 +54,73 @@ def test_a_program_prints_what_it_should(server, path, tmp_path, program, expect
             process.kill()
 
     assert re.fullmatch(expected, printed)
+
+
+@pytest.fixture
+def serving(server, path, tmp_path):
+    """Runs a module until it has printed a token, and for the block. SIGTERM must then end it without an error."""
+    for name, program in _SERVICES.items():
+        (tmp_path / name).write_text(program.replace("127.0.0.1:2181", server.hosts + path))
+    output = tmp_path / "output"
+
+    @contextlib.contextmanager
+    def serve(command):
+        with output.open("w") as file:
+            process = subprocess.Popen(
+                [sys.executable, "-um", *command.split()],
+                cwd=tmp_path,
+                env=os.environ | {"HOME": str(tmp_path)},
+                stdout=file,
+                stderr=file,
+                start_new_session=True,
+            )
+        try:
+            wait_until(lambda: "with token" in output.read_text(), output.read_text)
+            yield process
+            process.terminate()
+            process.wait(WITHIN_S)
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+        assert "Traceback" not in output.read_text()
+
+    return serve
+
+
+def answer_at(port):
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=WITHIN_S)
+    with contextlib.closing(connection), contextlib.suppress(ConnectionRefusedError):
+        connection.request("GET", "/")
+        return connection.getresponse().read().decode()
+    return ""
+
+
+@pytest.mark.parametrize(
+    ("command", "workers"),
+    [("gunicorn -c python:web -w 2 web:app -b 127.0.0.1:", 2), ("uvicorn api:app --port ", 1)],
+)
+def test_a_web_service_leads_and_has_released_when_it_has_ended(serving, client, path, command, workers):
+    port, election = free_port(), f"{path}/jobs/leader"
+    with serving(f"{command}{port}"):
+        queue_has(client, election, workers)
+        assert len(set(client.Lock(election).contenders())) == workers, "each worker has its own name"
+        wait_until(lambda: "connected, leads: " in answer_at(port), "no worker is healthy")
+        assert workers > 1 or "leads: True" in answer_at(port)
+
+    assert client.get_children(election) == []
+
+
+_SENDER = """
+from celery import signals
+import tasks
+signals.worker_ready.connect(lambda **_: tasks.report.delay(), weak=False)
+"""
+
+
+def test_a_task_of_celery_takes_its_lock_in_a_forked_worker(serving, client, path, tmp_path):
+    (tmp_path / "sender.py").write_text(_SENDER)
+    with serving("celery -A tasks -b memory:// worker -c 1 --include sender"):
+        assert client.exists(f"{path}/locks/report")
+
+    assert client.get_children(f"{path}/locks/report") == []
