@@ -6,8 +6,6 @@ Tenure.check ────────────── Deadline ◀─ Keeper: 
 """
 
 import math
-import os
-import socket
 import threading
 from collections.abc import Mapping
 from types import TracebackType
@@ -281,14 +279,9 @@ def _checked_path(path: object) -> str:
     return path
 
 
-def _checked_name(name: object) -> str:
+def _checked_name(name: object) -> str | None:
     if name is None:
-        return default_name()
+        return None
     if not isinstance(name, str) or len(name.encode(errors="replace")) > _MAX_NAME_BYTES:
         raise InvalidArgument(f"name must be a text of at most {_MAX_NAME_BYTES} bytes.")
     return name
-
-
-def default_name() -> str:
-    """Returns what others see of a holder that has given no name."""
-    return f"{socket.gethostname()}:{os.getpid()}"

@@ -2,6 +2,8 @@
 
 import contextlib
 import math
+import os
+import socket
 import sys
 import weakref
 from collections.abc import AsyncIterator, Iterator
@@ -122,7 +124,8 @@ class Candidate:
     groups: tuple[Attempts, ...]
     """Closing any of them ends its attempts."""
     path: str
-    name: str
+    name: str | None
+    """None: the process that queues is named, which may be a child of the one that made this."""
     timeout_s: float = math.inf
     container: bool = False
 
@@ -144,14 +147,20 @@ class Candidate:
 
     def _tickets(self) -> Iterator[Ticket]:
         """Each further ticket gives up the former, and has what is left of the timeout."""
+        name = default_name() if self.name is None else self.name
         timeout_s = self.timeout_s
         give_up_at = system.elapsed_s() + timeout_s
         while True:
             attempt = Attempt(
-                self.path, self.name, timeout_s, container=self.container, cancel=self.thread.cancel_soon
+                self.path, name, timeout_s, container=self.container, cancel=self.thread.cancel_soon
             )
             for group in self.groups:
                 group.add(attempt)
             yield Ticket(self.thread, attempt)
             attempt.give_up()
             timeout_s = max(0, give_up_at - system.elapsed_s())
+
+
+def default_name() -> str:
+    """Returns what others see of a holder that has given no name."""
+    return f"{socket.gethostname()}:{os.getpid()}"

@@ -28,9 +28,9 @@ from quorate.admin.commands.zookeeper.guarded import Guarded, guarded
 from quorate.admin.commands.zookeeper.tree import ConnectTimeoutOption, ensemble_settings
 from quorate.admin.errors import Refused, TimedOut, WrongUsage
 from quorate.library.coordination.claim import Claim
-from quorate.library.coordination.coordinator import default_name
 from quorate.library.coordination.proofs import PlaceGone, Proofs
 from quorate.library.coordination.session import Session
+from quorate.library.coordination.ticket import default_name
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.zookeeper.client.queue_client import QueueClient
 from quorate.metadata.zookeeper.client.session import started
