@@ -8,6 +8,8 @@ import os
 import pathlib
 from typing import Any, Final
 
+import attrs
+
 from quorate.library.cluster.access import ClientSettings
 from quorate.library.cluster.node_client import CLIENT_ID
 from quorate.library.reporting import Warn, ignore
@@ -105,6 +107,12 @@ def client_settings_from(given: RawSettings, warn: Warn) -> ClientSettings:
     warn(str(one) for one in config_providers.unresolved(raw) if one.key in _USED | SECURITY_KEYS)
     if (why := security.password_warning()) is not None:
         warn([f"{raw.file}: sasl.jaas.config: {why}"])
+    read_passwords = config_providers.store_password_reader(given, raw, os.environ)
+    if security.tls is not None and read_passwords is not None:
+        # Imports TLS only where it is used.
+        from quorate.metadata.network.security.tls import with_current_passwords
+
+        security = attrs.evolve(security, tls=with_current_passwords(security.tls, read_passwords))
     return ClientSettings(
         servers=reader.values.get("bootstrap.servers") or reader.values.get("bootstrap.controllers") or None,
         timeout_ms=reader.values.get("default.api.timeout.ms"),

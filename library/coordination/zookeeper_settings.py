@@ -66,6 +66,7 @@ def zookeeper_settings(
     if problems or reader.problems:
         raise InvalidSettings([*reader.problems, *problems])
     warn(str(one) for one in reader.warnings if one not in raw.warnings)
+    found = attrs.evolve(found, read_passwords=config_providers.store_password_reader(given, raw, os.environ))
     if _CONNECTION_TIMEOUT in texts:
         return found
     return attrs.evolve(found, connect_timeout_ms=default_timeout_ms)

@@ -44,6 +44,8 @@ class ConnectSettings:
     cert_file: str | None = None
     """The keystore: a certificate with its key."""
     key_password: str | None = attrs.field(default=None, repr=False)
+    read_passwords: Callable[[], Mapping[str, str]] | None = attrs.field(default=None, repr=False, eq=False)
+    """Returns the stores' passwords by key, as their files have them now. It raises ValueError."""
     verify_host: bool = True
     """Whether the server's certificate must match its host name."""
     acl: AclRule | None = None

@@ -3,6 +3,7 @@
 import contextlib
 import importlib.util
 import pathlib
+import signal
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from tests.rigs.waiting import wait_until
 
 REALM = "EXAMPLE.TEST"
 SERVER = "zookeeper/127.0.0.1"
+OUTAGES = ("silent", "refusing")
 AMBARI = {
     "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
     "jaasLoginRenew": "3600000",
@@ -52,6 +54,40 @@ class Realm:
         self.directory = directory
         self.port = port
         self.krb5_conf = directory / "krb5.conf"
+        self._kdc: subprocess.Popen[bytes] | None = None
+
+    def start(self) -> None:
+        self._kdc = subprocess.Popen(["krb5kdc", "-n"], stderr=subprocess.DEVNULL)
+        wait_until(self.is_listening, "the KDC does not listen")
+
+    def kill(self) -> None:
+        if self._kdc is not None:
+            self._kdc.kill()
+            self._kdc.wait()
+
+    @contextlib.contextmanager
+    def outage(self, kind: str) -> Iterator[None]:
+        """During the block the KDC is `silent`, or its port is `refusing`."""
+        assert self._kdc is not None
+        if kind == "silent":
+            self._kdc.send_signal(signal.SIGSTOP)
+        else:
+            self.kill()
+        try:
+            yield
+        finally:
+            self.kill()
+            self.start()
+
+    def limit_tickets(self, principal: str, life_s: int) -> None:
+        self.keytab(principal)
+        run("kadmin.local", given=f'modprinc -maxlife "{life_s} seconds" {principal}\n')
+
+    def change_key(self, principal: str, *, keeps_old: bool = False) -> None:
+        keytab = self.keytab(principal)
+        target = keytab if keeps_old else self.directory / "next.keytab"
+        run("kadmin.local", given=f"ktadd -k {target} {principal}\n")
+        target.replace(keytab)
 
     def keytab(self, principal: str) -> pathlib.Path:
         """Returns a keytab of the principal, which is added at the first call."""
@@ -97,9 +133,8 @@ def running_realm(directory: pathlib.Path) -> Iterator[Realm]:
         patch.setenv("KRB5CCNAME", f"FILE:{directory}/no-tickets")
         patch.setenv("KRB5_CLIENT_KTNAME", f"FILE:{directory}/no-keytab")
         run("kdb5_util", "create", "-s", "-P", "only-for-this-test")
-        with subprocess.Popen(["krb5kdc", "-n"], stderr=subprocess.DEVNULL) as kdc:
-            try:
-                wait_until(realm.is_listening, "the KDC does not listen")
-                yield realm
-            finally:
-                kdc.kill()
+        try:
+            realm.start()
+            yield realm
+        finally:
+            realm.kill()

@@ -5,7 +5,7 @@ import threading
 import pytest
 import structlog.testing
 
-from quorate.ensemble.agreement import ask
+from quorate.ensemble.agreement import LoginFailure, ask
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.peers import PeerSecurity
 from quorate.metadata.network.addresses import Address
@@ -15,9 +15,10 @@ from quorate.metadata.network.security.kerberos.quorum_port import KerberosServe
 from quorate.metadata.network.security.settings import SaslClientSettings
 from quorate.metadata.server.config.settings import InvalidSettings
 from tests.ensemble.cluster import members
-from tests.ensemble.kdc import REALM, running_realm
+from tests.ensemble.kdc import OUTAGES, REALM, running_realm
 from tests.ensemble.operating import run
 from tests.ensemble.peer_logins import passwords, sasl_keys, until_logged, written
+from tests.rigs.waiting import until
 from tests.rigs.zookeeper_requests import create
 
 pytestmark = pytest.mark.slow
@@ -120,6 +121,36 @@ async def test_a_wrong_service_principal_is_named_in_the_log(realm, tmp_path, se
         with structlog.testing.capture_logs() as logs:
             m.start(2, keys_of(m, realm, SECOND, service=service))
             await until_logged(logs, "member 2 cannot log in to member 1", why, SERVICE_PRINCIPAL)
+
+
+async def test_a_peer_gets_a_new_ticket_after_a_refusal(realm, tmp_path):
+    principal = "rotated/localhost"
+    async with members(tmp_path) as m:
+        keys = keys_of(m, realm, principal, service=principal)
+        await m.start_all(keys, 1)
+        config, _ = read_zoo_cfg(m.write(2, keys))
+        login = PeerSecurity(config).login
+
+        async def is_admitted():
+            return not isinstance(await ask(config, 1, login, 60_000), str)
+
+        await until(is_admitted)
+        realm.change_key(principal)
+
+        assert "the ticket is not accepted" in await ask(config, 1, login, 60_000)
+        await until(is_admitted)
+
+
+@pytest.mark.parametrize("outage", OUTAGES)
+async def test_a_member_without_a_ticket_reports_the_kdc_as_a_failed_login(realm, tmp_path, outage):
+    async with members(tmp_path) as m:
+        await m.start_all(keys_of(m, realm, FIRST), 1)
+        config, _ = read_zoo_cfg(m.write(2, keys_of(m, realm, f"{outage}/localhost")))
+        with realm.outage(outage):
+            answer = await ask(config, 1, PeerSecurity(config).login, 15_000)
+
+    assert isinstance(answer, LoginFailure)
+    assert "that the KDC runs" in answer
 
 
 async def test_a_member_with_passwords_is_told_that_its_peer_uses_kerberos(realm, tmp_path):

@@ -36,7 +36,9 @@ first beside zoo.cfg and then in `$ZOOCFGDIR`. Those scripts are not run, so onl
 
 The following are **ignored with a warning**, so move their settings into zoo.cfg:
 
-- other variables, such as `KAFKA_OPTS` or `JAVA_OPTS`, and Debian's file `environment` beside zoo.cfg;
+- other variables, such as `KAFKA_OPTS` or `JAVA_OPTS`, and the files `environment`, `jvm.options` and `jvm.config`
+  beside zoo.cfg;
+- the variables of Docker's, Bitnami's and Confluent's images, such as `ZOO_ENABLE_AUTH` or `ZOOKEEPER_SSL_CLIENT_AUTH`;
 - an `@file` or `-XX:Flags`, the output of a command, and `eval`;
 - properties of Java itself, such as `javax.net.ssl.*` and `java.security.manager`.
 """

@@ -7,7 +7,7 @@ in between.
 import errno
 import pathlib
 import ssl
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cached_property
 from typing import Final, TypeVar
@@ -128,7 +128,7 @@ def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
 def _read(kind: type[_Store], source: StoreSource | None, in_use: _Store | None) -> _Store | None:
     if source is None:
         return None
-    if in_use is not None and source.reread is not None:
+    if source.reread is not None:
         source = source.reread(source)
     if source.path is None:
         return kind(source, (source.text or "").encode(errors="replace"))
@@ -142,6 +142,32 @@ def _read(kind: type[_Store], source: StoreSource | None, in_use: _Store | None)
     if len(content) > _MAX_STORE_BYTES:
         raise _unreadable(source, f"it has more than {_MAX_STORE_BYTES} bytes")
     return kind(source, content)
+
+
+def with_current_passwords(settings: TlsSettings, provided: Callable[[], Mapping[str, str]]) -> TlsSettings:
+    """Returns settings whose stores take their passwords from `provided`, by key, each time that they are read.
+
+    `provided` raises ValueError. A password that it leaves out stays as it is.
+    """
+
+    def reread(source: StoreSource) -> StoreSource:
+        try:
+            values = provided()
+        except ValueError as error:
+            what = f"Cannot read the password for {source.keys.location}"
+            raise TlsConfigError(what, why=str(error), remedy="restore its file") from None
+        return attrs.evolve(
+            source,
+            store_password=values.get(source.keys.store_password, source.store_password),
+            key_password=values.get(source.keys.key_password, source.key_password),
+        )
+
+    def rereading(source: StoreSource | None) -> StoreSource | None:
+        if source is None or source.path is None:  # The text of a key keeps the password that it came with.
+            return source
+        return attrs.evolve(source, reread=reread)
+
+    return attrs.evolve(settings, identity=rereading(settings.identity), trusted=rereading(settings.trusted))
 
 
 def _is_read_once(path: pathlib.Path, in_use: Store) -> bool:

@@ -108,6 +108,10 @@ def faults_of(found: Inspection, settings: TlsSettings, use: TlsUse, now_s: floa
     return list(dict.fromkeys(faults))
 
 
+def fatal_faults(faults: Sequence[Fault]) -> list[Fault]:
+    return [fault for fault in faults if fault.kind in _FATAL]
+
+
 def new_faults(
     renewal: Inspection, in_use: Inspection, settings: TlsSettings, use: TlsUse, now_s: float
 ) -> list[Fault]:
@@ -118,8 +122,8 @@ def new_faults(
     """
     present = faults_of(in_use, settings, use, now_s)
     faults = [fault for fault in faults_of(renewal, settings, use, now_s) if fault not in present]
-    if any(fault.kind in _FATAL for fault in present):
-        return [fault for fault in faults if fault.kind in _FATAL]
+    if fatal_faults(present):
+        return fatal_faults(faults)
     last = renewal.path(now_s)[-1:]
     if last and any(one.issued(last[0]) and not one.issued(one) for one in in_use.chain):
         faults.append(_lacks_issuer(last[0]))

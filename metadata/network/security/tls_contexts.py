@@ -75,12 +75,14 @@ class TlsContexts:
         *,
         reread: Callable[[], TlsSettings] | None = None,
         logger: logging.Logger | None = None,
+        refuses_only_fatal: bool = False,
     ) -> None:
         """`reread` gives the settings as config providers have them now, or raises TlsConfigError.
 
         An owner that passes `reread` calls `renew` itself, in a thread. Otherwise a connection calls it, at most once a
         second, and no peer is asked. `logger` gets the reports of renewals in a program that is not ours, where
-        structlog would print them.
+        structlog would print them. `refuses_only_fatal` is for a client whose servers may trust other authorities than
+        it does, so that its own stores cannot tell whether they accept a renewal.
 
         Raises:
             TlsConfigError: the stores cannot be loaded.
@@ -92,6 +94,7 @@ class TlsContexts:
         self.use = use
         self.settings = settings
         self._reread = reread
+        self._refuses_only_fatal = refuses_only_fatal
         self._loaded = self._load(read_stores(settings))
         self._inspection: Inspection | None = None
         self._refusal: _Refusal | None = None
@@ -109,6 +112,11 @@ class TlsContexts:
     def client_in_use(self) -> ssl.SSLContext:
         """As `client`, for other threads than the event loop's."""
         return _present(self._loaded.client)
+
+    def client_after_renewal(self) -> ssl.SSLContext:
+        """As `client`, for an owner that connects from one thread without an event loop."""
+        self._renew_aside(wall_ms() / 1000)
+        return self.client_in_use()
 
     def reached(self, peer: Address) -> None:
         """Notes a server that completed a handshake. A renewal is tried with the latest ones."""
@@ -204,11 +212,18 @@ class TlsContexts:
 
     def _adopt(self, stores: Stores, now_s: float) -> None:
         """Raises TlsConfigError or _Refused, and then changes nothing."""
-        from quorate.metadata.network.security.tls_checks import Inspection, new_faults, with_peers
+        from quorate.metadata.network.security.tls_checks import (
+            Inspection,
+            fatal_faults,
+            new_faults,
+            with_peers,
+        )
 
         loaded = self._load(stores)
         renewal = Inspection.of(stores, self.settings, self.use)
         faults = new_faults(renewal, self._in_use(), self.settings, self.use, now_s)
+        if self._refuses_only_fatal:
+            faults = fatal_faults(faults)
         # Nodes that all get a new authority and a new certificate at once would wait for each other for ever.
         asks_peers = not (self.use.serves and self._replaces_both(stores))
         if asks_peers and loaded.client is not None:

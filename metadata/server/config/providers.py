@@ -28,6 +28,7 @@ from quorate.metadata.server.config.settings import (
 PREFIX: Final = "config.providers."
 _NAMES: Final = "config.providers"
 _CLASSES: Final = "org.apache.kafka.common.config.provider."
+_STORE_PASSWORD = re.compile(r"(zookeeper\.)?ssl\.(key|keystore|truststore)\.password")
 _PLACEHOLDER = re.compile(r"\$\{([^}:]*):(?:([^}]*):)?([^}:]*)\}")
 _NO_PROVIDERS: Final = "config.providers is not set. Name a provider there, or write the value itself"
 _NOT_REPLACED: Final = (
@@ -59,6 +60,35 @@ def unresolved(raw: RawSettings) -> list[SettingsWarning]:
         for key, text in raw.texts.items()
         if has_placeholder(key, text.value)
     ]
+
+
+def store_password_reader(
+    given: RawSettings, found: RawSettings, environ: Mapping[str, str]
+) -> Callable[[], Mapping[str, str]] | None:
+    """Returns what reads the passwords of TLS again from their files, or None if none comes from a file.
+
+    `found` is `given` after `resolved`. The function returns the passwords by key, and raises ValueError.
+    """
+    keys = {key for key, text in found.texts.items() if _STORE_PASSWORD.fullmatch(key) and _can_reread(text)}
+    if not keys:
+        return None
+    needed = {key: text for key, text in given.texts.items() if key in keys or key.startswith(_NAMES)}
+
+    def read_passwords() -> Mapping[str, str]:
+        try:
+            texts = resolved(attrs.evolve(given, texts=needed), environ).texts
+        except InvalidSettings as error:
+            raise ValueError(
+                "; ".join(f"{problem.key}: {problem.why}" for problem in error.problems)
+            ) from None
+        return {key: texts[key].value.strip() for key in keys}
+
+    return read_passwords
+
+
+def _can_reread(text: Text) -> bool:
+    """A pipe can be read only once."""
+    return bool(text.files) and all(file.is_file() for file in text.files)
 
 
 def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict[str, Text]:

@@ -80,6 +80,8 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
         super().__init__()
         self._settings = settings
         self._tls = tls
+        self._own_tls: TlsContexts | None = None
+        """Without a node's certificates, these keep the latest stores that were usable."""
         self._connect_s = min(settings.session_timeout_ms, settings.connect_timeout_ms) / 1000
         self.address_count = 1
         """Of all servers' names together."""
@@ -100,12 +102,21 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
         """For the next connection; None: it is not encrypted. Raises TlsConfigError."""
         if self._tls is not None:
             return self._tls.client_in_use()
+        if self._own_tls is not None:
+            return self._own_tls.client_after_renewal()
         # Certificates take long to import, and most programs that take a lock use none.
-        from quorate.metadata.network.security.tls import make_context, read_stores
+        from quorate.metadata.network.security.settings import TlsUse
+        from quorate.metadata.network.security.tls_contexts import TlsContexts
         from quorate.metadata.zookeeper.client.tls_settings import tls_settings
 
         settings = tls_settings(self._settings)
-        return None if settings is None else make_context(settings, read_stores(settings), serves=False)
+        if settings is None:
+            return None
+        use = TlsUse(name="client", connects=True)
+        self._own_tls = TlsContexts(
+            settings, use, logger=logging.getLogger("quorate.tls"), refuses_only_fatal=True
+        )
+        return self._own_tls.client_in_use()
 
     def _tls_context_of_attempt(self) -> ssl.SSLContext | None:
         if self._tls is None and not self._settings.tls:

@@ -87,7 +87,7 @@ async def connected(
 ) -> AsyncIterator["KazooZooKeeper"]:
     """A session for the duration of the block.
 
-    `tls`: a node's checked certificates. Without them the files are read, unchecked, for each connection.
+    `tls`: a node's checked certificates. Without them the files are read again for each connection.
 
     Raises:
         CannotConnect: timeout, or authentication failed.

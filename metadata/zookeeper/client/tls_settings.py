@@ -3,6 +3,7 @@
 import pathlib
 
 from quorate.metadata.network.security.settings import StoreKeys, StoreSource, TlsSettings
+from quorate.metadata.network.security.tls import with_current_passwords
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
 
@@ -10,13 +11,14 @@ def tls_settings(settings: ConnectSettings) -> TlsSettings | None:
     """None: the client does not use TLS."""
     if not settings.tls:
         return None
-    return TlsSettings(
+    tls = TlsSettings(
         identity=_source("keystore", settings.cert_file, settings.key_password),
         trusted=_source("truststore", settings.ca_file, settings.ca_password),
         client_auth="required" if settings.cert_file else "none",
         check_host=settings.verify_host,
         as_zookeeper=True,
     )
+    return tls if settings.read_passwords is None else with_current_passwords(tls, settings.read_passwords)
 
 
 def _source(store: str, file: str | None, password: str | None) -> StoreSource | None:

@@ -1,0 +1,87 @@
+"""A renewal never stands between a valid ticket and its use. The KDC is real."""
+
+import threading
+
+import pytest
+
+from quorate.metadata.network.security.kerberos import library, sasl
+from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
+from quorate.metadata.network.security.kerberos.names import NameMapping
+from tests.ensemble.kdc import OUTAGES, REALM, SERVER, run, running_realm
+from tests.rigs.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def realm(tmp_path_factory):
+    with running_realm(tmp_path_factory.mktemp("realm")) as running:
+        running.keytab(SERVER)
+        yield running
+
+
+def key_of(realm, user, **more):
+    return ClientKey(keytab=str(realm.keytab(user)), principal=user, **more)
+
+
+def log_in(realm, key):
+    context = ServerKey(str(realm.keytab(SERVER)), SERVER).new_context()
+    server = sasl.ServerLogin(context, NameMapping(default_realm=REALM))
+    sasl.log_in(key.new_context("127.0.0.1"), server.respond)
+    assert server.user == f"{key.principal}@{REALM}"
+
+
+@pytest.mark.parametrize("outage", OUTAGES)
+def test_a_valid_ticket_serves_every_session_while_its_renewal_fails(realm, outage):
+    warnings = []
+    key = key_of(realm, outage, warn=warnings.append)
+    log_in(realm, key)
+    with realm.outage(outage):
+        key.drop_server_tickets()
+        log_in(realm, key)
+        log_in(realm, key_of(realm, outage, warn=warnings.append))
+        if outage == "silent":
+            assert not warnings, "the logins have waited for the end of the renewal"
+
+
+def test_a_renewal_that_the_kdc_denies_is_a_warning(realm):
+    warnings = []
+    key = key_of(realm, "disabled", warn=warnings.append)
+    log_in(realm, key)
+    run("kadmin.local", given="modprinc -allow_tix disabled\n")
+
+    key.drop_server_tickets()
+
+    (warning,) = wait_until(lambda: warnings)
+    assert "new connections work for another" in warning
+    assert "revoked" in warning
+    log_in(realm, key)
+
+
+def test_an_idle_key_renews_its_ticket_and_leaves_no_cache_or_thread(realm, monkeypatch):
+    gssapi = library._gssapi()
+    destroy = library._destroy_cache
+    freed = []
+
+    def has_tickets(cache):
+        try:
+            gssapi.acquire_cred_from({b"ccache": cache}, library._client_name("idle"), usage="initiate")
+        except gssapi.GSSError:
+            return False
+        return True
+
+    def noting(cache):
+        before = has_tickets(cache)
+        destroy(cache)
+        freed.append((before, has_tickets(cache)))
+
+    monkeypatch.setattr(library, "_destroy_cache", noting)
+    realm.limit_tickets("idle", 4)
+    key = key_of(realm, "idle")
+    others = set(threading.enumerate())
+    key.prepare(["127.0.0.1"])
+    (thread,) = set(threading.enumerate()) - others
+
+    wait_until(lambda: (True, False) in freed, "no ticket was replaced and freed", within_s=30)
+    key.stop_renewing()
+    wait_until(lambda: not thread.is_alive(), within_s=30)
