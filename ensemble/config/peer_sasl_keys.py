@@ -10,11 +10,15 @@ Three switches turn SASL on. Each needs the one before it, and a running ensembl
 import itertools
 from typing import Final
 
-import structlog
-
 from quorate.ensemble.config import unused_keys
 from quorate.ensemble.config.key_reader import KeyReader, read_named_file
-from quorate.ensemble.config.sasl_keys import JAAS_FILE, QUORUM_SERVER_SECTION, SET_PROPERTY, checked_key
+from quorate.ensemble.config.sasl_keys import (
+    JAAS_FILE,
+    QUORUM_SERVER_SECTION,
+    SET_PROPERTY,
+    checked_key,
+    warn_of_renewal,
+)
 from quorate.ensemble.config.values import MAX_INT
 from quorate.ensemble.peer_logins import settings
 from quorate.ensemble.peer_logins.settings import (
@@ -39,8 +43,6 @@ _LEARNER_SECTION: Final = "quorum.auth.learner.saslLoginContext"
 _THREADS: Final = "quorum.cnxn.threads.size"
 _KERBEROS_KEYS: Final = (SERVICE_PRINCIPAL, _THREADS)
 _DEFAULT_SERVICE_PRINCIPAL: Final = "zkquorum/localhost"
-
-_log = structlog.get_logger("kerberos")
 
 
 def read_peer_logins(keys: KeyReader, *, has_peers: bool) -> PeerLogins | None:
@@ -143,10 +145,6 @@ def _check_user(user: str, password: str, section: str) -> None:
         )
 
 
-def _warn_of_renewal(why: str) -> None:
-    _log.warning("the renewal of a ticket has failed", why=why)
-
-
 def _read_keytabs(
     keys: KeyReader, server: jaas.LoginEntry, learner: jaas.LoginEntry, sections: Sections
 ) -> tuple[Admission, Account]:
@@ -157,7 +155,7 @@ def _read_keytabs(
         keytab=learner.keytab,
         principal=learner.principal,
         server_principal=keys.read(SERVICE_PRINCIPAL, str, _DEFAULT_SERVICE_PRINCIPAL),
-        warn=_warn_of_renewal,
+        warn=warn_of_renewal,
     )
     threads = max(THREADS, keys.read_number(_THREADS, THREADS, lowest=-MAX_INT))  # as in ZooKeeper
     admission = settings.admission_by_kerberos(server_key, sections)

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 import attrs
+import structlog
 
 from quorate.ensemble.config.key_reader import KeyReader, read_named_file
 from quorate.ensemble.peer_logins.settings import Sections
@@ -22,6 +23,8 @@ SET_PROPERTY: Final = "Add -DNAME=VALUE to SERVER_JVMFLAGS, or write the value i
 _REMOVE_HOST: Final = "kerberos.removeHostFromPrincipal"
 _REMOVE_REALM: Final = "kerberos.removeRealmFromPrincipal"
 _RULES: Final = "security.auth_to_local"
+
+_log = structlog.get_logger("kerberos")
 
 
 @attrs.frozen(kw_only=True)
@@ -88,6 +91,10 @@ def _is_only_for_members(keys: KeyReader, text: str, section: str) -> bool:
     return jaas.has_section(text, keys.read(QUORUM_SERVER_SECTION, str, Sections().server))
 
 
+def warn_of_renewal(why: str) -> None:
+    _log.warning("a credential of Kerberos was not renewed", why=why)
+
+
 def checked_key(entry: jaas.LoginEntry, section: str, service: str) -> library.ServerKey:
     """Returns the key that a section for Kerberos names. It raises ValueError, in which `service` is an example."""
     if entry.keytab is None or entry.principal is None:
@@ -95,7 +102,7 @@ def checked_key(entry: jaas.LoginEntry, section: str, service: str) -> library.S
             f'For Kerberos, the section {section} needs useKeyTab=true, keyTab="FILE" and principal="{service}/HOST"'
         )
     try:
-        return library.ServerKey(entry.keytab, entry.principal)
+        return library.ServerKey(entry.keytab, entry.principal, warn_of_renewal)
     except KerberosError as error:
         raise ValueError(str(error)) from None
 

@@ -345,6 +345,24 @@ async def test_a_new_key_of_the_member_costs_a_client_one_login(realm, tmp_path,
         await log_in()
 
 
+async def test_a_session_outlasts_a_new_key_of_its_member(realm, tmp_path):
+    principal = "zookeeper/rotated-in-session"
+    keys = login(realm, "alice") | {PREFIX + "server.principal": principal}
+    async with members(tmp_path) as m:
+        await m.start_all({JAAS_FILE: realm.jaas_file("Server", principal)}, 1)
+        async with session(str(m.running[1].address), keys) as zookeeper:
+            states = []
+            zookeeper.on_state(states.append)
+            realm.change_key(principal)
+            with structlog.testing.capture_logs() as logs:
+                zookeeper.reconnect()
+                await until(lambda: "the ticket is not accepted" in str(logs))
+
+            with trio.fail_after(WITHIN_S):
+                await zookeeper._authenticated()
+            assert SessionState.LOST not in states
+
+
 async def test_a_kdc_that_is_down_has_refused_nothing(realm, secured, tmp_path, monkeypatch):
     keys = login(realm, "while-down")
     with socket.socket() as down:

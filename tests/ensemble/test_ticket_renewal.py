@@ -24,8 +24,8 @@ def key_of(realm, user, **more):
     return ClientKey(keytab=str(realm.keytab(user)), principal=user, **more)
 
 
-def log_in(realm, key):
-    context = ServerKey(str(realm.keytab(SERVER)), SERVER).new_context()
+def log_in(realm, key, server_key=None):
+    context = (server_key or ServerKey(str(realm.keytab(SERVER)), SERVER)).new_context()
     server = sasl.ServerLogin(context, NameMapping(default_realm=REALM))
     sasl.log_in(key.new_context("127.0.0.1"), server.respond)
     assert server.user == f"{key.principal}@{REALM}"
@@ -56,6 +56,28 @@ def test_a_renewal_that_the_kdc_denies_is_a_warning(realm):
     assert "new connections work for another" in warning
     assert "revoked" in warning
     log_in(realm, key)
+
+
+@pytest.mark.parametrize("written", [0, 5, 40])
+def test_logins_go_on_while_keytabs_are_written_but_not_with_a_removed_key(realm, tmp_path, written):
+    warnings = []
+    content = realm.keytab(SERVER).read_bytes()
+    keytab = tmp_path / "keytab"
+    keytab.write_bytes(content)
+    server_key = ServerKey(str(keytab), SERVER, warnings.append)
+    key = key_of(realm, f"user-{written}")
+    log_in(realm, key, server_key)
+
+    keytab.write_bytes(content[:written])
+    realm.keytab(key.principal).write_bytes(b"")
+    key.check()
+    for _ in range(2):
+        log_in(realm, key, server_key)
+    assert len(warnings) == 1
+
+    keytab.write_bytes(realm.keytab("another").read_bytes())
+    with pytest.raises(sasl.KerberosError, match="not accepted"):
+        log_in(realm, key, server_key)
 
 
 def test_an_idle_key_renews_its_ticket_and_leaves_no_cache_or_thread(realm, monkeypatch):

@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Mapping
 from typing import Any
 
-from kazoo.exceptions import EXCEPTIONS, AuthFailedError, ConnectionDropped
+from kazoo.exceptions import EXCEPTIONS, AuthFailedError, ConnectionDropped, SessionClosedRequireSaslError
 from kazoo.protocol.serialization import SASL
 
 from quorate.metadata.network.security.kerberos import sasl
@@ -33,12 +33,15 @@ class KerberosLogins:
         self._key = key
         self._connection = connection
         self._patience_s = LONG_WAIT_S
+        self._retries = 0
+        """How many more refusals are taken for a server's new key, which a new ticket mends."""
 
     def log_in(self, host: str, timeout_s: float) -> None:
         """Takes the place of kazoo's `_authenticate_with_sasl`.
 
         Raises:
             AuthFailedError: its cause is a KerberosError if the login has failed on this side.
+            ConnectionDropped: a server has refused a ticket that is now being replaced.
         """
         try:
             context = self._key.new_context(host, self._patience_s)
@@ -46,6 +49,13 @@ class KerberosLogins:
             self._key.prepare(other for other, _port in self._connection.client.hosts)
         except (sasl.KerberosError, ConnectionDropped) as error:
             raise AuthFailedError(str(error)) from error
+        except (AuthFailedError, SessionClosedRequireSaslError) as error:
+            if not self._retries:
+                raise
+            self._retries -= 1
+            raise ConnectionDropped("the server has refused the Kerberos ticket") from error
+        if self._key.keytab is not None:
+            self._retries = len(self._connection.client.hosts) + 1
         # From now on a failed login is tried again, at a server for which there may be a ticket.
         self._patience_s = SHORT_WAIT_S
 

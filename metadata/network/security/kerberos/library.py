@@ -22,6 +22,7 @@ from typing import Any, Final
 
 import attrs
 
+from quorate.metadata import system
 from quorate.metadata.network.security.kerberos.renewal import RenewedTicket, Ticket
 from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, KerberosError, SecurityContext
 
@@ -29,6 +30,7 @@ LONG_WAIT_S: Final = 120.0
 """How long a login that is not tried again waits for the KDC. The library usually gives up sooner."""
 _ROUNDING_S: Final = 1
 """The library counts a ticket's life in whole seconds."""
+_MAX_KEYTAB_BYTES: Final = 16 * 1024 * 1024
 _HOST_PATTERN: Final = "_HOST"
 _SERVICE: Final = "zookeeper"
 _FILE_PREFIX: Final = re.compile(r"\AFILE:", re.IGNORECASE)
@@ -39,6 +41,8 @@ _NOT_INSTALLED: Final = (
     "[kerberos], or run: pip install gssapi. On Linux that needs a C compiler, and the headers of Python and of "
     "Kerberos (libkrb5-dev or krb5-devel)"
 )
+
+_logger = logging.getLogger("quorate.kerberos")
 
 
 def _gssapi() -> Any:
@@ -90,10 +94,11 @@ def _with_host(principal: str, host: str | None = None) -> str:
     return f"{service}/{host.lower()}{at_sign}{realm}"
 
 
-def _check_readable(keytab: str) -> None:
+def _read_keytab(keytab: str) -> bytes:
     """Raises KerberosError with the system's reason. The library would only say that it has found no key."""
     try:
-        pathlib.Path(_FILE_PREFIX.sub("", keytab)).open("rb").close()
+        with pathlib.Path(_FILE_PREFIX.sub("", keytab)).open("rb") as file:
+            return file.read(_MAX_KEYTAB_BYTES)
     except (OSError, ValueError) as error:
         reason = error.strerror if isinstance(error, OSError) else error
         raise KerberosError(f"The keytab {keytab} cannot be read: {reason}") from None
@@ -101,6 +106,21 @@ def _check_readable(keytab: str) -> None:
 
 def _keytab_name(keytab: str) -> bytes:
     return b"FILE:" + os.fsencode(os.path.abspath(_FILE_PREFIX.sub("", keytab)))
+
+
+def _accepting_credentials(keytab: str, name: Any) -> Any:
+    """With None for a name, any key will do. It raises the library's error."""
+    gssapi = _gssapi()
+    store = {b"keytab": _keytab_name(keytab)}
+    return gssapi.acquire_cred_from(store, name, mechs=[gssapi.MechType.kerberos], usage="accept").creds
+
+
+def _has_any_key(keytab: str) -> bool:
+    try:
+        _accepting_credentials(keytab, None)
+    except _gssapi().GSSError:
+        return False
+    return True
 
 
 def default_realm() -> str:
@@ -124,9 +144,8 @@ def unwritable_replay_folder() -> str | None:
 class _Context:
     """What the `SecurityContext` of both sides has in common."""
 
-    def __init__(self, credentials: Any) -> None:
+    def __init__(self) -> None:
         self.client_principal: str | None = None
-        self._credentials = credentials
         self._context: Any = None
 
     def wrap(self, message: bytes) -> bytes:
@@ -139,9 +158,13 @@ class _Context:
 
 
 class _ServerContext(_Context):
+    def __init__(self, key: "ServerKey") -> None:
+        super().__init__()
+        self._key = key
+
     def step(self, token: bytes) -> bytes:
-        with _explained("the ticket is not accepted"):
-            result = _gssapi().accept_sec_context(token, self._credentials, self._context)
+        with _explained("the ticket is not accepted"), self._key.credentials() as credentials:
+            result = _gssapi().accept_sec_context(token, credentials, self._context)
             self._context = result.context
             if not result.more_steps:
                 self.client_principal = _name_text(result.initiator_name)
@@ -151,7 +174,8 @@ class _ServerContext(_Context):
 class _ClientContext(_Context):
     def __init__(self, credentials: Any, server: Any, ticket: Ticket | None = None) -> None:
         """The cache of a `ticket` lasts only as long as that object, so the context keeps it."""
-        super().__init__(credentials)
+        super().__init__()
+        self._credentials = credentials
         self.lifetime_s = 0
         """What remains of the life of the server's ticket, after a step."""
         self._ticket = ticket
@@ -178,23 +202,42 @@ class _ClientContext(_Context):
 class ServerKey:
     """The key of a server's principal. The keytab is read at each login, so a new key needs no restart."""
 
-    def __init__(self, keytab: str, principal: str) -> None:
+    def __init__(self, keytab: str, principal: str, warn: Callable[[str], object] = _logger.warning) -> None:
         """Raises KerberosError if the package is missing, or the keytab has no key of the principal."""
         gssapi = _gssapi()
-        _check_readable(keytab)
+        self._keytab = keytab
+        self._warn = warn
+        self._has_warned = False
+        self._content = _read_keytab(keytab)
+        """The keytab as it was when it last had keys."""
         principal = _with_host(principal)
         with _explained(f"The keytab {keytab} has no usable key of {principal}"):
-            self._credentials = gssapi.acquire_cred_from(
-                {b"keytab": _keytab_name(keytab)},
-                _principal_name(principal),
-                mechs=[gssapi.MechType.kerberos],
-                usage="accept",
-            ).creds
+            self._name = _principal_name(principal)
+            self._credentials = _accepting_credentials(keytab, self._name)
             name = gssapi.canonicalize_name(_principal_name(principal), gssapi.MechType.kerberos)
         self.realm: Final = _name_text(name).rpartition("@")[2]
 
     def new_context(self) -> SecurityContext:
-        return _ServerContext(self._credentials)
+        return _ServerContext(self)
+
+    @contextlib.contextmanager
+    def credentials(self) -> Iterator[Any]:
+        """Yields those for one ticket. As in Java, the former keys serve while the keytab is being written."""
+        content = _read_keytab(self._keytab)
+        if content == self._content or _has_any_key(self._keytab):
+            self._content = content
+            self._has_warned = False
+            yield self._credentials
+            return
+        if not self._has_warned:
+            self._has_warned = True
+            self._warn(
+                f"the keytab {self._keytab} is damaged. Replace it; its former keys do not outlast a restart"
+            )
+        with system.memory_file(self._content) as copy:
+            if not os.path.isfile(copy):  # It is a pipe, and the library opens a keytab several times.
+                raise KerberosError(f"the keytab {self._keytab} is damaged")
+            yield _accepting_credentials(copy, self._name)
 
 
 def _destroy_cache(name: bytes) -> None:
@@ -282,12 +325,14 @@ class ClientKey:
     principal: str | None = None
     server_principal: str | None = None
     """None stands for the service `zookeeper` on the server's host, whose name krb5.conf may have looked up."""
-    warn: Callable[[str], object] = logging.getLogger("quorate.kerberos").warning
+    warn: Callable[[str], object] = _logger.warning
     """Is told of a failed renewal, in another thread."""
 
     def check(self) -> None:
         """Raises KerberosError if the package is missing, or the keytab lacks the key. It does not ask the KDC."""
         _gssapi()
+        if any(ticket.is_valid for ticket in _TICKETS.of(self)):
+            return  # The keytab may be in the midst of its renewal, and is not needed now.
         if self.keytab is not None and self.principal is not None:
             ServerKey(self.keytab, self.principal)  # A login would only say that there is no ticket cache.
 

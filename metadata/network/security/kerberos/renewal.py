@@ -63,7 +63,12 @@ class RenewedTicket:
     @property
     def is_obsolete(self) -> bool:
         with self._changed:
-            return not self._users and self._valid_ticket() is None
+            return not self._users and not self.is_valid
+
+    @property
+    def is_valid(self) -> bool:
+        with self._changed:
+            return self._valid_ticket() is not None
 
     def add_user(self, user: User) -> None:
         """Has the ticket fetched and renewed, until the user is removed or collected."""
