@@ -90,7 +90,8 @@ _UNSUPPORTED_OPTIONS: Final = {
     "--add-config": "use `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
     "--delete-config": "use `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
     "--throttle": "set leader.replication.throttled.rate and follower.replication.throttled.rate with "
-    "`quorate configs alter --broker-defaults`, and the throttled replicas with `quorate configs alter --topic`",
+    "`quorate configs alter --broker ID`, and the throttled replicas with `quorate configs alter --topic`;\n"
+    "afterwards, remove them with `quorate partitions reassign verify --remove-throttles`",
     "--status": "use `quorate quorum status`",
     "--replication": "use `quorate quorum describe`",
     "--unregister": "stop the controller once it is not a voter any more, then run "
@@ -189,6 +190,8 @@ class AliasGroup(typer.core.TyperGroup):
             return [*rest, "--help"]
         if is_root:
             typed = (_script_name(first), *rest)
+            if _removes_throttles(typed):
+                typed = (*typed, "--remove-throttles")
             for phrase, words in _PHRASES.items():
                 if typed[: len(phrase)] == phrase:
                     return [*words, *typed[len(phrase) :]]
@@ -211,6 +214,13 @@ def wants_json(args: Sequence[str]) -> bool:
     """Whether --output is json, anywhere in a command line that could not be parsed."""
     found = [token.words for token in _tokens(args, dict.fromkeys(COMMON, True)) if token.name in _OUTPUT]
     return bool(found) and "".join(found[-1]).endswith("json")
+
+
+def _removes_throttles(typed: Sequence[str]) -> bool:
+    """Tells whether Kafka's tool removes throttles with this command line. Our own `verify` only names them."""
+    options = {token.name for token in _tokens(typed, {})}
+    is_verify = typed[0] == "kafka-reassign-partitions" and "--verify" in options
+    return is_verify and "--preserve-throttles" not in options
 
 
 def _missing_option_remedy(error: Any) -> str | None:

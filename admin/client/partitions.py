@@ -25,6 +25,14 @@ async def read_partitions(
     }
 
 
+async def require_topics(session: Session, topics: Iterable[str]) -> None:
+    """Raises: Refused: one of these topics does not exist, or may not be described."""
+    names = tuple(MetadataRequestTopic(name=name) for name in sorted(topics))
+    response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))
+    for topic in response.topics:
+        check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
+
+
 def by_topic(places: Iterable[Place]) -> dict[str, list[int]]:
     """Groups partitions as requests list them."""
     found: dict[str, list[int]] = {}

@@ -5,15 +5,16 @@ async with open_session(parse_servers(["localhost:9092"]), reporter=CollectedWar
 """
 
 import contextlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
+import trio
 
 from quorate.admin.errors import belongs_to_ensemble
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
 from quorate.library.cluster.access import Access
-from quorate.library.cluster.node_client import API_VERSIONS, CLIENT_ID, is_member
+from quorate.library.cluster.node_client import API_VERSIONS, CLIENT_ID, call_node, is_member
 from quorate.library.reporting import Reporter
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.network.addresses import Address
@@ -22,6 +23,8 @@ from quorate.metadata.network.connection import ClientSecurity, Plaintext
 from quorate.metadata.network.failures import CallFailed
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 
+_NODES_AT_ONCE: Final = 100
+_PER_NODE_MS: Final = 10_000
 _LEADERLESS: Final = (
     "knows no active controller, so this result may lack committed changes: after a restart, a controller shows only "
     "its last snapshot. Check `quorate quorum status`."
@@ -40,6 +43,23 @@ class Session(Access):
             raise
         except RequestRejected:
             return await self.read(DescribeClusterRequest()), False
+
+    async def ask_each(
+        self, nodes: Mapping[int, Address], request_for: Callable[[int], Any]
+    ) -> dict[int, Any]:
+        """Asks these nodes side by side, without retries. Returns the response or the `Failure` of each."""
+        options = attrs.evolve(self.request_options, timeout_ms=min(self.timeout_ms, _PER_NODE_MS))
+        responses: dict[int, Any] = dict.fromkeys(nodes)
+        limiter = trio.CapacityLimiter(_NODES_AT_ONCE)
+
+        async def ask(id: int) -> None:
+            async with limiter:
+                responses[id] = await call_node(nodes[id], request_for(id), options)
+
+        async with trio.open_nursery() as nursery:
+            for id in nodes:
+                nursery.start_soon(ask, id)
+        return responses
 
     async def refuse_ensemble(self) -> None:
         """Raises: Refused: the servers are members of a ZooKeeper ensemble. Silent ones are not refused."""

@@ -1,4 +1,4 @@
-"""`quorate partitions`: reassign (generate, execute, verify, cancel, list), elect-leaders.
+"""`quorate partitions`: rebalance, reassign (generate, execute, verify, cancel, list), elect-leaders.
 
 Options and files are those of kafka-reassign-partitions and kafka-leader-election. All requests go to the active
 controller, since a node that lags would report a reassignment as complete that has only begun.
@@ -7,9 +7,8 @@ controller, since a node that lags would report a reassignment as complete that 
 import enum
 import json
 import pathlib
-import random
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -18,10 +17,24 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.reach import DryRunOption, show_dry_run, show_reach
-from quorate.admin.client import elections, reach, running_brokers
-from quorate.admin.client.partitions import by_topic
-from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.client import elections, reach
+from quorate.admin.client.partitions import require_topics
+from quorate.admin.client.results import ItemError, check_items, error_document
+from quorate.admin.commands.rebalance import rebalance
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
+from quorate.admin.replicas import requests
+from quorate.admin.replicas.checks import partition_names, require_acceptable
+from quorate.admin.replicas.leftovers import Leftover, read_leftovers, remove_leftovers
+from quorate.admin.replicas.plan import plan_onto
+from quorate.admin.replicas.reading import (
+    Reading,
+    read_cluster,
+    read_replicas,
+    require_applied_configs,
+    shrinking_topics,
+    with_min_isr,
+)
+from quorate.admin.replicas.view import Move
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import (
     Assignments,
@@ -33,24 +46,16 @@ from quorate.admin.text.partition_files import (
 )
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
-from quorate.controller.handlers.placement import Candidate, Placer
-from quorate.metadata.errors import ErrorCode
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.protocol.cluster import (
-    MetadataRequest,
-    MetadataRequestTopic,
     MetadataResponsePartition,
-)
-from quorate.metadata.protocol.topics import (
-    AlterPartitionReassignmentsRequest,
-    ListPartitionReassignmentsRequest,
-    OngoingPartitionReassignment,
-    ReassignablePartition,
-    ReassignableTopic,
 )
 
 app = command_group("Reassign partitions and elect leaders.")
 reassign = command_group("Reassigns partitions to other brokers.")
 app.add_typer(reassign, name="reassign")
+app.command("rebalance")(rebalance)
 
 ReassignmentFile = Annotated[
     pathlib.Path,
@@ -68,6 +73,8 @@ class ElectionType(enum.StrEnum):
     PREFERRED = "preferred"
     UNCLEAN = "unclean"
 
+
+_Outcomes = Mapping[Place, tuple[ErrorCode, str | None]]
 
 _MAX_NAMES: Final = 20
 """Partitions named in one warning."""
@@ -97,33 +104,20 @@ async def generate(
         raise WrongUsage(
             "Invalid --broker-list.", why="it is empty", remedy="give broker ids, such as 101,102"
         )
-    current = await _current(session, read_topics(topics_to_move_json_file))
-    found, with_fenced = await session.brokers()
-    check_response("Could not list the brokers.", found.error_code, found.error_message)
-    racks = {one.broker_id: one.rack for one in found.brokers}
-    unknown = [id for id in wanted if id not in racks]
-    if unknown:
-        state = "not registered" if with_fenced else "fenced or not registered"
-        raise Refused(
-            "No assignment was generated.", why=f"these brokers are {state}: {', '.join(map(str, unknown))}"
+    topics = set(read_topics(topics_to_move_json_file))
+    await require_topics(session, topics)
+    reading = await read_cluster(session)
+    session.printer.warn(reading.doubts)
+    places = [(topic, index) for topic, index in reading.view.assignments if topic in topics]
+    moving = sorted(reading.replicas.ongoing.keys() & places)
+    if moving:
+        session.printer.warn(
+            [f"the proposal starts from the targets of the moves in progress: {partition_names(moving)}"]
         )
-    candidates = [
-        Candidate(id=id, rack=None if disable_rack_aware else racks[id], fenced=False) for id in wanted
-    ]
-    proposed: dict[Place, tuple[int, ...]] = {}
-    alike: dict[tuple[str, int], list[Place]] = defaultdict(list)
-    for one in sorted(current):
-        alike[one[0], len(current[one])].append(
-            one
-        )  # a topic's partitions may differ in their number of replicas
-    for (topic, factor), places in alike.items():
-        if factor > len(candidates):
-            raise Refused(
-                "No assignment was generated.",
-                why=f"topic {topic} has {factor} replicas, but --broker-list has {plural(len(candidates), 'broker')}",
-            )
-        spread = Placer(candidates).place(len(places), factor, random.Random())
-        proposed.update(zip(places, spread, strict=True))
+    moves = plan_onto(reading.view, topics, wanted, rack_aware=not disable_rack_aware)
+    current = {place: reading.replicas.origin(place) for place in places}
+    proposed = {place: reading.replicas.target(place) for place in places}
+    proposed |= {move.place: move.after for move in moves}
     now, then = assignments_document(current), assignments_document(proposed)
     session.printer.show(
         {"current": now, "proposed": then},
@@ -159,26 +153,24 @@ async def execute(
 ) -> None:
     """Starts a reassignment. Prints the current assignment, for a rollback."""
     wanted = read_assignments(reassignment_json_file)
-    ongoing = await _ongoing(session)
+    topics = {topic for topic, _ in wanted}
+    await require_topics(session, topics)
+    reading = await read_cluster(session, topics)
+    found, ongoing = reading.replicas.partitions, reading.replicas.ongoing
     if ongoing and not additional:
         raise Refused(
             "Nothing was changed.",
             why=f"{plural(len(ongoing), 'partition is', 'partitions are')} already being reassigned",
             remedy="wait for `quorate partitions reassign list` to be empty, or add --additional",
         )
-    found = await _described(session, {topic for topic, _ in wanted})
-    current = _replicas(found)
-    await _check_receivers(session, wanted, current, allow_rejected_configs)
+    current = {place: reading.replicas.origin(place) for place in wanted if place in found}
+    receivers = {id for place in current for id in wanted[place] if id not in current[place]}
+    await require_applied_configs(session, receivers, only_warns=allow_rejected_configs)
     if dry_run:
-        targets = [
-            f"move {topic}-{index} from {_ids(current.get((topic, index), ()))} to {_ids(replicas)}"
-            for (topic, index), replicas in sorted(wanted.items())
-        ]
-        warnings = dropped_replica_warnings(wanted, current, ongoing)
-        show_dry_run(session.printer, reach.Reach(targets=targets, warnings=warnings))
+        await _show_foreseen(session, reading, wanted, may_resize=not disallow_replication_factor_change)
         return
     errors = await _alter(session, wanted, may_resize=not disallow_replication_factor_change)
-    before = assignments_document({one: current[one] for one in wanted if one in current})
+    before = assignments_document(current)
     done = len(wanted) - len(_failed(errors))
     session.printer.show(
         {"previous": before, "partitions": _documents(errors)},
@@ -187,36 +179,76 @@ async def execute(
         f"\nStarted reassignment of {plural(done, 'partition')}.",
     )
     moving = {one: wanted[one] for one, (code, _) in errors.items() if code is ErrorCode.none}
-    session.printer.warn(offline_replica_warnings(moving, found))
-    session.printer.warn(dropped_replica_warnings(moving, current, ongoing))
+    session.printer.warn(await _move_warnings(session, reading, moving))
     check_items("moved", _failed(errors), len(wanted))
 
 
-async def _check_receivers(
-    session: CommandSession, wanted: Assignments, current: Assignments, is_allowed: bool
+def _moves(reading: Reading, wanted: Assignments) -> list[Move]:
+    return [
+        Move(topic=topic, partition=index, before=reading.replicas.origin((topic, index)), after=replicas)
+        for (topic, index), replicas in sorted(wanted.items())
+        if (topic, index) in reading.view.assignments
+    ]
+
+
+async def _show_foreseen(
+    session: CommandSession, reading: Reading, wanted: Assignments, *, may_resize: bool
 ) -> None:
-    """Raises: Refused: a broker that would get a new replica does not apply the cluster's configs."""
-    receivers = {
-        id for place in wanted.keys() & current.keys() for id in wanted[place] if id not in current[place]
-    }
-    found = await running_brokers.check_brokers(session, receivers)
-    session.printer.warn(found.unasked)
-    if found.rejections and not is_allowed:
-        raise Refused(
-            "Nothing was changed: a broker with another retention can delete messages on all replicas.",
-            why="\n".join(found.rejections),
-            remedy=f"{running_brokers.REMEDY}; or add --allow-rejected-configs",
-        )
-    session.printer.warn(found.rejections)
+    """Shows the moves, or refuses what the controller would reject. Its request has no way to only validate."""
+    moves = _moves(reading, wanted)
+    require_acceptable(reading.view, moves)
+    codes = dict.fromkeys(wanted, ErrorCode.unknown_topic_or_partition)
+    for move in moves:
+        is_allowed = may_resize or len(move.after) == len(reading.view.assignments[move.place])
+        codes[move.place] = ErrorCode.none if is_allowed else ErrorCode.invalid_replication_factor
+    check_items("accepted", _failed({place: (code, None) for place, code in codes.items()}), len(wanted))
+    targets = [
+        f"move {one.topic}-{one.partition} from {_ids(one.before)} to {_ids(one.after)}" for one in moves
+    ]
+    warnings = await _move_warnings(session, reading, wanted)
+    show_dry_run(session.printer, reach.Reach(targets=targets, warnings=warnings))
+
+
+async def _move_warnings(session: CommandSession, reading: Reading, moving: Assignments) -> list[str]:
+    warnings: list[str] = []
+    moves = _moves(reading, moving)
+    warnings.extend(offline_replica_warnings(moving, reading.replicas.partitions))
+    warnings.extend(dropped_replica_warnings(moving, {move.place: move.before for move in moves}))
+    receivers = {id for move in moves for id in move.receivers}
+    fenced = {id for id, broker in reading.view.brokers.items() if broker.fenced}
+    warnings.extend(
+        f"broker {id} is fenced: its new replicas wait until it runs" for id in sorted(fenced & receivers)
+    )
+    try:
+        view = await with_min_isr(session, reading, shrinking_topics(moves))
+    except (Refused, NoResponse) as error:
+        warnings.append(f"min.insync.replicas was not checked: {error}")
+        return warnings
+    short = [move.place for move in moves if len(move.after) < view.min_isr.get(move.topic, 1)]
+    if short:
+        warnings.append(f"{partition_names(short)} will have fewer replicas than min.insync.replicas")
+    return warnings
 
 
 @reassign.command("verify")
 @cluster_command
-async def verify(session: CommandSession, reassignment_json_file: ReassignmentFile) -> None:
+async def verify(
+    session: CommandSession,
+    reassignment_json_file: ReassignmentFile,
+    remove_throttles: Annotated[
+        bool,
+        typer.Option(
+            "--remove-throttles/--preserve-throttles",
+            help="Once no partition is moving, remove the throttles of these topics and of all brokers.",
+        ),
+    ] = False,
+) -> None:
     """Reports the progress of a reassignment. Exit code 10 until it is complete."""
     wanted = read_assignments(reassignment_json_file)
-    ongoing = await _ongoing(session)
-    current = await _current(session, {topic for topic, _ in wanted}, allow_absent=True)
+    topics = {topic for topic, _ in wanted}
+    read = await read_replicas(session, topics)
+    ongoing = read.ongoing
+    current = {place: partition.replica_nodes for place, partition in read.partitions.items()}
     documents, rows = [], []
     for (topic, partition), replicas in sorted(wanted.items()):
         found = current.get((topic, partition))
@@ -231,10 +263,51 @@ async def verify(session: CommandSession, reassignment_json_file: ReassignmentFi
             "replicas": None if found is None else list(found),
         })  # fmt: skip
         rows.append((f"{topic}-{partition}", state, None if found is None else _ids(found)))
-    session.printer.show({"partitions": documents}, Table(("PARTITION", "STATE", "REPLICAS"), rows))
+    throttles = await _throttles(session, topics)
+    removed = await remove_leftovers(session, throttles) if remove_throttles and not ongoing else []
+    session.printer.show(
+        {"partitions": documents, "throttles": [_throttle_document(one, removed) for one in throttles]},
+        Table(("PARTITION", "STATE", "REPLICAS"), rows),
+        *(f"Removed {throttle.key} of {throttle.owner}." for throttle in removed),
+    )
+    if ongoing.keys().isdisjoint(wanted):
+        session.printer.warn(_throttle_warnings([one for one in throttles if one not in removed]))
     left = sum(one["state"] != "complete" for one in documents)
     if left:
         raise Unhealthy(f"{left} of {len(wanted)} partitions are not reassigned yet.")
+
+
+async def _throttles(session: CommandSession, topics: Collection[str]) -> list[Leftover]:
+    """A login that may not read the throttles still gets the command's result."""
+    try:
+        return await read_leftovers(session, topics)
+    except (Refused, RequestRejected, NoResponse) as error:
+        session.printer.warn([f"could not read the throttles: {error}"])
+        return []
+
+
+def _throttle_document(throttle: Leftover, removed: Collection[Leftover]) -> dict[str, Any]:
+    return {
+        "type": throttle.kind.name.lower(),
+        "name": throttle.name,
+        "key": throttle.key,
+        "removed": throttle in removed,
+    }
+
+
+def _throttle_warnings(remaining: Sequence[Leftover]) -> list[str]:
+    owners = [*dict.fromkeys(throttle.owner for throttle in remaining if throttle.name)]
+    warnings = [
+        f"all brokers keep a default rate: `quorate configs alter --broker-defaults --delete-config {one.key}`"
+        for one in remaining
+        if not one.name
+    ]
+    if owners:
+        warnings.append(
+            f"a throttle remains on {_shortened(owners)}. Once no partition is moving, "
+            "`quorate partitions reassign verify --remove-throttles` removes it"
+        )
+    return warnings
 
 
 @reassign.command("cancel")
@@ -242,11 +315,12 @@ async def verify(session: CommandSession, reassignment_json_file: ReassignmentFi
 async def cancel(session: CommandSession, reassignment_json_file: ReassignmentFile) -> None:
     """Cancels reassignments and restores the original replicas."""
     wanted = read_assignments(reassignment_json_file)
-    ongoing = await _ongoing(session)
+    ongoing = await requests.read_reassignments(session)
     moving = {one: None for one in wanted if one in ongoing}
     errors = await _alter(session, moving) if moving else {}
     stopped = plural(len(moving) - len(_failed(errors)), "reassignment")
     session.printer.show({"partitions": _documents(errors)}, f"Cancelled {stopped}.")
+    session.printer.warn(_throttle_warnings(await _throttles(session, {topic for topic, _ in wanted})))
     check_items("cancelled", _failed(errors), len(moving))
 
 
@@ -254,7 +328,7 @@ async def cancel(session: CommandSession, reassignment_json_file: ReassignmentFi
 @cluster_command
 async def list_reassignments(session: CommandSession) -> None:
     """Lists reassignments in progress."""
-    ongoing = sorted((await _ongoing(session)).items())
+    ongoing = sorted((await requests.read_reassignments(session)).items())
     documents = [
         {
             "topic": topic,
@@ -341,63 +415,12 @@ async def elect_leaders(
     check_items("given a leader", errors, len(results))
 
 
-_Outcomes = Mapping[Place, tuple[ErrorCode, str | None]]
-
-
 async def _alter(
     session: CommandSession, wanted: Mapping[Place, tuple[int, ...] | None], *, may_resize: bool = True
 ) -> _Outcomes:
-    response = await session.write(
-        AlterPartitionReassignmentsRequest(
-            timeout_ms=session.timeout_ms,
-            allow_replication_factor_change=may_resize,
-            topics=tuple(
-                ReassignableTopic(
-                    name=topic,
-                    partitions=tuple(
-                        ReassignablePartition(partition_index=one, replicas=wanted[topic, one])
-                        for one in each
-                    ),
-                )
-                for topic, each in by_topic(wanted).items()
-            ),
-        )
-    )
-    check_response("Nothing was changed.", response.error_code, response.error_message)
-    return {
-        (topic.name, one.partition_index): (one.error_code, one.error_message)
-        for topic in response.responses
-        for one in topic.partitions
-    }
-
-
-async def _ongoing(session: CommandSession) -> dict[Place, OngoingPartitionReassignment]:
-    response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
-    check_response("Could not list the reassignments.", response.error_code, response.error_message)
-    return {(topic.name, one.partition_index): one for topic in response.topics for one in topic.partitions}
-
-
-async def _current(
-    session: CommandSession, topics: Iterable[str], *, allow_absent: bool = False
-) -> Assignments:
-    return _replicas(await _described(session, topics, allow_absent=allow_absent))
-
-
-async def _described(
-    session: CommandSession, topics: Iterable[str], *, allow_absent: bool = False
-) -> dict[Place, MetadataResponsePartition]:
-    names = tuple(MetadataRequestTopic(name=name) for name in sorted(topics))
-    response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))
-    for topic in response.topics:
-        if not allow_absent:
-            check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
-    return {
-        (topic.name or "", one.partition_index): one for topic in response.topics for one in topic.partitions
-    }
-
-
-def _replicas(found: Mapping[Place, MetadataResponsePartition]) -> Assignments:
-    return {place: one.replica_nodes for place, one in found.items()}
+    errors = await requests.reassign(session, wanted, may_resize=may_resize)
+    rejected = {place: (error.code, error.message) for place, error in errors.items()}
+    return {place: rejected.get(place, (ErrorCode.none, None)) for place in wanted}
 
 
 def offline_replica_warnings(
@@ -417,13 +440,11 @@ def offline_replica_warnings(
     ]
 
 
-def dropped_replica_warnings(
-    moving: Assignments, current: Assignments, ongoing: Mapping[Place, OngoingPartitionReassignment]
-) -> list[str]:
-    """A warning for each way in which the replication factor falls. Replicas that are being added do not count yet."""
+def dropped_replica_warnings(moving: Assignments, current: Assignments) -> list[str]:
+    """A warning for each way in which the replication factor falls."""
     lowered: dict[tuple[int, int], list[str]] = defaultdict(list)
     for one, replicas in sorted(moving.items()):
-        before = len(current.get(one, ())) - (len(ongoing[one].adding_replicas) if one in ongoing else 0)
+        before = len(current.get(one, ()))
         if len(replicas) < before:
             lowered[before, len(replicas)].append(f"{one[0]}-{one[1]}")
     return [

@@ -1,1 +1,13 @@
-"""Moving replicas: one view of the cluster, one planner, and the engine that carries out its plans."""
+"""Moving replicas, with the requests that every Kafka cluster serves.
+
+view, reading   what is known of a cluster, and how it is read
+disks           what only a broker can tell: its replicas, their sizes, its cordon
+plan, planner/  choose the moves; `checks` says what forbids one
+goals           a drain, a replication factor or a balance, as the engine sees them
+run             the engine: moves one batch after the other, resumes and cancels
+requests        lists, starts and cancels reassignments
+state           the file that says what the engine has changed and not yet undone
+throttle        the engine's throttles, beside those of others
+leftovers       the throttles that remain after a reassignment from a file
+emptiness       asks a drained broker what it still holds
+"""

@@ -1,4 +1,4 @@
-"""`quorate topics`: list, create, describe, alter (add partitions), delete; the options are those of kafka-topics."""
+"""`quorate topics`: list, create, describe, alter, delete; the options are those of kafka-topics."""
 
 from quorate.admin.cli.lazy import Entry, lazy_group
 
@@ -11,7 +11,7 @@ app = lazy_group(
             "topics.change:create_topics",
         ),
         Entry("describe", "Describes all topics, or the given ones.", "topics.describe:describe_topics"),
-        Entry("alter", "Adds partitions to topics.", "topics.change:alter_topics"),
+        Entry("alter", "Adds partitions, or changes the replication factor.", "topics.change:alter_topics"),
         Entry("delete", "Deletes topics and their data.", "topics.change:delete_topics"),
     ),
     help="List, create, describe, alter and delete topics.",

@@ -1,4 +1,4 @@
-"""`quorate topics create`, `alter` (add partitions) and `delete`."""
+"""`quorate topics create`, `alter` and `delete`."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -8,7 +8,8 @@ import typer
 
 from quorate.admin.cli import completion
 from quorate.admin.cli.command import CommandSession, cluster_command
-from quorate.admin.cli.options import ValidateOnly
+from quorate.admin.cli.move_options import MoveOptions
+from quorate.admin.cli.options import ValidateOnly, YesOption
 from quorate.admin.cli.reach import DryRunOption, show_reach
 from quorate.admin.cli.topic_names import ABSENT, IfExists, TopicsOption, literal, required
 from quorate.admin.client import reach
@@ -150,6 +151,7 @@ def _created_document(result: CreatableTopicResult, code: ErrorCode, *, existed:
 @cluster_command
 async def alter_topics(
     session: CommandSession,
+    *,
     topic: TopicsOption = None,
     partitions: Annotated[
         int | None,
@@ -158,12 +160,49 @@ async def alter_topics(
     replica_assignment: Annotated[
         str | None, typer.Option(metavar="ID:ID,…", help="Brokers of each added partition.")
     ] = None,
+    replication_factor: Annotated[
+        int | None,
+        typer.Option(metavar="N", min=1, max=32767, help="New number of replicas of each partition."),
+    ] = None,
+    options: MoveOptions,
+    yes: YesOption = False,
     if_exists: IfExists = False,
     validate_only: ValidateOnly = False,
 ) -> None:
-    """Adds partitions to topics. Configs are changed with `quorate configs alter`."""
+    """Adds partitions, or changes the replication factor. Configs are changed with `quorate configs alter`."""
+    if replication_factor is not None:
+        from quorate.admin.commands.topics.factor import change_factor  # `create` needs no planner
+
+        if partitions is not None or replica_assignment is not None:
+            raise WrongUsage(
+                "--replication-factor excludes --partitions and --replica-assignment.",
+                remedy="make one change after the other",
+            )
+        wanted = await literal(
+            session, f"alter --replication-factor {replication_factor}", topic, if_exists=if_exists
+        )
+        await change_factor(
+            session, wanted, replication_factor, options, if_exists=if_exists, dry_run=validate_only, yes=yes
+        )
+        return
     if partitions is None:
-        raise WrongUsage("No change given.", why="--partitions is not given")
+        raise WrongUsage("No change given.", why="neither --partitions nor --replication-factor is given")
+    if options != MoveOptions():
+        raise WrongUsage("The options for moving replicas need --replication-factor.")
+    await _add_partitions(
+        session, topic, partitions, replica_assignment, if_exists=if_exists, validate_only=validate_only
+    )
+
+
+async def _add_partitions(
+    session: CommandSession,
+    topic: list[str] | None,
+    partitions: int,
+    replica_assignment: str | None,
+    *,
+    if_exists: bool,
+    validate_only: bool,
+) -> None:
     wanted = await literal(session, f"alter --partitions {partitions}", topic, if_exists=if_exists)
     added = (
         None

@@ -9,19 +9,15 @@ import pytest
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.admin.commands.partitions import dropped_replica_warnings, offline_replica_warnings
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
-from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 from tests.e2e.conftest import started
 from tests.rigs.waiting import wait_until
 
 
 def test_a_lower_replication_factor_gets_a_warning_and_a_move_gets_none():
-    current = {("t", 0): (1, 2, 3), ("t", 1): (1, 2, 3), ("t", 2): (4, 1, 2)}
-    adding = OngoingPartitionReassignment(
-        partition_index=2, replicas=(4, 1, 2), adding_replicas=(4,), removing_replicas=(1,)
-    )
+    current = {("t", 0): (1, 2, 3), ("t", 1): (1, 2, 3), ("t", 2): (1, 2)}
     wanted = {("t", 0): (4,), ("t", 1): (4, 5, 6), ("t", 2): (5, 6)}
 
-    (warning,) = dropped_replica_warnings(wanted, current, {("t", 2): adding})
+    (warning,) = dropped_replica_warnings(wanted, current)
 
     assert warning.startswith("this drops replicas of t-0: 1 of 3 will remain")
 
@@ -125,3 +121,32 @@ def test_elect_leaders_splits_more_elections_than_one_request_may_have(run, tmp_
 
         assert run(*elect).out == "Elected 24 leaders; 0 needed no election.\n"
         assert run(*elect).out == "Elected 0 leaders; 0 needed no election.\n"
+
+
+@pytest.mark.e2e
+@pytest.mark.slow
+def test_plans_during_a_stuck_move_have_the_real_replication_factor(run, tmp_path):
+    plan, topics = tmp_path / "plan.json", tmp_path / "topics.json"
+    topics.write_text(json.dumps({"version": 1, "topics": [{"topic": "t"}]}))
+    with started(tmp_path / "cluster", ClusterSpec(controllers=1, brokers=2)) as cluster:
+
+        def ask(line):
+            where = ("--bootstrap", cluster["bootstrap_controllers"], "--output", "json", "--timeout", "60")
+            return run(*line.split(), *where).checked().json()
+
+        def execute(broker):
+            plan.write_text(
+                json.dumps(
+                    {"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [broker]}]}
+                )
+            )
+            return ask(f"partitions reassign execute --reassignment-json-file {plan} --additional")
+
+        ask("topics create --topic t --replica-assignment 101")
+        os.kill(next(one["pid"] for one in cluster["brokers"] if one["id"] == 102), signal.SIGTERM)
+        wait_until(lambda: ask("brokers list")["brokers"][1]["fenced"], "broker 102 is not fenced")
+        execute(102)
+        assert ask("partitions reassign list")["partitions"]
+        generated = ask(f"partitions reassign generate --topics-to-move-json-file {topics} --broker-list 101")
+        for assignment in (generated["current"], generated["proposed"], execute(101)["previous"]):
+            assert assignment["partitions"][0]["replicas"] == [101]

@@ -6,9 +6,10 @@ from typing import Any
 import pytest
 from trio.testing import MockClock
 
-from quorate.admin.drain.state import open_state
-from quorate.admin.drain.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS, RATES
 from quorate.admin.errors import Refused
+from quorate.admin.replicas.goals import Drain
+from quorate.admin.replicas.state import open_state
+from quorate.admin.replicas.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS, RATES
 from quorate.controller.handlers.reassignments import alter_partition_reassignments
 from quorate.metadata import system
 from quorate.metadata.configs.codes import ResourceType
@@ -19,8 +20,8 @@ from quorate.metadata.protocol.topics import (
     ReassignablePartition,
     ReassignableTopic,
 )
-from quorate.metadata.records import NO_LEADER, RemoveTopicRecord
-from tests.admin.drain.rig import Killed, LaggingCluster
+from quorate.metadata.records import RemoveTopicRecord
+from tests.admin.replicas.rig import Killed, LaggingCluster
 from tests.controller.cluster_state import ClusterState
 
 LEADER_RATE, FOLLOWER_RATE = RATES
@@ -202,7 +203,6 @@ async def test_a_broker_that_is_down_is_drained_and_loses_the_drains_rate(
     ("spoil", "reason"),
     [
         (lambda cluster: cluster.state.set_broker(3, fenced=True), "replication factor of 2 partitions"),
-        (lambda cluster: cluster.state.add_topic("c", [1], leader=NO_LEADER), "no leader to copy from"),
         (lambda cluster: reassign(cluster, "a", 1, (2, 1)), "already being reassigned"),
         (lambda cluster: (cluster.state.add_broker(4), reassign(cluster, "a", 1, (2, 4))), "--additional"),
     ],
@@ -224,11 +224,14 @@ async def test_a_state_file_serves_only_its_own_drain_and_one_command(
     when_reassigned(cluster, kill)
     with pytest.raises(Killed):
         await cluster.drain(1)
-    with pytest.raises(Refused, match="belongs to another drain"):
+    with pytest.raises(Refused, match="belongs to another command"):
         await cluster.drain(2)
-    with open_state(cluster.state_file, "cluster", [1]), pytest.raises(Refused, match="already running"):
+    with (
+        open_state(cluster.state_file, "cluster", Drain([1])),
+        pytest.raises(Refused, match="already running"),
+    ):
         await cluster.drain(1)
-    with pytest.raises(Refused, match="is a directory"), open_state(pathlib.Path(), "cluster", [1]):
+    with pytest.raises(Refused, match="is a directory"), open_state(pathlib.Path(), "cluster", Drain([1])):
         pass
     cluster.state_file.write_text("[]")
     with pytest.raises(Refused, match="not the state file of a drain"):

@@ -1,24 +1,29 @@
-"""A cluster for a drain: the controller's real handlers, behind brokers that lag and take their time to copy."""
+"""A cluster for moves: the controller's real handlers, behind brokers that lag and take their time to copy."""
 
 import pathlib
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
+from types import SimpleNamespace
 from typing import Any, cast
 
 import attrs
 
-from quorate.admin.drain.plan import Move
-from quorate.admin.drain.run import Brokers, Drain
-from quorate.admin.drain.state import open_state
+from quorate.admin.replicas.goals import Drain, Goal
+from quorate.admin.replicas.run import Mover
+from quorate.admin.replicas.state import open_state
+from quorate.admin.replicas.view import Move
+from quorate.controller.handlers import isr
 from quorate.controller.handlers.table import HANDLERS
+from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.protocol import cluster, configs, topics
+from quorate.metadata.protocol import cluster, configs, log_dirs, topics
 from quorate.metadata.records import ConfigRecord, PartitionChangeRecord
 from tests.controller.cluster_state import ClusterState, directory
 
+REPLICA_BYTES = 700
 _LAG = 2
 """Reads show the image of so many requests ago."""
 
@@ -29,7 +34,7 @@ class Killed(BaseException):
 
 @attrs.define
 class LaggingCluster:
-    """It stands for the session of a drain, for that session's client, and for its reporter."""
+    """It stands for the session of a command, for that session's client, and for its reporter."""
 
     state: ClusterState
     state_file: pathlib.Path
@@ -39,34 +44,44 @@ class LaggingCluster:
     after_request: Callable[[Any], None] = lambda _: None
     requests: int = 0
     warnings: list[str] = attrs.Factory(list)
+    hidden_topics: Collection[str] = ()
+    """The login may not describe these."""
+    shown: list[Any] = attrs.Factory(list)
     _images: deque[MetadataImage] = attrs.Factory(lambda: deque(maxlen=_LAG + 1))
     _polls: int = 0
 
     # ---- for tests -----------------------------------------------------------------------------------
 
     async def drain(self, broker: int, *, throttle: int | None = None, cancel: bool = False) -> list[Move]:
+        return await self.reach(Drain([broker]), throttle=throttle, cancel=cancel)
+
+    async def reach(self, goal: Goal, *, throttle: int | None = None, cancel: bool = False) -> list[Move]:
         """Does what the command does, in batches of two. The brokers have caught up since the last command."""
         self._images.clear()
-        drain = Drain(
+        mover = Mover(
             session=cast(Any, self),
             batch_size=2,
             is_rack_aware=True,
             allows_other_reassignments=False,
-            list_brokers=self._brokers,
+            goal=goal,
             check_receivers=self._accept_receivers,
             report=lambda _: None,
         )
-        with open_state(self.state_file, "cluster", [broker]) as file:
+        with open_state(self.state_file, "cluster", goal) as file:
             file.state.throttle = throttle or file.state.throttle
             if cancel:
-                return await drain.cancel(file)
-            return await drain.run(file, None)
+                return await mover.cancel(file)
+            return [*(await mover.run(file, None)).moves]
 
     def set_config(self, kind: ResourceType, name: str, key: str, value: str | None) -> None:
         self.state.replay([ConfigRecord(resource_type=int(kind), resource_name=name, name=key, value=value)])
 
     def configs(self) -> dict[tuple[int, str], dict[str, str]]:
         return {resource: dict(values) for resource, values in self.state.image.configs.resources()}
+
+    def cordon(self, broker: int) -> None:
+        registered = self.state.broker(broker)
+        self.state.replay(isr.cordon(self.state.context(), registered, registered.log_dirs).records)
 
     def moving(self) -> list[tuple[str, int]]:
         return [
@@ -76,7 +91,7 @@ class LaggingCluster:
             if partition.is_reassigning
         ]
 
-    # ---- for the drain -------------------------------------------------------------------------------
+    # ---- for the engine ------------------------------------------------------------------------------
 
     @property
     def client(self) -> "LaggingCluster":
@@ -85,6 +100,16 @@ class LaggingCluster:
     @property
     def reporter(self) -> "LaggingCluster":
         return self
+
+    @property
+    def printer(self) -> "LaggingCluster":
+        return self
+
+    def show(self, document: Any, *_text: object) -> None:
+        self.shown.append(document)
+
+    async def cluster_id(self) -> str:
+        return "cluster"
 
     def warn(self, warnings: Collection[str]) -> None:
         self.warnings += warnings
@@ -95,12 +120,17 @@ class LaggingCluster:
         return await self.write(request)
 
     async def write(self, request: Any) -> Any:
+        if request is API_VERSIONS:
+            level = SimpleNamespace(
+                name="metadata.version", max_version_level=self.state.image.features.metadata_version
+            )
+            return SimpleNamespace(finalized_features=[level])
         self.requests += 1
         self.before_request(request)
         self._images.append(self.state.image)
         match request:
             case cluster.MetadataRequest():
-                response = _metadata(self._images[0], request)
+                response = _metadata(self._images[0], request, self.hidden_topics)
             case configs.DescribeConfigsRequest():
                 results = tuple(_described(self._images[0], resource) for resource in request.resources)
                 response = configs.DescribeConfigsResponse(results=results)
@@ -114,13 +144,47 @@ class LaggingCluster:
     async def _accept_receivers(self, _receivers: Collection[int]) -> None:
         pass
 
-    async def _brokers(self) -> Brokers:
-        return {
-            broker.id: cluster.DescribeClusterBroker(
+    async def brokers(self) -> tuple[Any, bool]:
+        listed = tuple(
+            cluster.DescribeClusterBroker(
                 broker_id=broker.id, host="broker", port=broker.id, rack=broker.rack, is_fenced=broker.fenced
             )
             for broker in self.state.image.cluster.brokers.values()
-        }
+        )
+        return cluster.DescribeClusterResponse(cluster_id="cluster", brokers=listed), True
+
+    async def read(self, _request_for_controllers: cluster.DescribeClusterRequest) -> Any:
+        return cluster.DescribeClusterResponse(
+            cluster_id="cluster", error_code=ErrorCode.mismatched_endpoint_type
+        )
+
+    async def ask_each(
+        self, nodes: Mapping[int, Address], request_for: Callable[[int], Any]
+    ) -> dict[int, Any]:
+        return {id: await self._ask(id, request_for(id)) for id in nodes}
+
+    async def _ask(self, broker: int, request: Any) -> Any:
+        if request is API_VERSIONS:
+            produce = SimpleNamespace(api_key=0)
+            return SimpleNamespace(api_keys=[] if self.state.broker(broker).is_lightweight else [produce])
+        if not isinstance(request, log_dirs.DescribeLogDirsRequest):
+            return await self.write(request)
+        held = tuple(
+            log_dirs.DescribeLogDirsTopic(
+                name=topic.name,
+                partitions=(
+                    log_dirs.DescribeLogDirsPartition(
+                        partition_index=index, partition_size=REPLICA_BYTES, offset_lag=0
+                    ),
+                ),
+            )
+            for topic in self.state.image.topics
+            for index, partition in topic.partitions()
+            if broker in partition.replicas and request.topics is None
+        )
+        is_cordoned = self.state.broker(broker).is_fully_cordoned
+        found = log_dirs.DescribeLogDirsResult(log_dir="data", topics=held, is_cordoned=is_cordoned)
+        return log_dirs.DescribeLogDirsResponse(results=(found,))
 
     def _reassignments(self) -> Any:
         self._polls += 1
@@ -155,13 +219,18 @@ class LaggingCluster:
         self.state.replay([completed])
 
 
-def _metadata(image: MetadataImage, request: cluster.MetadataRequest) -> Any:
+def _metadata(image: MetadataImage, request: cluster.MetadataRequest, hidden: Collection[str]) -> Any:
     described = []
     for topic in image.topics:
+        if topic.name in hidden:
+            continue
         if request.topics is None or topic.name in [wanted.name for wanted in request.topics]:
             partitions = tuple(
                 cluster.MetadataResponsePartition(
-                    partition_index=index, leader_id=partition.leader, replica_nodes=partition.replicas
+                    partition_index=index,
+                    leader_id=partition.leader,
+                    replica_nodes=partition.replicas,
+                    isr_nodes=partition.isr,
                 )
                 for index, partition in topic.partitions()
             )

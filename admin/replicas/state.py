@@ -1,6 +1,6 @@
-"""The state file of a drain: what it has changed in the cluster and not yet undone.
+"""The state file of a command that moves replicas: what it has changed in the cluster and not yet undone.
 
-The cluster does not store who set a throttle. So each change is written here *before* it is made, and a drain that was
+The cluster does not store who set a throttle. So each change is written here *before* it is made, and a run that was
 killed at any moment can be resumed or cancelled without touching the throttles of others.
 """
 
@@ -13,8 +13,9 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.drain.plan import Move
 from quorate.admin.errors import Refused
+from quorate.admin.replicas.goals import Drain, Goal
+from quorate.admin.replicas.view import Move
 from quorate.metadata import system
 
 _VERSION: Final = 1
@@ -22,21 +23,21 @@ _VERSION: Final = 1
 
 @attrs.frozen(kw_only=True)
 class OwnRate:
-    """A rate that the drain has set on a broker."""
+    """A rate that the command has set on a broker."""
 
     broker: int
     key: str
     values: tuple[str, ...]
-    """Every value that the drain has given it, the newest last. Any other is somebody else's."""
+    """Every value that the command has given it, the newest last. Any other is somebody else's."""
     previous: str | None
-    """The broker's own value before the drain."""
+    """The broker's own value before the command."""
     ceiling: int | None
-    """The rate that applied before the drain: the broker's own, or that of all brokers."""
+    """The rate that applied before the command: the broker's own, or that of all brokers."""
 
 
 @attrs.frozen(kw_only=True)
 class OwnReplicas:
-    """The entries that the drain has added to a topic's list of throttled replicas."""
+    """The entries that the command has added to a topic's list of throttled replicas."""
 
     topic: str
     key: str
@@ -44,12 +45,14 @@ class OwnReplicas:
 
 
 @attrs.define(kw_only=True)
-class DrainState:
+class MoveState:
     """The content of the state file."""
 
     cluster_id: str | None
+    goal: str
+    """The title of the goal."""
     brokers: list[int]
-    """The brokers that are drained, in ascending order."""
+    """The brokers that are drained, in ascending order. Release 0.4.0 has these in place of `goal`."""
     receivers: list[int] | None = None
     """The brokers that may get replicas; None: all that run."""
     throttle: int | None = None
@@ -66,7 +69,7 @@ class DrainState:
 class StateFile:
     """A state, and the file that keeps it."""
 
-    def __init__(self, path: pathlib.Path, state: DrainState) -> None:
+    def __init__(self, path: pathlib.Path, state: MoveState) -> None:
         self.path: Final = path
         self.state: Final = state
 
@@ -86,18 +89,18 @@ class StateFile:
 
 
 @contextlib.contextmanager
-def open_state(path: pathlib.Path, cluster_id: str | None, brokers: list[int]) -> Iterator[StateFile]:
-    """Yields the state of an interrupted drain, or a new one. The file is removed once nothing is left to undo.
+def open_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> Iterator[StateFile]:
+    """Yields the state of an interrupted command, or a new one. The file is removed once nothing is left to undo.
 
     Raises:
-        Refused: the file is in use, unreadable, or of another drain.
+        Refused: the file is in use, unreadable, or of another command.
     """
     if path.is_dir():
         raise Refused(
             "The state file is a directory.", where=str(path), remedy="name a file with --state-file"
         )
     with _locked(path):
-        state = read_state(path, cluster_id, brokers)
+        state = read_state(path, cluster_id, goal)
         try:
             yield StateFile(path, state)
         finally:
@@ -105,38 +108,40 @@ def open_state(path: pathlib.Path, cluster_id: str | None, brokers: list[int]) -
                 path.unlink(missing_ok=True)
 
 
-def read_state(path: pathlib.Path, cluster_id: str | None, brokers: list[int]) -> DrainState:
+def read_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> MoveState:
     """Returns the state in the file, or a new one if there is no file.
 
     Raises:
-        Refused: the file is unreadable, or of another drain.
+        Refused: the file is unreadable, or of another command.
     """
     try:
         state = _parse(json.loads(path.read_text()))
     except FileNotFoundError:
-        return DrainState(cluster_id=cluster_id, brokers=brokers)
+        drained = sorted(goal.brokers) if isinstance(goal, Drain) else []
+        return MoveState(cluster_id=cluster_id, goal=goal.title, brokers=drained)
     except (ValueError, TypeError, KeyError) as error:
         raise Refused(
-            "This is not the state file of a drain.",
+            f"This is not the state file of a {goal.noun}.",
             where=str(path),
             why=f"{type(error).__name__}: {error}",
             remedy="name another file with --state-file",
         ) from error
-    if (state.cluster_id, state.brokers) != (cluster_id, brokers):
+    if (state.cluster_id, state.goal) != (cluster_id, goal.title):
         raise Refused(
-            "The state file belongs to another drain.",
+            "The state file belongs to another command.",
             where=str(path),
-            why=f"it is about the brokers {state.brokers} of cluster {state.cluster_id}",
-            remedy="finish or cancel that drain, or name another file with --state-file",
+            why=f"it is about {state.goal} in cluster {state.cluster_id}",
+            remedy="finish or cancel that one, or name another file with --state-file",
         )
     return state
 
 
-def _parse(document: Any) -> DrainState:
+def _parse(document: Any) -> MoveState:
     if document["version"] != _VERSION:
         raise ValueError(f"its version is {document['version']}, and only {_VERSION} is known")
-    return DrainState(
+    return MoveState(
         cluster_id=document["cluster_id"],
+        goal=document.get("goal") or Drain(document["brokers"]).title,
         brokers=document["brokers"],
         receivers=document["receivers"],
         throttle=document["throttle"],
@@ -166,7 +171,7 @@ def _locked(path: pathlib.Path) -> Iterator[None]:
     with lock:
         if not system.try_lock(lock.fileno(), shared=False):
             raise Refused(
-                "This drain is already running.",
+                "A command with this state file is already running.",
                 where=str(path),
                 remedy="wait for that command, or stop it first",
             )

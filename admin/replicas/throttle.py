@@ -3,13 +3,13 @@
 A throttle has two halves: a rate on each broker, and lists of the replicas that it applies to on each topic. As with
 kafka-reassign-partitions, all present replicas of a partition are throttled as leaders, and the new ones as followers.
 
-- A drain adds only the entries that a list lacks, and later removes only those. A list `*` stays as it is.
-- A broker has one rate for all throttled replicas. A drain never raises the rate of somebody else. It lowers a higher
+- A command adds only the entries that a list lacks, and later removes only those. A list `*` stays as it is.
+- A broker has one rate for all throttled replicas. A command never raises the rate of somebody else. It lowers a higher
   one, and puts it back at the end, unless it has been changed meanwhile.
-- A rate that is deleted meanwhile is set again: the end of another drain does that, and so does
+- A rate that is deleted meanwhile is set again: the end of another command does that, and so does
   `kafka-reassign-partitions --verify`. A rate that is changed meanwhile stays.
 
-After each change the drain waits until it reads that change back. Otherwise it could take its own removed throttle,
+After each change the command waits until it reads that change back. Otherwise it could take its own removed throttle,
 which a lagging broker still shows, for somebody else's.
 """
 
@@ -22,9 +22,9 @@ import trio
 
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
-from quorate.admin.drain.plan import Move
-from quorate.admin.drain.state import OwnRate, OwnReplicas, StateFile
 from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.replicas.state import OwnRate, OwnReplicas, StateFile
+from quorate.admin.replicas.view import Move
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
@@ -50,7 +50,7 @@ _Lists: TypeAlias = Mapping[tuple[str, str], set[str]]
 
 
 class Throttle:
-    """The throttles of one drain."""
+    """The throttles of one command."""
 
     def __init__(self, session: Session, file: StateFile) -> None:
         self._session = session
@@ -74,7 +74,7 @@ class Throttle:
             self._limited.add(broker)
 
     async def release_replicas(self) -> None:
-        """Removes the drain's entries from the topics. A list that has no others is deleted."""
+        """Removes the command's entries from the topics. A list that has no others is deleted."""
         own = self._state.replicas
         if not own:
             return
@@ -104,7 +104,7 @@ class Throttle:
         """Gives each broker the rates that it had before.
 
         Raises:
-            Refused: a broker that is down keeps a rate of the drain. The others have lost theirs.
+            Refused: a broker that is down keeps a rate of the command. The others have lost theirs.
         """
         for broker in sorted({rate.broker for rate in self._state.rates}):
             own = [rate for rate in self._state.rates if rate.broker == broker]
@@ -117,7 +117,7 @@ class Throttle:
         if self._state.rates:
             left = ", ".join(map(str, sorted({rate.broker for rate in self._state.rates})))
             raise Refused(
-                f"The drain's rate is still set on broker {left}. It slows nothing that the drain had throttled.",
+                f"The throttle's rate is still set on broker {left}. It slows no replica that has moved.",
                 why="one of Kafka's brokers changes only its own configs, and that broker is not running",
                 remedy=f"repeat the command when it runs; if it never will, delete {self._file.path}",
             )
@@ -172,7 +172,7 @@ class Throttle:
     async def _try_to_restore_blindly(self, broker: int, own: Iterable[OwnRate]) -> bool:
         """A broker that is down cannot be asked for its rates. A controller changes them all the same."""
         response = await self._session.write(
-            _rates_request(broker, {rate.key: rate.previous for rate in own})
+            configs_request(ResourceType.BROKER, str(broker), {rate.key: rate.previous for rate in own})
         )
         return all(result.error_code is ErrorCode.none for result in response.responses)
 
@@ -192,7 +192,9 @@ class Throttle:
 
     async def _set_rates(self, broker: int, values: Mapping[str, str | None]) -> None:
         response = await self._session.client.call_at(
-            self.addresses[broker], _rates_request(broker, values), self._session.timeout_ms
+            self.addresses[broker],
+            configs_request(ResourceType.BROKER, str(broker), values),
+            self._session.timeout_ms,
         )
         (result,) = response.responses
         check_response(
@@ -324,12 +326,13 @@ def _change(key: str, operation: AlterOperation, value: str | None = None) -> In
     return IncrementalAlterableConfig(name=key, config_operation=operation, value=value)
 
 
-def _rates_request(broker: int, values: Mapping[str, str | None]) -> IncrementalAlterConfigsRequest:
+def configs_request(
+    kind: ResourceType, name: str, values: Mapping[str, str | None]
+) -> IncrementalAlterConfigsRequest:
+    """Returns the request that sets these configs, and deletes those whose value is None."""
     configs = tuple(
         _change(key, AlterOperation.DELETE if value is None else AlterOperation.SET, value)
         for key, value in values.items()
     )
-    resource = IncrementalAlterConfigsResource(
-        resource_type=ResourceType.BROKER, resource_name=str(broker), configs=configs
-    )
+    resource = IncrementalAlterConfigsResource(resource_type=kind, resource_name=name, configs=configs)
     return IncrementalAlterConfigsRequest(resources=(resource,))

@@ -1,4 +1,4 @@
-"""The requests of a drain about partitions and reassignments.
+"""The requests about reassignments.
 
 One of Kafka's brokers answers Metadata from its own image, which may lag behind the controller's. It forwards the
 list of reassignments, so that list is never stale.
@@ -33,7 +33,7 @@ async def read_reassignments(session: Session) -> dict[Place, OngoingPartitionRe
 
 
 async def reassign(
-    session: Session, targets: Mapping[Place, tuple[int, ...] | None]
+    session: Session, targets: Mapping[Place, tuple[int, ...] | None], *, may_resize: bool = True
 ) -> dict[Place, ItemError]:
     """Starts reassignments, or cancels those whose target is None. Returns the errors of the rejected ones."""
     topics = tuple(
@@ -47,7 +47,9 @@ async def reassign(
         for topic, places in groupby(sorted(targets), key=itemgetter(0))
     )
     response = await session.write(
-        AlterPartitionReassignmentsRequest(timeout_ms=session.timeout_ms, topics=topics)
+        AlterPartitionReassignmentsRequest(
+            timeout_ms=session.timeout_ms, allow_replication_factor_change=may_resize, topics=topics
+        )
     )
     check_response("Could not change the reassignments.", response.error_code, response.error_message)
     return {

@@ -1,0 +1,223 @@
+"""The course of a command that moves replicas: plan, confirm, run or cancel, and print."""
+
+import contextlib
+import pathlib
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+import attrs
+
+from quorate.admin.cli.command import CommandSession
+from quorate.admin.cli.make_command import confirm
+from quorate.admin.cli.move_options import MoveOptions
+from quorate.admin.cli.output import announce
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.replicas.checks import partition_names
+from quorate.admin.replicas.goals import Goal
+from quorate.admin.replicas.reading import read_sizes, require_applied_configs
+from quorate.admin.replicas.run import Mover, Plan
+from quorate.admin.replicas.state import MoveState, StateFile, open_state, read_state
+from quorate.admin.replicas.view import Move
+from quorate.admin.text import parsing
+from quorate.admin.text.partition_files import Place
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
+
+
+@attrs.frozen(kw_only=True)
+class MoveCommand:
+    """One call of such a command."""
+
+    session: CommandSession
+    goal: Goal
+    options: MoveOptions
+    default_file: str
+    subject: Mapping[str, Any]
+    """The members of the JSON document that name the goal."""
+
+    @property
+    def path(self) -> pathlib.Path:
+        return self.options.state_file or pathlib.Path(self.default_file)
+
+    async def perform(self, success: str, *, dry_run: bool, yes: bool) -> None:
+        """Does all that the options ask for. `success` is the sentence for a goal that is reached."""
+        if dry_run:
+            await self.show_plan()
+        elif self.options.cancel:
+            await self.cancel()
+        else:
+            state, done = await self.move(yes=yes)
+            self.show_moved("complete", state, done, success)
+
+    async def show_plan(self) -> None:
+        if self.options.cancel:
+            raise WrongUsage("--dry-run and --cancel exclude each other.")
+        state = read_state(self.path, await self.session.cluster_id(), self.goal)
+        self._choose(state)
+        plan = await self._mover().plan(state)
+        unplanned = {move.place for move in state.batch} - {move.place for move in plan.moves}
+        begun = [move for move in state.batch if move.place in unplanned]
+        plan = attrs.evolve(plan, moves=[*begun, *plan.moves])
+        if plan.moves or not plan.leaderless:
+            sizes = await read_sizes(self.session, plan.moves)
+            document = self._document("planned", state, plan) | {"bytes": _bytes_to_copy(plan.moves, sizes)}
+            self.session.printer.show(document, *_plan_text(state, plan, sizes))
+        _refuse_leaderless(plan)
+
+    async def cancel(self) -> None:
+        with self._opened(await self.session.cluster_id()) as file:
+            if not self.path.exists():
+                raise Refused(
+                    f"There is no interrupted {self.goal.noun} to cancel.",
+                    where=str(self.path.absolute()),
+                    why="this state file does not exist",
+                    remedy="run the command in the directory where it ran before, or add its --state-file",
+                )
+            moves = await self._mover().cancel(file)
+        self.session.printer.show(
+            self._document("cancelled", file.state, Plan(moves=moves, leaderless=())),
+            f"Cancelled {plural(len(moves), 'reassignment')}. No throttle of the {self.goal.noun} is left.",
+        )
+
+    async def move(
+        self, *, yes: bool, once_confirmed: Callable[[], Awaitable[None]] | None = None
+    ) -> tuple[MoveState, Plan]:
+        """Starts or resumes the moves, and returns when all have ended.
+
+        Raises:
+            Refused: some partitions cannot move. The moves of the others have been made and printed.
+        """
+        mover = self._mover()
+        with self._opened(await self.session.cluster_id()) as file:
+            self._choose(file.state)
+            plan = None
+            if not file.state.has_changes:
+                plan = await mover.plan(file.state)
+                if plan.moves and not yes:
+                    sizes = await read_sizes(self.session, plan.moves)
+                    confirm(_plan_text(file.state, plan, sizes), "Move these replicas?")
+            if once_confirmed is not None:
+                await once_confirmed()
+            done = await mover.run(file, plan)
+        if done.leaderless and done.moves:
+            self.show_moved("incomplete", file.state, done, "Others cannot move.")
+        _refuse_leaderless(done)
+        return file.state, done
+
+    def show_moved(self, outcome: str, state: MoveState, done: Plan, verdict: str, **members: Any) -> None:
+        self.session.printer.show(
+            self._document(outcome, state, done) | members,
+            f"Moved {plural(len(done.moves), 'partition')}. {verdict}",
+        )
+
+    def _mover(self) -> Mover:
+        options = self.options
+        return Mover(
+            session=self.session,
+            goal=self.goal,
+            batch_size=options.batch_size,
+            is_rack_aware=not options.disable_rack_aware,
+            allows_other_reassignments=options.additional,
+            check_receivers=partial(
+                require_applied_configs, self.session, only_warns=options.allow_rejected_configs
+            ),
+            report=announce,
+        )
+
+    def _choose(self, state: MoveState) -> None:
+        """Applies --to and --throttle. Without them, a resumed command keeps what it had."""
+        if self.options.throttle is not None:
+            state.throttle = self.options.throttle
+        if self.options.to is not None:
+            state.receivers = sorted(set(parsing.broker_ids("--to", [self.options.to])))
+            if {*state.receivers} & {*state.brokers}:
+                raise WrongUsage("Invalid --to.", why="it names a broker that is to be drained")
+
+    @contextlib.contextmanager
+    def _opened(self, cluster_id: str | None) -> Iterator[StateFile]:
+        """Yields the state file. Says what is left if the block ends early, whether by an error or by Ctrl-C."""
+        with open_state(self.path, cluster_id, self.goal) as file:
+            try:
+                yield file
+            finally:
+                if file.state.has_changes:
+                    announce(
+                        f"The {self.goal.noun} is not finished: {plural(len(file.state.batch), 'partition')} may "
+                        "still be moving, and any throttle stays. Repeat the command to resume it, or add --cancel. "
+                        f"Both need {file.path.absolute()}."
+                    )
+
+    def _document(self, outcome: str, state: MoveState, plan: Plan) -> dict[str, Any]:
+        partitions = [
+            {
+                "topic": move.topic,
+                "partition": move.partition,
+                "previous": [*move.before],
+                "replicas": [*move.after],
+            }
+            for move in plan.moves
+        ]
+        return {
+            **self.subject,
+            "state": outcome,
+            "throttle": state.throttle,
+            "bytes": None,
+            "partitions": partitions,
+            "left": place_documents(plan.leaderless),
+        }
+
+
+def place_documents(places: Sequence[Place]) -> list[dict[str, Any]]:
+    return [{"topic": topic, "partition": partition} for topic, partition in places]
+
+
+def listed_ids(brokers: Sequence[int]) -> str:
+    return ",".join(map(str, brokers))
+
+
+def _refuse_leaderless(plan: Plan) -> None:
+    if plan.leaderless:
+        raise Refused(
+            f"{plural(len(plan.leaderless), 'partition has', 'partitions have')} no leader to copy from.",
+            where=partition_names(plan.leaderless),
+            remedy="start a broker that has an in-sync replica, and repeat the command. If all of those are lost, "
+            "see docs/moving-replicas.md#a-broker-that-is-lost",
+        )
+
+
+def _bytes_to_copy(moves: Sequence[Move], sizes: Mapping[Place, int]) -> int | None:
+    """Returns None unless all sizes are known."""
+    copied = [move for move in moves if move.receivers]
+    if any(move.place not in sizes for move in copied):
+        return None
+    return sum(sizes[move.place] * len(move.receivers) for move in copied)
+
+
+def _plan_text(state: MoveState, plan: Plan, sizes: Mapping[Place, int]) -> list[str | Table]:
+    moves = plan.moves
+    rows = [
+        (
+            f"{move.topic}-{move.partition}",
+            listed_ids(move.before),
+            listed_ids(move.after),
+            _bytes_to_copy([move], sizes),
+        )
+        for move in moves
+    ]
+    text: list[str | Table] = [Table(("PARTITION", "REPLICAS", "NEW REPLICAS", "BYTES TO COPY"), rows)]
+    gains = Counter(broker for move in moves for broker in move.receivers)
+    losses = Counter(broker for move in moves for broker in move.before if broker not in move.after)
+    for verb, counts in (("gets", gains), ("loses", losses)):
+        text += [f"Broker {id} {verb} {plural(count, 'replica')}." for id, count in sorted(counts.items())]
+    if plan.leaderless:
+        text.append(f"These have no leader, and stay: {partition_names(plan.leaderless)}.")
+    total = _bytes_to_copy(moves, sizes)
+    amount = "" if total is None else f" and {plural(total, 'byte')} to copy"
+    speed = (
+        "without a throttle"
+        if state.throttle is None
+        else f"at {state.throttle:,} bytes per second and broker"
+    )
+    return [*text, f"{plural(len(moves), 'partition')} to move{amount}, {speed}."]

@@ -1,0 +1,46 @@
+"""The brokers of a running cluster."""
+
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.protocol.cluster import DescribeClusterBroker, DescribeClusterRequest
+
+_CONTROLLERS: Final = 2
+"""DescribeCluster's endpoint type (KIP-919)."""
+
+
+@attrs.frozen(kw_only=True)
+class BrokerList:
+    """The registered brokers, in the order of their ids."""
+
+    by_id: Mapping[int, DescribeClusterBroker]
+    has_fenced: bool
+    """Whether fenced brokers are listed. Kafka 3.9 leaves them out."""
+
+    @property
+    def running(self) -> dict[int, Address]:
+        return {id: Address(one.host, one.port) for id, one in self.by_id.items() if not one.is_fenced}
+
+    @property
+    def running_with_data(self) -> dict[int, Address]:
+        """The running brokers, except those that are known to be lightweight."""
+        return {id: address for id, address in self.running.items() if self.by_id[id].kind != "lightweight"}
+
+
+async def read_brokers(session: Session) -> BrokerList:
+    """A controller lists itself as a broker for clients that ask for brokers; here it is left out. It is recognized by
+    id and address: a broker may have the id of a present or past controller."""
+    response, has_fenced = await session.brokers()
+    check_response("Could not list the brokers.", response.error_code, response.error_message)
+    controllers = await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))
+    # None from a broker, which rejects this request.
+    others = {(one.broker_id, one.host, one.port) for one in controllers.brokers}
+    by_id = {
+        one.broker_id: one for one in response.brokers if (one.broker_id, one.host, one.port) not in others
+    }
+    return BrokerList(by_id=dict(sorted(by_id.items())), has_fenced=has_fenced)

@@ -1,0 +1,182 @@
+"""`quorate brokers drain`."""
+
+import sys
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Annotated, Final
+
+import typer
+
+from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.move_options import MoveOptions, PlanOnly
+from quorate.admin.cli.moving import MoveCommand, listed_ids, place_documents
+from quorate.admin.cli.options import YesOption
+from quorate.admin.cli.output import announce
+from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.partitions import read_partitions
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.replicas import disks
+from quorate.admin.replicas.checks import partition_names
+from quorate.admin.replicas.emptiness import read_remains, wait_until_empty
+from quorate.admin.replicas.goals import Drain
+from quorate.admin.replicas.run import Plan
+from quorate.admin.replicas.state import MoveState
+from quorate.admin.text import parsing
+from quorate.admin.text.partition_files import Place
+from quorate.admin.text.wording import plural
+from quorate.metadata.network.addresses import Address
+
+_KEEP_RUNNING: Final = "do not stop the broker yet. Repeat the command"
+
+
+@cluster_command
+async def drain_brokers(
+    session: CommandSession,
+    id: Annotated[
+        list[str],
+        typer.Option("--id", "-i", metavar="ID", help="Broker to empty; comma-separated or repeated."),
+    ],
+    options: MoveOptions,
+    cordon: Annotated[
+        bool, typer.Option("--cordon", help="Cordon the broker first, so that it gets no new replicas.")
+    ] = False,
+    dry_run: PlanOnly = False,
+    yes: YesOption = False,
+) -> None:
+    """Moves all replicas off brokers. Repeat it to resume an interrupted drain."""
+    drained = sorted(set(parsing.broker_ids("--id", id)))
+    if not drained:
+        raise WrongUsage("Invalid --id.", why="it is empty", remedy="give broker ids, such as 101,102")
+    await drain(session, drained, options, cordon=cordon, dry_run=dry_run, yes=yes)
+
+
+async def drain(
+    session: CommandSession,
+    drained: Sequence[int],
+    options: MoveOptions,
+    *,
+    cordon: bool,
+    dry_run: bool,
+    yes: bool,
+) -> None:
+    command = MoveCommand(
+        session=session,
+        goal=Drain(drained),
+        options=options,
+        default_file=f"drain-{'-'.join(map(str, drained))}.json",
+        subject={"brokers": drained, "confirmed": False},
+    )
+    brokers = await read_brokers(session)
+    cordons = await _read_cordons(session, brokers, drained)
+    if options.cancel and not dry_run:
+        await command.cancel()
+        session.printer.warn(
+            f"broker {one} stays cordoned. {_lifting(one)}" for one in cordons if cordons[one]
+        )
+        return
+    if not command.path.exists():
+        await _require_known(session, brokers, drained)
+    if cordon:
+        await _require_cordons(session, [one for one in drained if one not in cordons])
+    uncordoned = {one: brokers.running[one] for one in cordons if not cordons[one]}
+    offer = partial(_offer_cordon, session, uncordoned, is_wanted=cordon, dry_run=dry_run, yes=yes)
+    if dry_run:
+        await offer()
+        await command.show_plan()
+        _refuse_hidden((await read_remains(session, drained)).hidden)
+    else:
+        state, done = await command.move(yes=yes, once_confirmed=offer)
+        await _show_end(command, state, done)
+
+
+async def _require_known(session: CommandSession, brokers: BrokerList, drained: Sequence[int]) -> None:
+    """Refuses an id that the cluster does not know, because a typing error must not look like an empty broker."""
+    unknown = {*drained} - brokers.by_id.keys()
+    if unknown:
+        partitions = await read_partitions(session)
+        unknown -= {broker for partition in partitions.values() for broker in partition.replica_nodes}
+    if unknown:
+        raise Refused(
+            f"Broker {listed_ids(sorted(unknown))} is not listed by the cluster, and holds no replica.",
+            remedy="check the id with `quorate brokers list`",
+        )
+
+
+async def _read_cordons(
+    session: CommandSession, brokers: BrokerList, drained: Sequence[int]
+) -> dict[int, bool]:
+    """Returns whether each drained broker is cordoned. Those that cannot be cordoned now are left out."""
+    running = {id: address for id, address in brokers.running_with_data.items() if id in drained}
+    found = await disks.read_cordons(session, running)
+    return {id: told.is_cordoned for id, told in found.items() if told.is_cordoned is not None}
+
+
+async def _require_cordons(session: CommandSession, unable: Sequence[int]) -> None:
+    if not await disks.has_cordons(session):
+        raise Refused(
+            "This cluster has no cordons.",
+            why="they need metadata.version 4.3-IV0",
+            remedy="leave out --cordon, and stop the broker soon after the drain",
+        )
+    session.printer.warn(
+        f"broker {id} cannot be cordoned: it is lightweight, or does not respond" for id in unable
+    )
+
+
+async def _offer_cordon(
+    session: CommandSession, brokers: Mapping[int, Address], *, is_wanted: bool, dry_run: bool, yes: bool
+) -> None:
+    if not brokers:
+        return
+    risk = f"New topics can still put replicas on broker {listed_ids([*brokers])}."
+    if not is_wanted:
+        if dry_run or yes or not sys.stdin.isatty():
+            announce(f"{risk} --cordon prevents that.")
+            return
+        if not typer.confirm(f"{risk} Cordon it?", err=True):
+            return
+    for broker, address in brokers.items():
+        await disks.cordon(session, broker, address, validate_only=dry_run)
+        announce(
+            f"Would cordon broker {broker}." if dry_run else f"Cordoned broker {broker}. {_lifting(broker)}"
+        )
+
+
+def _lifting(broker: int) -> str:
+    return f"To lift that, run `quorate configs alter --broker {broker} --delete-config {disks.CORDON}`."
+
+
+async def _show_end(command: MoveCommand, state: MoveState, done: Plan) -> None:
+    """Calls the brokers empty only if they say so themselves."""
+    brokers = f"broker {listed_ids(state.brokers)}"
+    remains = await wait_until_empty(command.session, state.brokers)
+    command.session.printer.warn(
+        f"broker {id} could not confirm that it is empty: {why}"
+        for id, why in sorted(remains.unconfirmed.items())
+    )
+    if remains.held:
+        verdict = f"{plural(len(remains.held), 'replica is', 'replicas are')} still on {brokers}."
+        command.show_moved("incomplete", state, done, verdict, left=place_documents(remains.held))
+        _refuse_hidden(remains.hidden)
+        raise Refused(
+            "The broker is not empty.",
+            where=partition_names(remains.held),
+            why="these replicas are new, or the broker has not yet learnt that they have moved",
+            remedy=_KEEP_RUNNING,
+        )
+    if remains.unconfirmed:
+        command.show_moved(
+            "drained", state, done, f"No topic that you may describe has a replica on {brokers}."
+        )
+    else:
+        command.show_moved("drained", state, done, f"No replica is left on {brokers}.", confirmed=True)
+
+
+def _refuse_hidden(hidden: Sequence[Place]) -> None:
+    if hidden:
+        raise Refused(
+            f"The drain cannot move {plural(len(hidden), 'replica')} that the broker holds.",
+            where=partition_names(hidden),
+            why="this login may not describe the topic, or the topic has been deleted",
+            remedy=f"{_KEEP_RUNNING} with a login that has DESCRIBE on all topics",
+        )

@@ -1,0 +1,33 @@
+"""`quorate partitions rebalance`."""
+
+from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.move_options import MoveOptions, PlanOnly
+from quorate.admin.cli.moving import MoveCommand
+from quorate.admin.cli.options import YesOption
+from quorate.admin.cli.topic_names import TopicsOption, required
+from quorate.admin.client.partitions import require_topics
+from quorate.admin.replicas.goals import Rebalance
+
+
+@cluster_command
+async def rebalance(
+    session: CommandSession,
+    *,
+    topic: TopicsOption = None,
+    options: MoveOptions,
+    dry_run: PlanOnly = False,
+    yes: YesOption = False,
+) -> None:
+    """Spreads the replicas of all or the given topics over racks and brokers. Repeat it to resume."""
+    topics = frozenset(required(topic)) if topic else None
+    command = MoveCommand(
+        session=session,
+        goal=Rebalance(topics),
+        options=options,
+        default_file="rebalance-state.json",
+        subject={},
+    )
+    # A topic that was deleted during the move must not keep the throttle from being removed.
+    if topics is not None and not command.path.exists():
+        await require_topics(session, topics)
+    await command.perform("Nothing is left to move.", dry_run=dry_run, yes=yes)

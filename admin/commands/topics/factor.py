@@ -1,0 +1,45 @@
+"""`quorate topics alter --replication-factor`."""
+
+from collections.abc import Sequence
+from typing import Final
+from urllib.parse import quote
+
+from quorate.admin.cli.command import CommandSession
+from quorate.admin.cli.move_options import MoveOptions
+from quorate.admin.cli.moving import MoveCommand
+from quorate.admin.client.partitions import read_partitions, require_topics
+from quorate.admin.replicas.goals import Factor
+from quorate.admin.text.wording import plural
+
+_LONGEST_NAME: Final = 200
+"""The name of a topic can be too long for that of a file."""
+
+
+async def change_factor(
+    session: CommandSession,
+    topics: Sequence[str],
+    factor: int,
+    options: MoveOptions,
+    *,
+    if_exists: bool,
+    dry_run: bool,
+    yes: bool,
+) -> None:
+    present = {topic for topic, _ in await read_partitions(session, topics)}
+    first = quote(min(topics, default=""), safe="")
+    command = MoveCommand(
+        session=session,
+        goal=Factor(frozenset(topics), factor),
+        options=options,
+        default_file=f"factor-{first[:_LONGEST_NAME]}.json",
+        subject={
+            "topics": [{"name": topic, "existed": topic in present} for topic in topics],
+            "replication_factor": factor,
+        },
+    )
+    # A topic that was deleted during the move must not keep the throttle from being removed.
+    if not if_exists and not command.path.exists():
+        await require_topics(session, topics)
+    replicas = f"has {plural(factor, 'replica')} of each partition"
+    results = [f"Topic {topic} {replicas if topic in present else 'does not exist'}." for topic in topics]
+    await command.perform("\n".join(results), dry_run=dry_run, yes=yes)

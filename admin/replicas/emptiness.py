@@ -1,0 +1,52 @@
+"""Asks drained brokers what they still hold. Metadata leaves out the topics that the login may not describe."""
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from quorate.admin.client.brokers import read_brokers
+from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.session import Session
+from quorate.admin.replicas.disks import read_disks
+from quorate.admin.text.partition_files import Place
+
+_LOOK_AGAIN_S: Final = 0.25
+_DELETION_S: Final = 5.0
+"""The replica of a topic that was just deleted looks like a hidden one for a moment."""
+
+
+@attrs.frozen(kw_only=True)
+class Remains:
+    """What some brokers say that they hold."""
+
+    held: Sequence[Place]
+    hidden: Sequence[Place]
+    """Those of `held` that Metadata does not show."""
+    unconfirmed: Mapping[int, str]
+    """The brokers that may hold more, each with the reason."""
+
+
+async def read_remains(session: Session, drained: Collection[int]) -> Remains:
+    brokers = await read_brokers(session)
+    asked = {id: address for id, address in brokers.running_with_data.items() if id in drained}
+    disks = await read_disks(session, asked, with_replicas=True)
+    unconfirmed = {id: found.gap for id, found in disks.items() if found.gap is not None}
+    for id in {*drained} - asked.keys():
+        is_running = id in brokers.running
+        unconfirmed[id] = "a lightweight broker stores no replicas" if is_running else "it is not running"
+    held = sorted({place for found in disks.values() for place in found.sizes})
+    shown = await read_partitions(session) if held else {}
+    return Remains(held=held, hidden=[place for place in held if place not in shown], unconfirmed=unconfirmed)
+
+
+async def wait_until_empty(session: Session, drained: Collection[int]) -> Remains:
+    """Returns what remains when the brokers have had the time to drop the replicas that have moved."""
+    started_s = trio.current_time()
+    while True:
+        remains = await read_remains(session, drained)
+        patience_s = _DELETION_S if remains.held == remains.hidden else session.timeout_ms / 1000
+        if not remains.held or trio.current_time() >= started_s + patience_s:
+            return remains
+        await trio.sleep(_LOOK_AGAIN_S)

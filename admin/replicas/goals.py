@@ -1,0 +1,109 @@
+"""What the engine can be asked to reach: a drain, a replication factor, or a balance (pure)."""
+
+import abc
+from collections.abc import Collection, Sequence
+from typing import ClassVar
+
+import attrs
+
+from quorate.admin.replicas.checks import partition_names, refill_warnings
+from quorate.admin.replicas.plan import plan_drain, plan_factor, plan_rebalance
+from quorate.admin.replicas.view import Move, View
+from quorate.metadata.records import NO_LEADER
+
+
+class Goal(abc.ABC):
+    """A state of the cluster. It is reached when its plan has no moves."""
+
+    noun: ClassVar[str]
+    elects_leaders: ClassVar[bool] = False
+
+    @property
+    @abc.abstractmethod
+    def title(self) -> str:
+        """Tells this goal from all others. State files have it, so its wording must stay."""
+
+    @abc.abstractmethod
+    def plan(self, view: View, receivers: Collection[int] | None) -> list[Move]:
+        """Raises: Refused: the goal cannot be reached."""
+
+    @abc.abstractmethod
+    def demands_change(self, topic: str, replicas: Sequence[int]) -> bool:
+        """Tells whether the goal is missed for as long as a partition has these replicas."""
+
+    def shrinking_topics(self, view: View) -> set[str]:
+        return set()
+
+    def warnings(self, view: View, moves: Sequence[Move], receivers: Collection[int] | None) -> list[str]:
+        return []
+
+
+@attrs.frozen
+class Drain(Goal):
+    """These brokers have no replica."""
+
+    noun: ClassVar[str] = "drain"
+    brokers: Sequence[int]
+
+    @property
+    def title(self) -> str:
+        return f"the drain of broker {','.join(map(str, sorted(self.brokers)))}"
+
+    def plan(self, view: View, receivers: Collection[int] | None) -> list[Move]:
+        return plan_drain(view, self.brokers, to=receivers)
+
+    def demands_change(self, topic: str, replicas: Sequence[int]) -> bool:
+        return any(broker in self.brokers for broker in replicas)
+
+    def warnings(self, view: View, moves: Sequence[Move], receivers: Collection[int] | None) -> list[str]:
+        return refill_warnings(moves, view.assignments) if receivers is None else []
+
+
+@attrs.frozen
+class Factor(Goal):
+    """Each partition of these topics has so many replicas."""
+
+    noun: ClassVar[str] = "change of the replication factor"
+    topics: frozenset[str]
+    factor: int
+
+    @property
+    def title(self) -> str:
+        return f"the replication factor {self.factor} for {','.join(sorted(self.topics))}"
+
+    def plan(self, view: View, receivers: Collection[int] | None) -> list[Move]:
+        return plan_factor(view, self.topics, self.factor, to=receivers)
+
+    def demands_change(self, topic: str, replicas: Sequence[int]) -> bool:
+        return topic in self.topics and len(replicas) != self.factor
+
+    def shrinking_topics(self, view: View) -> set[str]:
+        larger = {topic for (topic, _), replicas in view.assignments.items() if len(replicas) > self.factor}
+        return larger & self.topics
+
+
+@attrs.frozen
+class Rebalance(Goal):
+    """The replicas of these topics, or of all, are spread evenly."""
+
+    noun: ClassVar[str] = "rebalance"
+    elects_leaders: ClassVar[bool] = True
+    topics: frozenset[str] | None
+
+    @property
+    def title(self) -> str:
+        return f"the rebalance of {'all topics' if self.topics is None else ','.join(sorted(self.topics))}"
+
+    def plan(self, view: View, receivers: Collection[int] | None) -> list[Move]:
+        return plan_rebalance(view, self.topics, to=receivers)
+
+    def demands_change(self, topic: str, replicas: Sequence[int]) -> bool:
+        return False
+
+    def warnings(self, view: View, moves: Sequence[Move], receivers: Collection[int] | None) -> list[str]:
+        idle = sorted(view.brokers.keys() - view.receivers)
+        found = [f"broker {id} can take no replicas now, and is left out of the balance" for id in idle]
+        offline = sorted(place for place in view.assignments if view.leader(place) == NO_LEADER)
+        if offline:
+            found.append(f"partitions without a leader stay where they are: {partition_names(offline)}")
+        return found

@@ -1,0 +1,91 @@
+"""The throttles that remain after a reassignment from a file, whoever has set them."""
+
+from collections.abc import Collection, Sequence
+from itertools import groupby
+from typing import Any, Final
+
+import attrs
+
+from quorate.admin.client.brokers import read_brokers
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.admin.replicas.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS, RATES, configs_request
+from quorate.metadata.configs.codes import ConfigSource, ResourceType
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+
+_KEYS: Final = {
+    ResourceType.TOPIC: (LEADER_REPLICAS, FOLLOWER_REPLICAS),
+    ResourceType.BROKER: (*RATES, "replica.alter.log.dirs.io.max.bytes.per.second"),
+}
+_SOURCES: Final = (ConfigSource.TOPIC, ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
+
+
+@attrs.frozen(kw_only=True, order=True)
+class Leftover:
+    """One config of a throttle."""
+
+    kind: ResourceType
+    name: str
+    """It is empty for the default of all brokers."""
+    key: str
+
+    @property
+    def owner(self) -> str:
+        return f"{self.kind.name.lower()} {self.name}" if self.name else "all brokers"
+
+
+async def read_leftovers(session: Session, topics: Collection[str]) -> list[Leftover]:
+    """Returns the throttles of these topics and of the running brokers. It warns of what it cannot read."""
+    found = _leftovers(session, await session.write(_request(ResourceType.TOPIC, topics)))
+    running = (await read_brokers(session)).running
+    responses = await session.ask_each(running, lambda id: _request(ResourceType.BROKER, [str(id)]))
+    for broker, response in responses.items():
+        if isinstance(response, Failure):
+            session.reporter.warn([f"could not read the throttle of broker {broker}: {response.text}"])
+        else:
+            found |= _leftovers(session, response)
+    return sorted(found)
+
+
+async def remove_leftovers(session: Session, leftovers: Sequence[Leftover]) -> list[Leftover]:
+    """Returns those that it has removed. Like Kafka's tool, it keeps the default of all brokers."""
+    running = (await read_brokers(session)).running
+    removable = [leftover for leftover in leftovers if leftover.name]
+    for (kind, name, owner), group in groupby(removable, key=lambda one: (one.kind, one.name, one.owner)):
+        request = configs_request(kind, name, {leftover.key: None for leftover in group})
+        if kind is ResourceType.BROKER and int(name) in running:
+            response = await session.client.call_at(running[int(name)], request, session.timeout_ms)
+        else:
+            response = await session.write(request)
+        (result,) = response.responses
+        check_response(f"Could not remove the throttle of {owner}.", result.error_code, result.error_message)
+    return removable
+
+
+def _request(kind: ResourceType, names: Collection[str]) -> DescribeConfigsRequest:
+    return DescribeConfigsRequest(
+        resources=tuple(
+            DescribeConfigsResource(resource_type=kind, resource_name=name, configuration_keys=_KEYS[kind])
+            for name in sorted(names)
+        )
+    )
+
+
+def _leftovers(session: Session, response: Any) -> set[Leftover]:
+    found = set[Leftover]()
+    for result in response.results:
+        kind = ResourceType(result.resource_type)
+        if result.error_code not in (ErrorCode.none, ErrorCode.unknown_topic_or_partition):
+            owner = f"{kind.name.lower()} {result.resource_name}"
+            session.reporter.warn(
+                [f"could not read the throttle of {owner}: {result.error_code.name.upper()}"]
+            )
+        for config in result.configs:
+            if config.config_source in _SOURCES:
+                is_default = config.config_source == ConfigSource.DYNAMIC_DEFAULT_BROKER
+                found.add(
+                    Leftover(kind=kind, name="" if is_default else result.resource_name, key=config.name)
+                )
+    return found

@@ -1,0 +1,185 @@
+"""Reads the view of a running cluster, for every command that moves replicas."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final
+
+import attrs
+
+from quorate.admin.client import running_brokers
+from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.results import check_response
+from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused
+from quorate.admin.replicas.disks import read_cordons, read_disks
+from quorate.admin.replicas.requests import read_reassignments
+from quorate.admin.replicas.view import Broker, Move, View
+from quorate.admin.text.partition_files import Place
+from quorate.library.cluster.node_client import API_VERSIONS
+from quorate.metadata.configs.codes import ResourceType
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.cluster import MetadataResponsePartition
+from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
+from quorate.metadata.protocol.topics import OngoingPartitionReassignment
+
+_PRODUCE: Final = 0
+_MIN_ISR: Final = "min.insync.replicas"
+
+
+@attrs.frozen(kw_only=True)
+class Replicas:
+    """The partitions of some topics, and all reassignments. Metadata alone mixes a move's old and new replicas."""
+
+    partitions: Mapping[Place, MetadataResponsePartition]
+    ongoing: Mapping[Place, OngoingPartitionReassignment]
+
+    def origin(self, place: Place) -> tuple[int, ...]:
+        """Returns the replicas that the partition has if its reassignment is cancelled."""
+        moving = self.ongoing.get(place)
+        if moving is None:
+            return self.partitions[place].replica_nodes
+        return tuple(broker for broker in moving.replicas if broker not in moving.adding_replicas)
+
+    def target(self, place: Place) -> tuple[int, ...]:
+        """Returns the replicas that the partition has when its reassignment has ended."""
+        moving = self.ongoing.get(place)
+        if moving is None:
+            return self.partitions[place].replica_nodes
+        return tuple(broker for broker in moving.replicas if broker not in moving.removing_replicas)
+
+
+@attrs.frozen(kw_only=True)
+class Reading:
+    """A view, and what it was made of."""
+
+    view: View
+    replicas: Replicas
+    brokers: BrokerList
+    doubts: Sequence[str]
+    """Warnings about what the view only assumes."""
+
+
+async def read_replicas(session: Session, topics: Iterable[str] | None = None) -> Replicas:
+    ongoing = await read_reassignments(session)
+    return Replicas(partitions=await read_partitions(session, topics), ongoing=ongoing)
+
+
+async def read_cluster(session: Session, topics: Iterable[str] | None = None) -> Reading:
+    """Reads the brokers, and the partitions of these topics or of all. The view has no `min_isr` yet."""
+    listed = await read_brokers(session)
+    disks = await read_cordons(session, listed.running_with_data)
+    replicas = await read_replicas(session, topics)
+    partitions = replicas.partitions
+    doubts = [
+        f"broker {id} could not be asked whether it is cordoned: {found.gap}"
+        for id, found in disks.items()
+        if found.is_cordoned is None
+    ]
+    cordoned = {id for id, found in disks.items() if found.is_cordoned}
+    for id in await _lightweight_beside_kafka(session, listed):
+        cordoned.add(id)
+        doubts.append(f"broker {id} counts as cordoned: it is lightweight, and other brokers store messages")
+    brokers = {
+        id: Broker(rack=broker.rack, fenced=broker.is_fenced, cordoned=id in cordoned)
+        for id, broker in listed.by_id.items()
+    }
+    if not listed.has_fenced:
+        holders = {id for partition in partitions.values() for id in partition.replica_nodes}
+        for id in sorted(holders - brokers.keys()):
+            brokers[id] = Broker(fenced=True)
+            doubts.append(
+                f"broker {id} counts as fenced: this release does not tell if it is still registered"
+            )
+    view = View(
+        brokers=brokers,
+        assignments={place: replicas.target(place) for place in partitions},
+        isr={place: partition.isr_nodes for place, partition in partitions.items()},
+        leaders={place: partition.leader_id for place, partition in partitions.items()},
+    )
+    return Reading(view=view, replicas=replicas, brokers=listed, doubts=doubts)
+
+
+async def _lightweight_beside_kafka(session: Session, brokers: BrokerList) -> list[int]:
+    """The controller rejects these in an assignment, as it does cordoned ones."""
+    lightweight = [id for id, broker in brokers.by_id.items() if broker.kind == "lightweight"]
+    has_kafka = any(broker.kind == "kafka" for broker in brokers.by_id.values())
+    # Kafka's nodes do not list the kinds.
+    untold = {id: address for id, address in brokers.running.items() if not brokers.by_id[id].kind}
+    for id, response in (await session.ask_each(untold, lambda _: API_VERSIONS)).items():
+        if isinstance(response, Failure):
+            continue
+        if any(api.api_key == _PRODUCE for api in response.api_keys):
+            has_kafka = True
+        else:
+            lightweight.append(id)
+    return lightweight if has_kafka else []
+
+
+async def with_min_isr(session: Session, reading: Reading, topics: Collection[str]) -> View:
+    """Returns the view with the min.insync.replicas of these topics.
+
+    The default may be in a broker's file, which no other node knows. So all are asked, and the highest value counts.
+    """
+    if not topics:
+        return reading.view
+    request = DescribeConfigsRequest(
+        resources=tuple(
+            DescribeConfigsResource(
+                resource_type=ResourceType.TOPIC, resource_name=topic, configuration_keys=(_MIN_ISR,)
+            )
+            for topic in sorted(topics)
+        )
+    )
+    results = [*(await session.write(request)).results]
+    responses = await session.ask_each(reading.brokers.running_with_data, lambda _: request)
+    for broker, response in responses.items():
+        if isinstance(response, Failure):
+            session.reporter.warn([f"broker {broker} could not be asked for its {_MIN_ISR}: {response.text}"])
+        else:
+            results += response.results
+    min_isr = dict.fromkeys(topics, 1)
+    for result in results:
+        topic = result.resource_name
+        if result.error_code is not ErrorCode.unknown_topic_or_partition:
+            check_response(
+                f"Could not read {_MIN_ISR} of topic {topic}.", result.error_code, result.error_message
+            )
+        for config in result.configs:
+            min_isr[topic] = max(min_isr[topic], int(config.value or 1))
+    return attrs.evolve(reading.view, min_isr=min_isr)
+
+
+def shrinking_topics(moves: Iterable[Move]) -> set[str]:
+    return {move.topic for move in moves if len(move.after) < len(move.before)}
+
+
+async def read_sizes(session: Session, moves: Iterable[Move]) -> dict[Place, int]:
+    """Returns the size of the largest replica of each partition to be copied, where a broker tells it."""
+    copied = [move for move in moves if move.receivers]
+    sources = {broker for move in copied for broker in move.before}
+    running = (await read_brokers(session)).running_with_data
+    disks = await read_disks(
+        session, {id: running[id] for id in sources & running.keys()}, with_replicas=True
+    )
+    sizes: dict[Place, int] = {}
+    for move in copied:
+        told = [
+            disks[id].sizes[move.place] for id in move.before if id in disks and move.place in disks[id].sizes
+        ]
+        if told:
+            sizes[move.place] = max(told)
+    return sizes
+
+
+async def require_applied_configs(session: Session, receivers: Collection[int], *, only_warns: bool) -> None:
+    """Raises: Refused: a broker that would get a new replica does not apply the cluster's dynamic configs."""
+    found = await running_brokers.check_brokers(session, receivers)
+    session.reporter.warn(found.unasked)
+    if found.rejections and not only_warns:
+        raise Refused(
+            "A broker with another retention can delete messages on all replicas.",
+            why="\n".join(found.rejections),
+            remedy=f"{running_brokers.REMEDY}; or give it no replicas; or add --allow-rejected-configs",
+        )
+    session.reporter.warn(found.rejections)

@@ -1,0 +1,109 @@
+"""The commands that move replicas, on a running cluster, through its brokers and through its controllers."""
+
+import json
+import pathlib
+
+import pytest
+
+from tests.admin.commands.documented_json import check_documented
+
+
+@pytest.fixture(autouse=True)
+def in_empty_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def test_a_drain_is_planned_confirmed_and_carried_out(ask, settled, topic, tmp_path):
+    assert ask(f"topics create --topic {topic} --replica-assignment 101,102,101")[0] == 0
+    settled(f"topics describe --topic {topic}", lambda _: True)
+
+    code, planned = ask("brokers drain --id 101 --dry-run")
+    assert (code, planned["state"]) == (0, "planned")
+    assert [(move["partition"], move["replicas"]) for move in planned["partitions"]] == [
+        (0, [102]),
+        (2, [102]),
+    ]
+    code, unconfirmed = ask("brokers drain --id 101")
+    assert (code, unconfirmed["error"]["why"]) == (2, "--yes is not given")
+
+    code, drained = ask("brokers drain --id 101 --throttle 1000000 --batch-size 1 --yes")
+
+    assert (code, drained["state"], drained["partitions"]) == (0, "drained", planned["partitions"])
+    check_documented("brokers drain", drained)
+    settled("brokers describe --id 101", lambda found: found["brokers"][0]["holds"] == 0)
+    for entity in (f"--topic {topic}", "--broker 101", "--broker 102"):
+        settled(f"configs describe {entity}", lambda found: "throttled" not in str(found))
+    assert not [*tmp_path.iterdir()]
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "what"),
+    [
+        ("--id 999 --yes", 1, "Broker 999 is not listed"),
+        ("--id 101 --to 999 --yes", 1, "Not all brokers of --to"),
+        ("--id 101 --to 101,102", 2, "Invalid --to"),
+        ("--id 101 --cancel", 1, "There is no interrupted drain"),
+        ("--id 101 --state-file missing/state.json", 1, "The state file cannot be written"),
+    ],
+)
+def test_a_drain_with_a_wrong_option_is_refused(ask, words, code, what):
+    found, document = ask(f"brokers drain {words}")
+    assert found == code
+    assert document["error"]["what"].startswith(what)
+
+
+def plan_file(topic, *replicas):
+    plan = {"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": replicas}]}
+    pathlib.Path("plan.json").write_text(json.dumps(plan))
+    return "--reassignment-json-file plan.json"
+
+
+@pytest.fixture
+def on_101(ask, settled, topic):
+    """A topic with two partitions, which is deleted afterwards, because a drain would move it."""
+    assert ask(f"topics create --topic {topic} --replica-assignment 101,101")[0] == 0
+    settled(f"topics describe --topic {topic}", lambda _: True)
+    yield topic
+    assert ask(f"topics delete --topic {topic}")[0] == 0
+    settled("topics list", lambda found: topic not in str(found))
+
+
+def test_a_factor_is_raised_and_lowered(ask, on_101):
+    alter = f"topics alter --topic {on_101} --yes --replication-factor"
+    code, raised = ask(f"{alter} 2 --throttle 1000")
+    assert (code, [move["replicas"] for move in raised["partitions"]]) == (0, [[101, 102]] * 2)
+    check_documented("topics alter --replication-factor", raised)
+    assert ask(f"{alter} 3 --validate-only")[0] == 1
+    assert ask(f"{alter} 2 --partitions 5")[0] == 2
+    assert ask(f"{alter} 2 --topic absent")[0] == 1
+    assert ask(f"{alter} 2 --topic absent --if-exists")[0] == 0
+    code, lowered = ask(f"{alter} 1")
+    assert (code, [len(move["replicas"]) for move in lowered["partitions"]]) == (0, [1, 1])
+
+
+def test_a_rebalance_moves_replicas(ask, on_101):
+    code, balanced = ask("partitions rebalance --yes")
+    assert (code, balanced["state"]) == (0, "complete")
+    assert [move["replicas"] for move in balanced["partitions"] if move["topic"] == on_101] == [[102]]
+    check_documented("partitions rebalance", balanced)
+
+
+def test_verify_names_throttles_and_removes_them_under_kafkas_name(ask, run, settled, bootstrap, on_101):
+    plan = plan_file(on_101, 101)
+    ask(f"configs alter --topic {on_101} --add-config follower.replication.throttled.replicas=0:102")
+    ask("configs alter --broker 102 --add-config follower.replication.throttled.rate=1000")
+    settled(f"partitions reassign verify {plan}", lambda found: len(found["throttles"]) == 2)
+    for command in ("partitions reassign verify", "kafka-reassign-partitions --verify --preserve-throttles"):
+        ran = run(*f"{command} {plan} --bootstrap {bootstrap}".split())
+        assert f"a throttle remains on topic {on_101}, broker 102" in ran.err
+
+    code, verified = ask(f"kafka-reassign-partitions.sh {plan} --verify")
+
+    assert (code, [throttle["removed"] for throttle in verified["throttles"]]) == (0, [True, True])
+    settled(f"partitions reassign verify {plan}", lambda found: not found["throttles"])
+
+
+def test_a_dry_run_of_execute_checks_the_plan_and_moves_nothing(ask, on_101):
+    assert ask(f"partitions reassign execute {plan_file(on_101, 999)} --dry-run")[0] == 1
+    assert ask(f"partitions reassign execute {plan_file(on_101, 102)} --dry-run")[0] == 0
+    assert ask(f"partitions reassign verify {plan_file(on_101, 101)}")[0] == 0
