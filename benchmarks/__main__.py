@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from benchmarks import ensemble_backup, failover, handoff, offline
+from benchmarks import ensemble_backup, failover, handoff, offline, planner
 from benchmarks.controllers import options as controller_options
 from benchmarks.controllers import report as controller_report
 from benchmarks.controllers import rounds as controller_rounds
@@ -100,6 +100,12 @@ BENCHMARKS: Final = {
             directory, arguments.sizes, with_kafka=not arguments.without_kafka
         ),
         _offline_text,
+    ),
+    "planner": Benchmark(
+        "the CPU time, the memory and the moves of a plan for a million partitions",
+        planner.add_options,
+        lambda _, arguments: planner.run(arguments),
+        _outline,
     ),
     "ensemble-backup": Benchmark(
         "the time and the memory of an ensemble's backup, restore and recovery",

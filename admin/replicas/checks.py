@@ -12,8 +12,9 @@ _MAX_NAMES: Final = 10
 
 
 def require_acceptable(view: View, moves: Sequence[Move]) -> None:
-    """Refuses what the controller would reject: an unregistered broker, or a new replica on a cordoned one."""
-    unregistered = {broker for move in moves for broker in move.after} - view.brokers.keys()
+    """Refuses what the controller would reject: a target with an unregistered or a cordoned broker."""
+    named = {broker for move in moves for broker in move.after}
+    unregistered = named - view.brokers.keys()
     if unregistered:
         raise Refused(
             "A reassignment can only name registered brokers.",
@@ -21,13 +22,13 @@ def require_acceptable(view: View, moves: Sequence[Move]) -> None:
             why=f"these brokers are not registered: {broker_names(unregistered)}",
             remedy="start them, or move their replicas too: add them to --id of `quorate brokers drain`",
         )
-    cordoned = {broker for move in moves for broker in move.receivers if view.brokers[broker].cordoned}
+    cordoned = named & view.cordoned
     if cordoned:
         raise Refused(
-            "A cordoned broker cannot take new replicas.",
-            where=partition_names([move.place for move in moves if cordoned.intersection(move.receivers)]),
+            "A reassignment cannot name a cordoned broker, even for a replica that it has.",
+            where=partition_names([move.place for move in moves if cordoned.intersection(move.after)]),
             why=f"these brokers are cordoned: {broker_names(cordoned)}",
-            remedy="choose other brokers, or remove their `cordoned.log.dirs`",
+            remedy="remove their `cordoned.log.dirs`, or add them to --id of `quorate brokers drain`",
         )
 
 

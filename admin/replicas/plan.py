@@ -61,21 +61,20 @@ def plan_factor(
     _require_enough_brokers(view, changing, receivers, keepers=view.brokers, factor=factor)
     layout = _layout(view, places, receivers)
     layout.pinned = [*layout.before]
+    cordoned = view.cordoned
     for partition, place in enumerate(places):
         if len(layout.before[partition]) == factor:
             continue
         _keep_only(layout, partition, view.brokers)
         if len(layout.replicas[partition]) <= factor:
             choosing.grow(layout, partition, factor)
-            continue
-        in_sync = tuple(broker for broker in layout.replicas[partition] if broker in view.in_sync(place))
-        min_isr = view.min_isr.get(place[0], 1)
-        choosing.shrink(
-            layout, partition, factor, leader=view.leader(place), in_sync=in_sync, min_isr=min_isr
-        )
+        else:
+            _lower(view, place, layout, partition, factor, cordoned)
     balance(layout, topics_first=True)
     _restore_order(layout)
-    return _moves(places, layout)
+    moves = _moves(places, layout)
+    checks.require_acceptable(view, moves)
+    return moves
 
 
 def plan_rebalance(
@@ -84,15 +83,16 @@ def plan_rebalance(
     """Repairs racks, and evens out replicas and preferred leaders.
 
     A registered broker that cannot get replicas keeps those that it has, and an unregistered one loses them.
-    A partition without a leader stays as it is, because there is nothing to copy from.
+    A partition stays as it is if it has no leader to copy from, or a replica on a cordoned broker.
     """
     places = _places(view, topics)
     layout = _layout(view, places, _receivers(view, to))
-    offline = {place for place, leader in view.leaders.items() if leader < 0}
-    online = (place for place in places if place not in offline)
-    _require_enough_brokers(view, online, layout.brokers, keepers=view.brokers)
-    if offline:
-        layout.allowed = [() if place in offline else layout.brokers for place in places]
+    fixed = {place for place, leader in view.leaders.items() if leader < 0}
+    if cordoned := view.cordoned:
+        fixed.update(place for place in places if not cordoned.isdisjoint(view.assignments[place]))
+    movable = (place for place in places if place not in fixed)
+    _require_enough_brokers(view, movable, layout.brokers, keepers=view.brokers)
+    layout.allowed = [() if place in fixed else layout.brokers for place in places]
     is_subset = len(places) < len(view.assignments)
     _spread(layout, _leaders_outside(view, topics), keepers=set(view.brokers), topics_first=is_subset)
     while not is_subset and trade_leaders(layout):
@@ -103,29 +103,43 @@ def plan_rebalance(
 def plan_onto(
     view: View, topics: Collection[str], brokers: Collection[int], *, rack_aware: bool = True
 ) -> list[Move]:
-    """Spreads the topics over these brokers, whatever else they hold. A cordoned one only keeps what it has.
+    """Spreads the topics over these brokers, whatever else they hold.
 
     A topic stays as it is if the controller could have placed it so, unless that leaves a broker idle.
     """
     listed = set(brokers)
     places = _places(view, topics)
     _require_usable_list(view, places, listed)
-    receivers = {broker for broker in listed if not view.brokers[broker].cordoned}
-    _require_enough_brokers(view, places, receivers, keepers=listed)
     named = View(
         brokers=view.brokers
         if rack_aware
         else {id: attrs.evolve(one, rack=None) for id, one in view.brokers.items()},
         assignments={place: view.assignments[place] for place in places},
     )
-    layout = _layout(named, places, receivers)
-    running = receivers & view.receivers
+    layout = _layout(named, places, listed)
+    running = listed & view.receivers
     if len(places) < len(running) or all(layout.totals[broker] for broker in running):
         for topic in layout.topics:
             if listed.issuperset(layout.replicas_of(topic)) and _is_well_placed(layout, topic, running):
                 layout.allowed[topic.start : topic.stop] = [()] * len(topic)
     _spread(layout, Counter(), keepers=listed, topics_first=True)
     return _moves(places, layout)
+
+
+def _lower(
+    view: View, place: Place, layout: Layout, partition: int, factor: int, cordoned: frozenset[int]
+) -> None:
+    """Gives up the replicas of cordoned brokers first, because the controller would not let them stay."""
+    topic, _ = place
+    if not cordoned.isdisjoint(layout.replicas[partition]):
+        others = set(layout.replicas[partition]) - cordoned
+        if len(others) >= factor and checks.stays_writable(view, place, others):
+            _keep_only(layout, partition, others)
+    in_sync = tuple(broker for broker in view.in_sync(place) if broker in layout.replicas[partition])
+    leader = view.leader(place) if view.leader(place) in in_sync else in_sync[0]
+    choosing.shrink(
+        layout, partition, factor, leader=leader, in_sync=in_sync, min_isr=view.min_isr.get(topic, 1)
+    )
 
 
 def _spread(layout: Layout, other_leaders: Counter[int], *, keepers: set[int], topics_first: bool) -> None:
@@ -147,11 +161,18 @@ def _is_well_placed(layout: Layout, topic: range, running: set[int]) -> bool:
     leaders = Counter(layout.replicas[partition][0] for partition in topic)
     if not is_even(leaders, [running]):
         return False
+    # The controller fills the racks in turn, so it evens out the brokers of unequal racks only within each rack.
     racks = layout.racks.split(running)
-    if running == layout.brokers and len(set(map(len, racks))) == 1:
-        return is_even(layout.counts(topic), [running])
-    # On unequal racks, the controller rotates the followers within each rack, and apart from the leaders.
-    return is_even(layout.counts(topic) - leaders, racks)
+    zones = [running] if running == layout.brokers and len(set(map(len, racks))) == 1 else racks
+    counts = layout.counts(topic)
+    for zone in zones:
+        held = [counts[broker] for broker in zone]
+        # Its last, incomplete round can favour a broker once for each replica of a partition.
+        if max(held) - min(held) > len(layout.replicas[topic.start]):
+            return False
+        if min(held) == 0 and any(counts[broker] - leaders[broker] > 1 for broker in zone):
+            return False
+    return True
 
 
 def _places(view: View, topics: Collection[str] | None) -> list[Place]:
@@ -214,7 +235,7 @@ def _receivers(view: View, to: Collection[int] | None) -> set[int]:
     if to is None:
         return set(view.receivers)
     unable = set(to) - view.receivers
-    cordoned = {broker for broker in unable if broker in view.brokers and view.brokers[broker].cordoned}
+    cordoned = unable & view.cordoned
     if unable - cordoned:
         raise Refused(
             "Not all brokers of --to can take replicas.",
@@ -277,6 +298,12 @@ def _require_usable_list(view: View, places: Iterable[Place], listed: set[int]) 
     if unknown := listed - view.brokers.keys():
         raise Refused(
             "No assignment was generated.", why=f"these brokers are not registered: {broker_names(unknown)}"
+        )
+    if cordoned := listed & view.cordoned:
+        raise Refused(
+            "No assignment was generated.",
+            why=f"these brokers are cordoned: {broker_names(cordoned)}",
+            remedy="leave them out of --broker-list, or remove their `cordoned.log.dirs`",
         )
     for topic, partition in places:
         factor = len(view.assignments[topic, partition])

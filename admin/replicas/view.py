@@ -14,7 +14,7 @@ class Broker:
     rack: str | None = None
     fenced: bool = False
     cordoned: bool = False
-    """All of its log directories are cordoned, so the controller gives it no new replica."""
+    """All of its log directories are cordoned, so the controller rejects every reassignment that names it."""
 
 
 @attrs.frozen(kw_only=True)
@@ -36,6 +36,10 @@ class View:
     def receivers(self) -> frozenset[int]:
         """The brokers that can take a new replica."""
         return frozenset(id for id, broker in self.brokers.items() if not (broker.fenced or broker.cordoned))
+
+    @property
+    def cordoned(self) -> frozenset[int]:
+        return frozenset(id for id, broker in self.brokers.items() if broker.cordoned)
 
     @property
     def racks(self) -> dict[int, str | None]:
