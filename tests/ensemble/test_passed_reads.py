@@ -9,7 +9,10 @@ from quorate.ensemble.reads.passing import MAX_READS
 from quorate.metadata.steps import finish
 from quorate.metadata.zookeeper.messages import WATCH_XID, read_request
 from quorate.metadata.zookeeper.znodes import ErrorCode
+from tests.ensemble.limited_server import LARGE, serving, with_large_znode
 from tests.ensemble.memory_rig import MemoryRig
+from tests.ensemble.running_members import StallingDisk
+from tests.rigs.waiting import until
 from tests.rigs.zookeeper_requests import Raw, create, encoded, multi
 
 GET = kazoo.GetData("/a", None)
@@ -160,3 +163,27 @@ def test_a_turn_of_the_leader_takes_multis_by_their_operations():
     commits, _ = commits_for([multi([kazoo.SetData("/a", bytes(100), -1)] * 10)] * 15)
 
     assert commits == 1
+
+
+async def test_all_clients_together_are_owed_no_more_than_a_quarter_of_the_buffers(tmp_path):
+    disk = StallingDisk()
+    pairs = [kazoo.SetData("/", b"", -1), kazoo.GetData("/large", None)] * 8
+    async with serving(tmp_path, disk, buffer_bytes=40 * LARGE) as rig:
+        clients = [await with_large_znode(rig), *[await rig.connected() for _ in range(7)]]
+        queues = [connection.requests for connection in rig.member.connections.all()]
+        disk.running.clear()
+        for client in clients:
+            await client.pipeline([encoded(xid, request) for xid, request in enumerate(pairs)])
+        await until(lambda: all(queue.forwarded for queue in queues) and not rig.member.connections.has_work)
+
+        assert (
+            9 * LARGE
+            < sum(queue.owed_bytes for queue in queues)
+            <= rig.ports.buffers.total_bytes
+            < 10 * LARGE
+        )
+
+        disk.running.set()
+        for client in clients:
+            assert [(await client.response())[0] for _ in pairs] == list(range(len(pairs)))
+        await until(lambda: rig.ports.buffers.total_bytes == 0)

@@ -105,3 +105,20 @@ def test_a_migration_learns_what_a_dump_has_missed(tmp_path: pathlib.Path) -> No
     assert changed(changed=("/brokers/ids", "/brokers2"), unreadable=("/solr",)) == ("/brokers/ids",)
     with pytest.raises(Refused, match="lacks some of Kafka's znodes"):
         changed(unreadable=("/config/users",))
+
+
+@pytest.mark.parametrize("version", [0, 1, 300])
+@pytest.mark.parametrize("data", [None, b"data"])
+async def test_a_load_sends_the_data_once_at_any_version(version: int, data: bytes | None) -> None:
+    sent = []
+
+    class Recording(Busy):
+        async def multi(self, ops):
+            sent.extend(op.data for op in ops)
+            return await super().multi(ops)
+
+    target = Recording(EmbeddedServer(), 18_000)
+    await load_tree(target, {"/a": Znode("/a", data, Stat(1, 1, 1, 1, version, 0, 0, 0, 0, 0, 1))})
+
+    loaded = (await read_dump(target, with_acls=False)).tree["/a"]
+    assert (loaded.data, loaded.stat.version, sent.count(data)) == (data, version, 1)
