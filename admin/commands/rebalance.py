@@ -18,7 +18,7 @@ async def rebalance(
     dry_run: PlanOnly = False,
     yes: YesOption = False,
 ) -> None:
-    """Spreads the replicas of all or the given topics over racks and brokers. Repeat it to resume."""
+    """Spreads replicas evenly. It takes all topics, or the given ones; repeat it to resume."""
     topics = frozenset(required(topic)) if topic else None
     command = MoveCommand(
         session=session,
