@@ -1,4 +1,8 @@
-"""ListOffsets, which only Kafka's brokers serve. The checks after an offline migration and a recovery send it."""
+"""ListOffsets, which only Kafka's brokers serve. The checks after an offline migration and a recovery send it.
+
+Lightweight brokers must not offer it. Its absence is what gives Java's and librdkafka's consumers an error: with an
+offset, they go on to Fetch, and retry that for ever.
+"""
 
 from collections import defaultdict
 from collections.abc import Sequence

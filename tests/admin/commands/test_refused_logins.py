@@ -25,6 +25,7 @@ ARGUMENTS = {
     "brokers describe": "--id 1",
     "brokers drain": "--id 1",
     "brokers unregister": "--id 1",
+    "brokers wait": "--id 1",
     "configs alter": "--topic t --add-config retention.ms=1",
     "configs describe": "--topic t",
     "features disable": "--feature group.version",
