@@ -3,8 +3,8 @@
 All have the same aims, of which each only breaks the ties of the one before:
 
 1. A partition's replicas are spread over the racks as evenly as possible.
-2. The brokers have even numbers of replicas, in total and of each topic. If the two conflict, the totals win in a plan
-   for the whole cluster. In a plan for some topics the topics win, or they would pile up on the emptiest broker.
+2. The brokers have even numbers of replicas, in total and of each topic. If the two conflict, the totals win in a drain
+   and in a rebalance of all topics. Otherwise the topics win, or they would pile up on the emptiest broker.
 3. Few replicas are copied.
 
 The plans differ in which replicas may move. Replicas are counted, and not weighed. Each function returns its moves by
@@ -21,9 +21,10 @@ from quorate.admin.errors import Refused
 from quorate.admin.replicas import checks
 from quorate.admin.replicas.checks import broker_names, partition_names
 from quorate.admin.replicas.planner import choosing
-from quorate.admin.replicas.planner.balance import balance, force_totals, is_even
+from quorate.admin.replicas.planner.balance import balance, force_totals
 from quorate.admin.replicas.planner.layout import Layout, Racks
 from quorate.admin.replicas.planner.leaders import balance_leaders, trade_leaders
+from quorate.admin.replicas.planner.new_topics import is_well_placed
 from quorate.admin.replicas.view import Move, View
 from quorate.admin.text.partition_files import Place
 from quorate.admin.text.wording import plural
@@ -120,7 +121,7 @@ def plan_onto(
     running = listed & view.receivers
     if len(places) < len(running) or all(layout.totals[broker] for broker in running):
         for topic in layout.topics:
-            if listed.issuperset(layout.replicas_of(topic)) and _is_well_placed(layout, topic, running):
+            if listed.issuperset(layout.replicas_of(topic)) and is_well_placed(layout, topic, running):
                 layout.allowed[topic.start : topic.stop] = [()] * len(topic)
     _spread(layout, Counter(), keepers=listed, topics_first=True)
     return _moves(places, layout)
@@ -152,27 +153,6 @@ def _spread(layout: Layout, other_leaders: Counter[int], *, keepers: set[int], t
     balance(layout, topics_first=topics_first)
     _restore_order(layout)
     balance_leaders(layout, other_leaders, topics_first=topics_first)
-
-
-def _is_well_placed(layout: Layout, topic: range, running: set[int]) -> bool:
-    """Tells whether the topic is as even as the controller makes a new one."""
-    if any(choosing.crowded_replicas(layout, partition) for partition in topic):
-        return False
-    leaders = Counter(layout.replicas[partition][0] for partition in topic)
-    if not is_even(leaders, [running]):
-        return False
-    # The controller fills the racks in turn, so it evens out the brokers of unequal racks only within each rack.
-    racks = layout.racks.split(running)
-    zones = [running] if running == layout.brokers and len(set(map(len, racks))) == 1 else racks
-    counts = layout.counts(topic)
-    for zone in zones:
-        held = [counts[broker] for broker in zone]
-        # Its last, incomplete round can favour a broker once for each replica of a partition.
-        if max(held) - min(held) > len(layout.replicas[topic.start]):
-            return False
-        if min(held) == 0 and any(counts[broker] - leaders[broker] > 1 for broker in zone):
-            return False
-    return True
 
 
 def _places(view: View, topics: Collection[str] | None) -> list[Place]:

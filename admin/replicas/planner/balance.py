@@ -39,7 +39,8 @@ def force_totals(layout: Layout) -> bool:
     leveller = Leveller(layout, range(len(layout.replicas)), layout.totals)
     slack = 0
     while leveller.can_improve(zones):
-        leveller.level(zones, slack)
+        if slack == 0 or not leveller.level_directly(zones, slack):
+            leveller.level(zones, slack)
         slack += 1 + slack // 2
     return slack > 0
 

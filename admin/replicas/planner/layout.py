@@ -25,7 +25,8 @@ class Racks:
         self._fuller = lru_cache(4096)(self._find_fuller)
 
     def used_by(self, replicas: Iterable[int]) -> tuple[str, ...]:
-        return tuple(map(self.of.__getitem__, replicas))
+        rack_of = self.of
+        return tuple([rack_of[broker] for broker in replicas])
 
     def split(self, brokers: set[int]) -> list[set[int]]:
         return [members & brokers for members in self.members.values() if members & brokers]

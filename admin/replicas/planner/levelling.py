@@ -34,9 +34,9 @@ class Leveller:
         self._turn = 0
         self._held: defaultdict[int, MutableSequence[int]] = defaultdict(partial(array, "i"))
         """The partitions that each broker can give away, in ascending order."""
+        staying = layout.before if only_new else layout.pinned
         for partition in partitions:
-            allowed = layout.allowed[partition]
-            pinned = layout.before[partition] if only_new else layout.pinned[partition]
+            allowed, pinned = layout.allowed[partition], staying[partition]
             for broker in layout.replicas[partition]:
                 if broker in allowed and broker not in pinned:
                     self._held[broker].append(partition)
@@ -52,6 +52,20 @@ class Leveller:
             for path in self._paths(zone, slack):
                 self._follow(path)
                 moved = True
+        return moved
+
+    def level_directly(self, zones: Iterable[set[int]], slack: int) -> bool:
+        """Like `level`, but makes only the moves that need neither a third broker nor a long search."""
+        moved = False
+        for zone in zones:
+            givers = set(zone)
+            while givers:
+                giver = self._fullest(givers)
+                if path := self._single_step(giver, self._takers(giver, zone), slack, 8 * _FIRST_SAMPLE):
+                    self._follow(path)
+                    moved = True
+                else:
+                    givers.remove(giver)
         return moved
 
     def can_improve(self, zones: Iterable[set[int]]) -> bool:
@@ -82,6 +96,10 @@ class Leveller:
             [broker for broker in brokers if counts[broker] == most], key=self._layout.totals.__getitem__
         )
 
+    def _emptiest(self, brokers: set[int]) -> int:
+        by_total = sorted(brokers, key=self._layout.totals.__getitem__)
+        return min(by_total, key=self._counts.__getitem__)
+
     def _takers(self, giver: int, brokers: set[int]) -> set[int]:
         """The brokers that are well below the mean, and so will hardly have to give the replica away again."""
         counts = self._counts
@@ -94,6 +112,8 @@ class Leveller:
     ) -> tuple[_Path, set[int]]:
         """Returns a path to one of the takers or, if there is none, the brokers that the giver can reach."""
         sample = _FIRST_SAMPLE
+        if path := self._single_step(giver, takers, slack, sample):
+            return path, set()
         while True:
             unseen = zone - {giver}
             if path := self._shortest_path(giver, takers, unseen, slack, sample):
@@ -102,6 +122,15 @@ class Leveller:
             if all(len(self._held[broker]) <= sample for broker in reached):
                 return (), reached
             sample *= 8
+
+    def _single_step(self, giver: int, takers: set[int], slack: int | None, sample: int) -> _Path:
+        allowed = self._layout.allowed
+        for partition in self._sample(self._held[giver], sample):
+            if takers.isdisjoint(allowed[partition]):
+                continue
+            if found := self._next_brokers(partition, giver, (), takers, slack):
+                return ((partition, giver, self._emptiest(found)),)
+        return ()
 
     def _shortest_path(
         self, start: int, takers: set[int], unseen: set[int], slack: int | None, sample: int
@@ -116,8 +145,7 @@ class Leveller:
                     continue
                 found = self._next_brokers(partition, giver, path, unseen, slack)
                 if ends := found & takers:
-                    by_total = sorted(ends, key=layout.totals.__getitem__)
-                    return (*path, (partition, giver, min(by_total, key=self._counts.__getitem__)))
+                    return (*path, (partition, giver, self._emptiest(ends)))
                 unseen -= found
                 queue += [(broker, (*path, (partition, giver, broker))) for broker in found]
         return ()
