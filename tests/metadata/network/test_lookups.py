@@ -2,6 +2,7 @@
 
 import math
 import socket
+import threading
 
 import pytest
 import structlog.testing
@@ -124,19 +125,28 @@ async def test_a_command_that_times_out_names_dns(names, autojump_clock):
     assert "DNS" in caught.value.reasons[ADDRESS]
 
 
-async def test_a_zookeeper_client_uses_known_addresses_while_dns_hangs(names, tmp_path):
-    names.serve()
-    names.hosts = {"127.0.0.1": None}
+async def test_a_zookeeper_client_uses_known_addresses_while_dns_hangs(tmp_path, monkeypatch):
+    resolve, responds = socket.getaddrinfo, threading.Event()
+
+    def getaddrinfo(host, *arguments, **options):
+        if host == NAME:
+            responds.wait()
+        return resolve("127.0.0.1", *arguments, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     async with running_server(tmp_path) as running:
-        for lookup_s in (0, math.inf):
-            names.lookup_s = lookup_s
+        for change in (responds.set, responds.clear):
+            change()
             async with connected(ConnectSettings(hosts=f"{NAME}:{running.address.port}")) as zookeeper:
                 assert await zookeeper.exists("/") is not None
+    responds.set()
 
 
-async def test_a_zookeeper_client_that_cannot_connect_names_dns(names):
-    names.serve()
-    names.lookup_error = OUTAGE
+async def test_a_zookeeper_client_that_cannot_connect_names_dns(monkeypatch):
+    def getaddrinfo(*_, **__):
+        raise OUTAGE
+
+    monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
 
     with pytest.raises(CannotConnect, match=f"{NAME}: the DNS lookup failed"):
         async with connected(ConnectSettings(hosts=f"{NAME}:2181", connect_timeout_ms=2_000)):
