@@ -17,9 +17,9 @@ from tests.e2e.contest.contender import KINDS, LOCK, RUNTIMES, now, runtime_of
 from tests.e2e.contest.history import EXIT_CODES, STALL_S, End
 from tests.e2e.contest.processes import Contenders
 from tests.e2e.contest.stage import MEMBERS, Stage
-from tests.testing.kazoo_client import client_of
 
 _PROBE_EVERY_S: Final = 0.2
+_RESPONDS_WITHIN_S: Final = 5.0
 
 
 @attrs.frozen(kw_only=True)
@@ -73,10 +73,10 @@ class Witness:
         client = self._clients[0]
         found = []
         with self._noting_failure():
-            client.sync(LOCK)
-            for name in client.get_children(LOCK):
+            client.sync_async(LOCK).get(timeout=_RESPONDS_WITHIN_S)
+            for name in client.get_children_async(LOCK).get(timeout=_RESPONDS_WITHIN_S):
                 with contextlib.suppress(NoNodeError):
-                    owner, _ = client.get(f"{LOCK}/{name}")
+                    owner, _ = client.get_async(f"{LOCK}/{name}").get(timeout=_RESPONDS_WITHIN_S)
                     if owner.endswith(f":{pid}".encode()):
                         found.append(name)
         return found
@@ -91,8 +91,16 @@ class Witness:
 
 @contextlib.contextmanager
 def member_clients(stage: Stage) -> Iterator[list[KazooClient]]:
-    with contextlib.ExitStack() as stack:
-        yield [stack.enter_context(client_of(member.address))[0] for member in stage.members.values()]
+    """A client that cannot connect is no failure of the run: its probes fail, which counts as a stall."""
+    clients = [KazooClient(member.address) for member in stage.members.values()]
+    try:
+        for connected in [client.start_async() for client in clients]:
+            connected.wait(_RESPONDS_WITHIN_S)
+        yield clients
+    finally:
+        for client in clients:
+            client.stop()
+            client.close()
 
 
 def end_program(ending: Ending, stage: Stage, contenders: Contenders, witness: Witness) -> End:

@@ -17,7 +17,7 @@ from tests.rigs.zookeeper_servers import WITHIN_S
 
 _SIGNALS: Final = {"SIGTERM": signal.SIGTERM, "Ctrl-C": signal.SIGINT}
 _EXITS_WITHIN_S: Final = 3 * CLOSE_TIMEOUT_S
-_HAS_SHARDS_WITHIN_S: Final = 300.0
+_GAINS_SHARDS_WITHIN_S: Final = 300.0
 
 
 class Contenders:
@@ -32,7 +32,7 @@ class Contenders:
         self._read_bytes = 0
         self._tenures: dict[tuple[int, int], Tenure] = {}
         self._reached: set[tuple[int, str]] = set()
-        """Pids with `connected`, `finished` or `has all shards`."""
+        """Pids with `connected`, `finished` or a report on the shards."""
         self.built_for: Final[dict[str, str]] = {}
         """How the program of each kind will end."""
         self._stalls: list[tuple[int, float, float]] = []
@@ -83,12 +83,15 @@ class Contenders:
         assert self.wait_for(lambda: wanted <= self._reached, WITHIN_S), f"not all contenders have {what}"
 
     def gets_all_shards(self) -> bool:
-        """Waits until the heavy contender holds all its locks at once."""
-        wanted = (self.processes[contender.HEAVY].pid, "has all shards")
-        self._reached.discard(wanted)
+        """Waits until the heavy contender holds all its locks at once. While it gains some, it is only slow."""
+        pid = self.processes[contender.HEAVY].pid
+        reports = {(pid, "has more shards"), (pid, "has all shards")}
+        self._reached -= reports
         self.order("count", [contender.HEAVY])
-        if self.wait_for(lambda: wanted in self._reached, _HAS_SHARDS_WITHIN_S):
-            return True
+        while self.wait_for(lambda: reports & self._reached, _GAINS_SHARDS_WITHIN_S):
+            if (pid, "has all shards") in self._reached:
+                return True
+            self._reached -= reports
         self._log_stacks(contender.HEAVY)
         return False
 
@@ -148,7 +151,7 @@ class Contenders:
         self, what: str, pid: int, token: int, at: float, since: float = 0.0, shard: str = ""
     ) -> None:
         match what:
-            case "connected" | "finished" | "has all shards":
+            case "connected" | "finished" | "has more shards" | "has all shards":
                 self._reached.add((pid, what))
             case "took another lock":
                 self.history.other_locks += 1

@@ -168,7 +168,7 @@ def _blocking_lock(contender: Contender, coordinator: quorate.Coordinator) -> No
 
 def _blocking_election(contender: Contender, coordinator: quorate.Coordinator) -> None:
     for tenure in coordinator.election(LOCK):
-        with tenure:
+        with contextlib.suppress(quorate.LockLost), tenure:  # it may end before the block begins
             contender.work(tenure)
         if contender.is_finished:
             break
@@ -183,8 +183,9 @@ async def _async_lock(contender: Contender, coordinator: quorate.Coordinator) ->
 
 async def _async_election(contender: Contender, coordinator: quorate.Coordinator) -> None:
     async for tenure in coordinator.election(LOCK):
-        async with tenure:
-            await contender.work_async(tenure)
+        with contextlib.suppress(quorate.LockLost):
+            async with tenure:
+                await contender.work_async(tenure)
         if contender.is_finished:
             break
 

@@ -103,6 +103,7 @@ def contest(directory: pathlib.Path, plan: Plan, say: Callable[[str], None]) -> 
             if not any(violations(contenders.history).values()):
                 raise
             return contenders.history  # the judge reports it
+        contenders.wait_until_all("connected")
         contenders.order("finish")
         contenders.wait_until_all("finished")
         nemesis.look_for_orphans([LOCK, *OTHER_LOCKS])
@@ -143,11 +144,11 @@ class _Nemesis:
             self._contenders.start(HEAVY, self._rng.choice(list(EXIT_CODES)))
         self._contenders.wait_until_all("connected")
         self._wait_for_shards("its start")
-        ends_at = now() + self._plan.seconds
         for planned in self._plan.first_rounds:
             self._play_until_it_counts(planned)
         for _ in self._plan.first_endings:
-            self._end_until_it_counts(self._endings.pop(0))
+            self._end_as_planned(self._endings.pop(0))
+        ends_at = now() + self._plan.seconds
         while now() < ends_at:
             self._play(self._draw())
             ending = self._endings.pop(0)
@@ -159,13 +160,11 @@ class _Nemesis:
             self._endings.append(next(self._drawn_endings))
         self._contenders.start(kind, next(ending.how for ending in self._endings if ending.kind == kind))
 
-    def _end_until_it_counts(self, ending: Ending) -> None:
-        """On a busy machine a stall may excuse the library."""
-        for tries in range(_TRIES):
-            if tries:
-                self._contenders.start(ending.kind, ending.how)
-            if self._end(ending).is_orderly:
-                break
+    def _end_as_planned(self, ending: Ending) -> None:
+        """A stall excuses the library, so the end gets a second try."""
+        if not self._end(ending).is_orderly:
+            self._contenders.start(ending.kind, ending.how)
+            self._end(ending)
         self._start(ending.kind)
 
     def _end(self, ending: Ending) -> End:
@@ -173,6 +172,7 @@ class _Nemesis:
         contenders = self._contenders
         pid = contenders.processes[ending.kind].pid
         toils = ending.step_s is not None
+        contenders.wait_until_all("connected")
         with member_clients(self._stage) as clients:
             ordered = now()
             if toils:

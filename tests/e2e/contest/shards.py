@@ -86,7 +86,11 @@ class _Owner:
 
     def _count_on_order(self) -> None:
         while self._contender.shall_count.acquire():
-            while not all(map(self._holds, SHARDS)):
+            most = 0
+            while (held := sum(map(self._holds, SHARDS))) < len(SHARDS):
+                if held > most:
+                    most = held
+                    self._contender.note("has more shards")
                 time.sleep(_PAUSE_S)
             self._contender.note("has all shards")
 
