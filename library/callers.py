@@ -5,7 +5,6 @@ Everything else runs in a `LoopThread`, whatever the caller is.
 
 import asyncio
 import contextlib
-import contextvars
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Iterator
@@ -26,12 +25,6 @@ class Caller(NamedTuple):
     thread: threading.Thread
     task_id: int | None
     """None: it is blocking code. The task itself is not kept, so that an abandoned one can be collected."""
-
-
-enclosing_holder: Final[contextvars.ContextVar[Caller | None]] = contextvars.ContextVar(
-    "holder", default=None
-)
-"""The last caller that took a lock in this context. Its child tasks inherit it, and it may be waiting for them."""
 
 
 def current_caller() -> Caller:
@@ -87,6 +80,9 @@ async def shielded(work: Awaitable[T]) -> T:
         await trio.lowlevel.checkpoint()
         return results[0]
     future = asyncio.ensure_future(work)
+    if isinstance(future, asyncio.Task):
+        # The end of `asyncio.run` cancels all listed tasks, as many programs do. The function is documented.
+        asyncio.tasks._unregister_task(future)
     await _outlast_cancellations(future)
     await asyncio.sleep(0)  # anyio delivers its cancellation here
     return future.result()
@@ -131,7 +127,7 @@ def _caller_of_this_loop() -> Callable[[Callable[[], object]], None]:
         schedule = asyncio.get_running_loop().call_soon_threadsafe
 
     def call_soon(callback: Callable[[], object]) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop has ended, so nobody waits
+        with contextlib.suppress(RuntimeError, OSError):  # the loop has ended or crashed, so nobody waits
             schedule(callback)
 
     return call_soon

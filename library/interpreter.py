@@ -14,8 +14,12 @@ _PATCHERS: Final = {"gevent.monkey": "is_module_patched", "eventlet.patcher": "i
 
 
 class Closable(Protocol):
+    def close(self) -> None:
+        """Begins to close."""
+        ...
+
     def close_at_exit(self) -> None:
-        """Begins to close. The main thread has finished, and other threads may still run."""
+        """Does the same when only daemon threads are left, so that nobody works for the main thread any more."""
         ...
 
     def wait_closed(self) -> None:
@@ -40,6 +44,14 @@ def refuse_green_threads(name: str) -> None:
             )
 
 
+def _close_at_exit() -> None:
+    """A supervisor may signal twice, and a handler's `sys.exit` asks for what is under way. Ctrl-C ends the wait."""
+    while True:
+        with contextlib.suppress(SystemExit):
+            _close_all()
+            return
+
+
 def _close_all() -> None:
     """All begin before the first is awaited, because a holder of one may wait for another."""
     connections = list(open_connections.copy())
@@ -54,10 +66,10 @@ def _close_after_crash() -> None:
     if hasattr(sys, "last_value"):
         for connection, opener in open_connections.copy().items():
             if opener is threading.main_thread():
-                connection.close_at_exit()
+                connection.close()
 
 
-atexit.register(_close_all)
+atexit.register(_close_at_exit)
 os.register_at_fork(after_in_child=open_connections.clear)
 # The main thread may have finished already, and a later Python may lack this private hook.
 with contextlib.suppress(RuntimeError, KeyError):

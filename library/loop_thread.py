@@ -61,16 +61,19 @@ class LoopThread(Generic[Connection]):
         connect: Callable[[], contextlib.AbstractAsyncContextManager[Connection]],
         *,
         lingers_s: float = 0,
-        at_exit: Callable[[], None] | None = None,
+        on_close: Callable[[], None] = lambda: None,
+        at_exit: Callable[[], None] = lambda: None,
     ) -> None:
         """
         name: the public class, for errors and for the thread.
         lingers_s: how long the end of `connect` may wait before it disconnects.
-        at_exit: is called before the interpreter's exit closes the connection.
+        on_close: is called first by each `close`.
+        at_exit: is called after the `close` of the interpreter's exit, when only daemon threads are left.
         """
         self._name = name
         self._connect = connect
         self._lingers_s = lingers_s
+        self._on_close = on_close
         self._at_exit = at_exit
         self._closed_by = 0.0
         self.connection: Connection | None = None
@@ -123,15 +126,15 @@ class LoopThread(Generic[Connection]):
 
     def close(self) -> None:
         """Cancels all jobs, and then ends the connection. It returns at once, and may be called anywhere."""
+        self._on_close()
         if not self._closed_by and self._token is not None:
             self._closed_by = system.elapsed_s() + self._lingers_s + _DISCONNECT_S
         self._is_stopping = True
         self._call_soon(self._cancel_work)
 
     def close_at_exit(self) -> None:
-        if self._at_exit is not None:
-            self._at_exit()
         self.close()
+        self._at_exit()
 
     def wait_closed(self) -> None:
         """Blocks until `close` has had its effect, or its time is over."""

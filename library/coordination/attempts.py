@@ -3,6 +3,7 @@
 Any thread, a signal handler and the garbage collector may use these classes, so they have no mutex (`pending.py`).
 """
 
+import contextvars
 import math
 from collections.abc import Callable
 from typing import Final, NamedTuple
@@ -14,6 +15,12 @@ from quorate.library.coordination.deadline import Deadline
 from quorate.library.errors import Closed
 from quorate.library.pending import Pending
 from quorate.metadata.zookeeper.lock_queue import Place
+
+_MAX_ENCLOSING: Final = 64
+_enclosing: Final[contextvars.ContextVar[tuple[Pending[None], ...]]] = contextvars.ContextVar(
+    "locks", default=()
+)
+"""The `released` of the latest attempts in this context. An attempt itself would keep its error's frames alive."""
 
 
 class Held(NamedTuple):
@@ -54,6 +61,17 @@ class Attempt:
         """The lock, once it is acquired. Its tenure may have ended since."""
         has_succeeded = self.acquired.done() and self.acquired.exception() is None
         return self.acquired.result() if has_succeeded else None
+
+    def take_over(self) -> None:
+        """Makes the caller its owner."""
+        self.owner = current_caller()
+        others = [one for one in _enclosing.get() if one is not self.released and not one.done()]
+        _enclosing.set((*others[-_MAX_ENCLOSING:], self.released))
+
+    @property
+    def encloses_caller(self) -> bool:
+        """Whether the caller has inherited its context from the holder, which may therefore be waiting for it."""
+        return self.released in _enclosing.get()
 
     def give_up(self) -> None:
         """Has the znode deleted, and returns at once."""

@@ -13,9 +13,9 @@ from typing import Final, Literal, Self
 
 import attrs
 
-from quorate.library.callers import current_caller, enclosing_holder
+from quorate.library.callers import current_caller
 from quorate.library.coordination.attempts import Attempts
-from quorate.library.coordination.holding import open_holder
+from quorate.library.coordination.holding import Holder, open_holder
 from quorate.library.coordination.leaders import Leaders
 from quorate.library.coordination.locks import Election, Lock
 from quorate.library.coordination.ticket import Candidate
@@ -79,7 +79,8 @@ class Coordinator:
             "Coordinator",
             lambda: open_holder(settings, close_timeout, waits=self._waits_at_start),
             lingers_s=close_timeout + settings.session_timeout_ms / 1000 / 2,
-            at_exit=self._at_exit,
+            on_close=self._attempts.close,
+            at_exit=self._release_abandoned_locks,
         )
 
     @property
@@ -126,13 +127,13 @@ class Coordinator:
         After `close_timeout` it disconnects, and the remaining locks stay taken until the session expires. Any thread
         or signal handler may call it. If the caller is a holder, it returns at once, and closing goes on.
         """
-        self._begin_closing()
+        self._thread.close()
         if not self._would_wait_for_caller(blocks_thread=True):
             self._thread.wait_closed()
 
     async def aclose(self) -> None:
         """Does what `close` does, under asyncio or trio. A cancellation takes effect only afterwards."""
-        self._begin_closing()
+        self._thread.close()
         if not self._would_wait_for_caller(blocks_thread=False):
             await self._thread.until_closed()
 
@@ -169,7 +170,7 @@ class Coordinator:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._begin_closing()
+        self._thread.close()
         if kind is not GeneratorExit:  # the garbage collector may run this in any thread, and amid any work
             self._release_callers_locks()
             self.close()
@@ -180,7 +181,7 @@ class Coordinator:
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._begin_closing()
+        self._thread.close()
         if kind is not GeneratorExit:
             self._release_callers_locks()
             await self.aclose()
@@ -195,21 +196,29 @@ class Coordinator:
         """Raises: Closed: it was closed before, or meanwhile."""
         if self._attempts.is_closed:
             self._thread.close()
-        wanted_s, granted_s = self._wanted_timeout_s, self.session_timeout
+        holder = self._thread.require_open()
+        if self._waits_at_start:
+            self._warn_of_other_timeout(holder)
+        else:
+            self._thread.submit(self._warn_once_connected)
+
+    async def _warn_once_connected(self, holder: Holder) -> None:
+        await holder.session.until_worth_retrying()
+        self._warn_of_other_timeout(holder)
+
+    def _warn_of_other_timeout(self, holder: Holder) -> None:
+        wanted_s, granted_s = self._wanted_timeout_s, holder.session.timeout_s
         if wanted_s is not None and not math.isclose(wanted_s, granted_s, abs_tol=0.01):
             log.warning(
                 "The ensemble has granted a session timeout of %g s in place of %g s.", granted_s, wanted_s
             )
 
-    def _begin_closing(self) -> None:
-        self._attempts.close()
-        self._thread.close()
-
     def _would_wait_for_caller(self, *, blocks_thread: bool) -> bool:
         """Tells whether a holder cannot leave while the caller waits."""
         caller = current_caller()
-        owners = {attempt.owner for attempt in self._attempts.holding()}
-        if caller in owners or enclosing_holder.get() in owners:
+        holding = self._attempts.holding()
+        owners = {attempt.owner for attempt in holding}
+        if caller in owners or any(attempt.encloses_caller for attempt in holding):
             return True
         in_this_thread = [owner for owner in owners if owner.thread is caller.thread]
         return any(blocks_thread or owner.task_id is None for owner in in_this_thread)
@@ -221,8 +230,7 @@ class Coordinator:
             if attempt.owner == caller:
                 attempt.give_up()
 
-    def _at_exit(self) -> None:
-        self._attempts.close()
+    def _release_abandoned_locks(self) -> None:
         for attempt in self._attempts.holding():
             thread = attempt.owner.thread
             if thread is threading.main_thread() or not thread.is_alive():

@@ -11,7 +11,7 @@ from typing import Final
 
 import attrs
 
-from quorate.library.callers import cancelled_at, current_caller, enclosing_holder, until_done_shielded
+from quorate.library.callers import cancelled_at, until_done_shielded
 from quorate.library.coordination.attempts import Attempt, Attempts, Held
 from quorate.library.coordination.holding import Holder
 from quorate.library.errors import LockLost
@@ -42,7 +42,7 @@ class Ticket:
     def queue(self) -> Job[Held]:
         """Joins the queue. The job ends when the lock is acquired."""
         attempt = self._attempt
-        self._take_over()
+        self._attempt.take_over()
         started = self._thread.submit(lambda holder: holder.contend(attempt)).outcome
 
         def pass_on_failure() -> None:
@@ -64,7 +64,7 @@ class Ticket:
     def block(self, held: Held) -> Iterator[None]:
         """Releases the lock at the end. Raises: LockLost: the tenure has ended before that, or before the block."""
         try:
-            self._take_over()
+            self._attempt.take_over()
             self.check(held)
             yield
             self.check(held)
@@ -79,7 +79,7 @@ class Ticket:
     async def async_block(self, held: Held) -> AsyncIterator[None]:
         """Does what `block` does, and cancels the block at a loss."""
         try:
-            self._take_over()
+            self._attempt.take_over()
             self.check(held)
             with cancelled_at(held.deadline):
                 yield
@@ -103,10 +103,6 @@ class Ticket:
             _, others = group.split(lambda error: error in self._losses)
             if others is not None:
                 raise
-
-    def _take_over(self) -> None:
-        self._attempt.owner = current_caller()
-        enclosing_holder.set(self._attempt.owner)
 
     def _begin_release(self, held: Held) -> bool:
         """Returns whether to wait for the release. After a loss the caller must learn of it without delay."""

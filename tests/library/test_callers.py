@@ -257,3 +257,23 @@ def test_a_loop_of_shielded_steps_is_cancelled_after_the_present_step(backend):
     anyio.run(main, backend=backend)
 
     assert steps == ["whole"]
+
+
+def test_the_end_of_asyncio_run_does_not_cancel_shielded_work():
+    steps, tasks = [], []
+
+    async def step(begun):
+        begun.set()
+        for _ in range(50):
+            await asyncio.sleep(0)
+        steps.append("whole")
+
+    async def main():
+        begun = asyncio.Event()
+        tasks.append(asyncio.create_task(shielded(step(begun))))
+        await begun.wait()
+
+    asyncio.run(main())
+
+    assert steps == ["whole"]
+    assert tasks[0].cancelled()

@@ -1,5 +1,6 @@
 """How elections, Coordinators and whole programs end, on a real server. No session expires within these tests."""
 
+import contextlib
 import subprocess
 import sys
 import threading
@@ -78,11 +79,16 @@ def test_a_holder_that_closes_does_not_wait_and_keeps_its_znode_until_it_leaves(
 
 @both_backends
 def test_a_child_task_of_the_holder_closes_without_waiting_for_it(backend, server, client, path):
+    async def close_after_own_lock(coordinator):
+        async with coordinator.lock(f"{path}-child"):
+            pass
+        await coordinator.aclose()
+
     async def main():
-        async with connect(server, close_timeout=3600) as coordinator:
+        async with connect(server, close_timeout=WITHIN_S) as coordinator:
             async for tenure in coordinator.election(path):
                 async with tenure, anyio.create_task_group() as children:
-                    children.start_soon(coordinator.aclose)
+                    children.start_soon(close_after_own_lock, coordinator)
 
     anyio.run(main, backend=backend)
 
@@ -187,6 +193,9 @@ def test_the_state_follows_the_connection_and_the_granted_timeout_is_told(caplog
         with coordinator:
             assert (coordinator.state, coordinator.session_timeout) == ("connected", 10)
             assert "10 s in place of 600 s" in caplog.text
+            caplog.clear()
+            with contextlib.closing(connect(own).start(wait=False)):
+                wait_until(lambda: "10 s in place of 600 s" in caplog.text, "the warning")
             own.stop(*own.members)
             wait_until(lambda: coordinator.state == "reconnecting", "the outage")
         assert coordinator.state == "closed"
@@ -201,14 +210,29 @@ def test_a_coordinator_that_was_closed_does_not_start(server):
 
 
 _PROGRAM = """
-import concurrent.futures, sys, threading, quorate
+import concurrent.futures, signal, sys, threading, quorate
 coordinator = quorate.Coordinator(sys.argv[1], session_timeout=600, timeout=600, close_timeout=3600)
 election, leads = coordinator.election(sys.argv[2]), threading.Event()
+exits = threading.Event()
 def lead():
     for tenure in election:
         leads.set()
         tenure.lost.wait()
         print("stopped")
+def exit_again(*_):
+    exits.set()
+    sys.exit()
+signal.signal(signal.SIGTERM, exit_again)
+def lead_and_signal():
+    for tenure in election:
+        leads.set()
+        tenure.lost.wait()
+        while not exits.is_set():
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGTERM)
+            exits.wait(1)
+def work_on():
+    threading.main_thread().join()
+    print("kept" if coordinator._attempts.holding() else "released")
 def generate():
     with coordinator, coordinator.lock(sys.argv[2]):
         yield
@@ -226,6 +250,14 @@ _ENDS = {
         "coordinator.start(); concurrent.futures.ThreadPoolExecutor().submit(lead); leads.wait(); 1 / 0",
         "stopped\n",
     ),
+    "second signal": (
+        "coordinator.start(); threading.Thread(target=lead_and_signal, daemon=True).start(); leads.wait()",
+        "",
+    ),
+    "step in a thread": (
+        "coordinator.start(); kept = iter(election); next(kept); threading.Thread(target=work_on).start(); 1 / 0",
+        "kept\n",
+    ),
     "generator": ("kept = generate(); next(kept); 1 / 0", ""),
     "iterator": ("coordinator.start(); kept = iter(election); next(kept)", ""),
 }
@@ -242,6 +274,26 @@ def test_a_program_that_closes_nothing_exits_and_releases(server, client, path, 
 
     assert ran.stdout == printed
     assert ran.stderr.splitlines()[-1:] == ["ZeroDivisionError: division by zero"] * end.count("1 / 0")
+    assert client.get_children(path) == []
+
+
+_EXIT_AMID_TRIO = """
+import trio
+async def main():
+    async with coordinator, coordinator.lock(sys.argv[2]):
+        trio.lowlevel.current_clock().deadline_to_sleep_time = lambda _: sys.exit()
+        await trio.sleep_forever()
+class Clock:
+    start_clock = current_time = deadline_to_sleep_time = lambda *_: 0
+trio.run(main, clock=Clock())
+"""
+
+
+def test_an_exit_from_within_trios_scheduler_releases(server, client, path):
+    """That is where a signal handler's `sys.exit` strikes an idle program."""
+    ran = run_program(_PROGRAM + _EXIT_AMID_TRIO, server.hosts, path)
+
+    assert "OSError" not in ran.stderr
     assert client.get_children(path) == []
 
 
