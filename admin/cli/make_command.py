@@ -97,18 +97,23 @@ def refuse_dash(values: Iterable[object]) -> None:
         )
 
 
-def confirm(report: Sequence[str | Table], question: str) -> None:
-    """Shows what is about to happen and asks for confirmation; both on stderr, since stdout is for the result.
-
-    Raises:
-        WrongUsage: stdin is not a terminal. Refused: the user did not confirm.
-    """
+def check_can_confirm() -> None:
+    """Raises: WrongUsage: stdin is not a terminal."""
     if not sys.stdin.isatty():
         raise WrongUsage(
             "Confirmation is needed, and stdin is not a terminal.",
             why="--yes is not given",
             remedy="check the output of --dry-run, then add --yes",
         )
+
+
+def confirm(report: Sequence[str | Table], question: str) -> None:
+    """Shows what is about to happen and asks for confirmation; both on stderr, since stdout is for the result.
+
+    Raises:
+        WrongUsage: stdin is not a terminal. Refused: the user did not confirm.
+    """
+    check_can_confirm()
     for part in report:
         sys.stderr.write("\n".join(part.lines() if isinstance(part, Table) else (part,)) + "\n")
     if not typer.confirm(question, err=True):

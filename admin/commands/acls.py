@@ -7,7 +7,7 @@ import attrs
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
-from quorate.admin.cli.make_command import OptionGroup, confirm
+from quorate.admin.cli.make_command import OptionGroup, check_can_confirm, confirm
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.reach import show_reach
 from quorate.admin.client.reach import Reach
@@ -290,6 +290,8 @@ async def remove_acls(
     async def read() -> Reach:
         return _reach(await _found(session, requests), targets)
 
+    if not yes:
+        check_can_confirm()
     reach = await show_reach(session, read)
     if not yes:
         named = ", ".join(f"{target.type.name.lower()} {target.name}" for target in targets)
