@@ -18,6 +18,8 @@ from typing import Final, NamedTuple
 RECOVERY_WAIT_S: Final = 15.0
 RESTART_WAIT_S: Final = 60.0
 _MEMBER: Final = re.compile(rb"^server\.\d+=((?:\[.*?\]|[^:\n]*):\d+)", re.MULTILINE)
+_WILDCARD: Final = re.compile(rb"(0\.0\.0\.0|\[[0:]+\]):")
+"""A member often lists itself so, in any ensemble."""
 
 Server = tuple[str, str, int]
 """Its name, its IP address and its port."""
@@ -56,7 +58,10 @@ class Marks(NamedTuple):
 def members_in(config: bytes | None, server: Server) -> frozenset[bytes]:
     """Reads /zookeeper/config. A standalone server lists nobody, so its name and port stand for it."""
     name, _, port = server
-    return frozenset(_MEMBER.findall(config or b"") or [f"{name}:{port}".encode()])
+    members = _MEMBER.findall(config or b"")
+    if len(members) != 2:  # of two members, each may name only the other
+        members = [member for member in members if not _WILDCARD.match(member)]
+    return frozenset(members or [f"{name}:{port}".encode()])
 
 
 def compare(own: Marks, seen: Marks, before: Finding | None) -> Finding:

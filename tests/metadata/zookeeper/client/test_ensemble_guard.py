@@ -133,3 +133,9 @@ def test_one_shared_member_shows_the_own_ensemble():
     assert compare(own, marks(b"server.7=[::1]:2888:3999"), None) is Finding.OWN
     assert compare(own, marks(b"server.1=a:2889:3888"), None) is Finding.OTHER_MEMBERS
     assert compare(own, marks(b""), Finding.LOWER_ZXID) is Finding.LOWER_ZXID
+
+
+def test_a_wildcard_address_names_no_member():
+    config = b"server.1=0.0.0.0:2888:3888\nserver.2=[::]:2888:3888\nserver.3=c:2888:3888"
+
+    assert members_in(config, ("a", "127.0.0.1", 2181)) == {b"c:2888"}
