@@ -186,6 +186,19 @@ def test_a_tenure_that_has_ended_cannot_be_entered(server, coordinator, path):
         pytest.fail("the block began")
 
 
+@both_loops
+def test_an_async_tenure_that_has_ended_cannot_be_entered(run, coordinator, path):
+    async def main(_sleep):
+        election = coordinator.election(path)
+        async for tenure in election:
+            election.close()
+            async with tenure:
+                pytest.fail("the block began")
+
+    with pytest.raises(quorate.LockLost):
+        run(main)
+
+
 def test_the_state_follows_the_connection_and_the_granted_timeout_is_told(caplog):
     with ensemble(members=1) as own:
         coordinator = connect(own)
