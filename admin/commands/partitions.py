@@ -106,7 +106,7 @@ async def generate(
         )
     topics = set(read_topics(topics_to_move_json_file))
     await require_topics(session, topics)
-    reading = await read_cluster(session)
+    reading = await read_cluster(session, may_miss_moves=True)
     session.printer.warn(reading.doubts)
     places = [(topic, index) for topic, index in reading.view.assignments if topic in topics]
     moving = sorted(reading.replicas.ongoing.keys() & places)

@@ -60,16 +60,27 @@ class Reading:
     """Warnings about what the view only assumes."""
 
 
-async def read_replicas(session: Session, topics: Iterable[str] | None = None) -> Replicas:
-    ongoing = await read_reassignments(session)
+async def read_replicas(
+    session: Session, topics: Iterable[str] | None = None, *, may_miss_moves: bool = False
+) -> Replicas:
+    """With `may_miss_moves`, a login that may not list the reassignments only gets a warning."""
+    try:
+        ongoing = await read_reassignments(session)
+    except Refused as refusal:
+        if not may_miss_moves:
+            raise
+        session.reporter.warn([f"a partition that is moving will seem to have too many replicas. {refusal}"])
+        ongoing = {}
     return Replicas(partitions=await read_partitions(session, topics), ongoing=ongoing)
 
 
-async def read_cluster(session: Session, topics: Iterable[str] | None = None) -> Reading:
+async def read_cluster(
+    session: Session, topics: Iterable[str] | None = None, *, may_miss_moves: bool = False
+) -> Reading:
     """Reads the brokers, and the partitions of these topics or of all. The view has no `min_isr` yet."""
     listed = await read_brokers(session)
     disks = await read_cordons(session, listed.running_with_data)
-    replicas = await read_replicas(session, topics)
+    replicas = await read_replicas(session, topics, may_miss_moves=may_miss_moves)
     partitions = replicas.partitions
     doubts = [
         f"broker {id} could not be asked whether it is cordoned: {found.gap}"

@@ -12,9 +12,14 @@ from quorate.admin.cli.move_options import MoveOptions
 from quorate.admin.commands.drain import drain
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.goals import Factor, Goal, Rebalance
+from quorate.admin.replicas.reading import read_cluster
 from quorate.metadata import system
 from quorate.metadata.configs.codes import ResourceType
-from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.topics import (
+    AlterPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse,
+)
 from quorate.metadata.records import NO_LEADER, FeatureLevelRecord, PartitionChangeRecord
 from quorate.metadata.records.features import CORDONED_DIRECTORIES_SINCE, METADATA_VERSION
 from tests.admin.replicas.rig import REPLICA_BYTES, Killed, LaggingCluster
@@ -173,3 +178,14 @@ async def test_a_rebalance_elects_its_preferred_leaders(
     cluster.state.add_topic("a", *[[1, 2, 3]] * 3)
     await cluster.reach(Rebalance(None))
     assert {cluster.state.partition("a", index).leader for index in range(3)} == {1, 2, 3}
+
+
+async def test_only_a_proposal_does_without_the_right_to_list_reassignments(
+    cluster: LaggingCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    denied = ListPartitionReassignmentsResponse(error_code=ErrorCode.cluster_authorization_failed)
+    monkeypatch.setattr(LaggingCluster, "_reassignments", lambda _: denied)
+    await read_cluster(cast(Any, cluster), may_miss_moves=True)
+    assert "too many replicas" in cluster.warnings[0]
+    with pytest.raises(Refused, match="CLUSTER_AUTHORIZATION_FAILED"):
+        await cluster.drain(1)

@@ -132,3 +132,25 @@ async def test_interrupted_moves_lose_no_message_and_leave_no_throttle(
             await move_around(cluster)
         stream.check()
         assert sorted(everything(cluster.bootstrap, "archive", _PARTITIONS)) == sorted(values)
+
+
+async def test_the_only_replica_on_a_lost_broker_is_given_up_as_the_page_says(tmp_path: pathlib.Path) -> None:
+    needs("java")
+    async with Cluster(tmp_path, Layout(controller_kind=Kind.QUORATE, controllers=1, brokers=2)) as cluster:
+        await cluster.start()
+        await run(cluster, "topics", "create", "--topic", "orders", "--replica-assignment", "101")
+        await cluster.nodes[101].stop(cluster.within_s)
+        drain = ("brokers", "drain", "--id", "101")
+        refused = (await cluster.try_quorate(*command(cluster, *drain))).checked(1).json()
+        assert refused["error"]["where"] == "orders-0"
+
+        plan = tmp_path / "plan.json"
+        plan.write_text(
+            '{"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [102]}]}'
+        )
+        await run(cluster, "partitions", "reassign", "execute", "--reassignment-json-file", str(plan))
+        unclean = ("--election-type", "unclean", "--topic", "orders", "--partition", "0")
+        await run(cluster, "partitions", "elect-leaders", *unclean)
+
+        await expect_replicas(cluster, 1, {102})
+        assert (await run(cluster, *drain))["state"] == "drained"
