@@ -42,9 +42,9 @@ def optimize(layout: Layout, *, topics_first: bool) -> None:
     nodes: defaultdict[Hashable, int] = defaultdict(count().__next__)
     arcs: dict[tuple[Hashable, Hashable], _Arc] = {}
 
-    def connect(tail: Hashable, head: Hashable, flow: int, **terms: int) -> _Arc:
+    def connect(tail: Hashable, head: Hashable, flow: int, **fields: int) -> _Arc:
         if (tail, head) not in arcs:
-            arcs[tail, head] = _Arc(nodes[tail], nodes[head], flow, **terms)
+            arcs[tail, head] = _Arc(nodes[tail], nodes[head], flow, **fields)
         return arcs[tail, head]
 
     choices: list[dict[int, _Arc]] = [{} for _ in layout.replicas]
