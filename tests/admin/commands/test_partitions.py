@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from quorate.admin.clusters.cluster_files import ClusterSpec
-from quorate.admin.commands.partitions import dropped_replica_warnings, offline_replica_warnings
+from quorate.admin.commands.partitions.group import dropped_replica_warnings, offline_replica_warnings
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from tests.e2e.conftest import started
 from tests.rigs.waiting import wait_until

@@ -9,7 +9,7 @@ from trio.testing import MockClock
 
 from quorate.admin.cli import moving
 from quorate.admin.cli.move_options import MoveOptions
-from quorate.admin.commands.drain import drain
+from quorate.admin.commands.brokers.drain import drain
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.goals import Factor, Goal, Rebalance
 from quorate.admin.replicas.reading import read_cluster

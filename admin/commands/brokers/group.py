@@ -15,7 +15,7 @@ from quorate.admin.cli.reach import DryRunOption, show_reach
 from quorate.admin.client import broker_wait, reach
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
-from quorate.admin.commands.drain import drain_brokers
+from quorate.admin.commands.brokers.drain import drain_brokers
 from quorate.admin.errors import TimedOut
 from quorate.admin.replicas.disks import read_disks
 from quorate.admin.text import parsing

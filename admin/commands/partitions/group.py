@@ -20,7 +20,7 @@ from quorate.admin.cli.reach import DryRunOption, show_dry_run, show_reach
 from quorate.admin.client import elections, reach
 from quorate.admin.client.partitions import require_topics
 from quorate.admin.client.results import ItemError, check_items, error_document
-from quorate.admin.commands.rebalance import rebalance
+from quorate.admin.commands.partitions.rebalance import rebalance
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.replicas import requests
 from quorate.admin.replicas.checks import partition_names, require_acceptable
