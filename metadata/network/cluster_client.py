@@ -179,9 +179,8 @@ class ClusterClient:
         # ever.
         self._asked_last: set[Address] = set()
         self._own: OwnCluster | None = None
-        self._identified: dict[
-            Address, Connection
-        ] = {}  # those that are known not to lead to another cluster
+        self._identified: dict[Address, Connection] = {}
+        """These connections are known not to lead to another cluster."""
 
     async def call_controller(self, request: Any, timeout_ms: int) -> Any:
         """Sends a request to the active controller, directly or through a broker that forwards.
