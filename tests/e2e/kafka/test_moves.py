@@ -148,9 +148,11 @@ async def test_the_only_replica_on_a_lost_broker_is_given_up_as_the_page_says(tm
         plan.write_text(
             '{"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [102]}]}'
         )
-        await run(cluster, "partitions", "reassign", "execute", "--reassignment-json-file", str(plan))
+        execute = ("partitions", "reassign", "execute", "--reassignment-json-file", str(plan))
+        await run(cluster, *execute)
         unclean = ("--election-type", "unclean", "--topic", "orders", "--partition", "0")
         await run(cluster, "partitions", "elect-leaders", *unclean)
+        await run(cluster, *execute, "--additional")
 
         await expect_replicas(cluster, 1, {102})
         assert (await run(cluster, *drain))["state"] == "drained"
