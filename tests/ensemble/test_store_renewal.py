@@ -54,9 +54,9 @@ def write_store(home, name):
 
 
 @pytest.fixture(params=[member, kafka_client, zookeeper_client])
-async def presented(request, tmp_path, mock_clock):
+async def presented(request, tmp_path, monkeypatch):
     """Returns the name in the certificate with which the next connection is made."""
-    mock_clock.rate = 1
+    monkeypatch.setattr("quorate.metadata.network.security.tls_contexts.READ_EVERY_MS", 0)
     (tmp_path / "trusted.pem").write_text(AUTHORITY.pem)
     (tmp_path / "server.pem").write_text(issue("server", AUTHORITY).keystore())
     (tmp_path / "password").write_text("of-first\n")
@@ -68,7 +68,6 @@ async def presented(request, tmp_path, mock_clock):
     next_context = request.param(tmp_path)
 
     def presented():
-        mock_clock.jump(1.1)
         return handshake(next_context(), server)[1].getpeercert()["subject"][0][0][1]
 
     assert presented() == "first"

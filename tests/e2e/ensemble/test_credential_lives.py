@@ -24,8 +24,11 @@ from tests.rigs.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.slow, pytest.mark.parametrize("side", ["quorate", "apache"])]
 
-PHASES = {"young": (3600, 0), "due": (70, 36), "expired": (16, 17)}
-"""The life of the tickets, and how long the KDC has been out when the leader dies, in seconds."""
+PHASES = {"young": (3600, 0), "due": (70, 42), "expired": (16, 17)}
+"""The life of the tickets, and when the leader dies, in seconds.
+
+For valid tickets that counts from the first member's start, so that a slow start does not let them expire.
+"""
 NOTICED_S = 2.0
 """Both servers have looked at a changed file after this time."""
 
@@ -61,28 +64,26 @@ def have_leader(members):
     return {member.mode() for member in members} == {"leader", "follower"}
 
 
-def kill_leader(members):
-    """Returns the survivors."""
-    (leader,) = (member for member in members if member.mode() == "leader")
-    leader.kill()
-    return [member for member in members if member is not leader]
-
-
 @pytest.mark.parametrize("outage", OUTAGES)
 @pytest.mark.parametrize("phase", PHASES)
 def test_a_failover_needs_the_kdc_only_once_the_tickets_have_expired(side, realm, tmp_path, phase, outage):
-    life_s, outage_s = PHASES[phase]
+    life_s, death_s = PHASES[phase]
     for principal in (SERVER, "alice"):
         realm.limit_tickets(principal, life_s)
     command = kerberos_command(side, realm, "Server", "QuorumServer", "QuorumLearner")
     keys = AMBARI | dict.fromkeys(SWITCHES, "true") | {"quorum.auth.kerberos.servicePrincipal": SERVER}
+    began_s = time.monotonic()
     with zookeeper_servers.ensemble(tmp_path, command, lambda _id: keys) as members:
         assert write_as("alice", realm, members) == "done"
+        # Apache's server may not answer `srvr` while its renewal waits for a silent KDC.
+        (leader,) = (member for member in members if member.mode() == "leader")
+        survivors = [member for member in members if member is not leader]
+        passed_s = 0 if phase == "expired" else time.monotonic() - began_s
         with realm.outage(outage):
-            time.sleep(outage_s)
+            time.sleep(max(0, death_s - passed_s))
             if phase == "expired" and side == "quorate":  # Apache's may now open no session at all.
                 assert "KDC" in write_as("alice", realm, members)
-            survivors = kill_leader(members)
+            leader.kill()
             if phase != "expired":
                 wait_until(lambda: have_leader(survivors), "no leader", within_s=15, every_s=0.3)
                 assert write_as("alice", realm, survivors) == "done"
