@@ -73,7 +73,7 @@ def _leader(status: Status) -> Fields:
     if status.mode == "standalone":
         return {"error": "server is not initialized"}
     leader_id = status.quorum.leader_id
-    endpoint = None if leader_id is None else status.member.voters.endpoint(leader_id)
+    endpoint = status.member.voters.endpoint(leader_id)
     host = "" if endpoint is None else endpoint.host
     return {"is_leader": status.mode == "leader", "leader_id": leader_id, "leader_ip": host}
 

@@ -111,9 +111,8 @@ class Claim:
                 try:
                     return await self._contender.watch_place()
                 except ZooKeeperError as error:
-                    if (
-                        error.code is ErrorCode.QUOTA_EXCEEDED
-                    ):  # the server has no room for a watch, so it asks
+                    if error.code is ErrorCode.QUOTA_EXCEEDED:
+                        # The server has no room for a watch, so the claim polls.
                         await trio.sleep(_FULL_PAUSE_S)
                         self._contender.alarm.ring()
                         return True

@@ -14,7 +14,7 @@ from quorate.admin.replicas.planner.layout import Layout, Racks
 def balance_leaders(layout: Layout, other_leaders: Counter[int], *, topics_first: bool) -> None:
     """Reorders replicas. `other_leaders` counts the preferred leaders of the topics that are not in the layout."""
     alone = {broker: (broker,) for broker in layout.racks.of}
-    first = [alone[replicas[0]] for replicas in layout.replicas]
+    first: list[tuple[int, ...]] = [alone[replicas[0]] for replicas in layout.replicas]
     leaders = Layout(
         racks=Racks(dict.fromkeys(layout.racks.of)),
         brokers=layout.brokers,

@@ -88,9 +88,8 @@ class RenewedTicket:
             KerberosError: the KDC has refused, or has not answered.
         """
         with self._changed:
-            deadline_s = (
-                self._refused_s + SHORT_WAIT_S
-            )  # The successor of a refused ticket is worth a moment.
+            # The successor of a refused ticket is worth a moment.
+            deadline_s = self._refused_s + SHORT_WAIT_S
             if self._valid_ticket() is None:
                 deadline_s = self._ask() + patience_s
             self._changed.wait_for(lambda: self._asked_s is None, max(0.0, deadline_s - time.monotonic()))
@@ -136,9 +135,8 @@ class RenewedTicket:
             try:
                 self._adopt(self._fetch())
             except KerberosError as error:
-                self._note_failure(
-                    type(error)(str(error))
-                )  # A traceback would keep the failed attempt alive.
+                # A traceback would keep the failed attempt alive.
+                self._note_failure(type(error)(str(error)))
             except Exception as error:  # noqa: BLE001  the logins report it, and the renewals must go on
                 self._note_failure(KerberosError(f"there is no Kerberos ticket: {error!r}"))
 
