@@ -444,7 +444,8 @@ class KazooZooKeeper:
 
     async def join_queue(self, prefix: str, data: bytes | None) -> Znode | None:
         acl = kazoo_acl(await self._acl_of_contender(prefix))
-        create = partial(self._client.create_async, prefix, data, acl, ephemeral=True, sequence=True)
+        start: Any = self._client.create_async  # it takes null data too
+        create = partial(start, prefix, data, acl, ephemeral=True, sequence=True)
         if not self._multi_reads:  # an old server, which may not know the create that returns a stat
             path = await self._call(prefix, create)
             stat = await self.exists(path)
