@@ -1,14 +1,18 @@
 """The server lines that the leader publishes in /zookeeper/config (pure).
 
 The log decides who votes, and at which address. It lacks a voter's election port and its address for clients. Those
-come from a server line, but only from one that has the log's address: any other may describe a host that was replaced.
+come from a server line. One without the log's address gives only ports, because its host may have been replaced.
 """
+
+from typing import Final
 
 import attrs
 
 from quorate.ensemble.settings import NO_ENDPOINT, MemberSettings, Server
 from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.raft.core.voters import VoterSet
+
+_USUAL_ELECTION_PORT: Final = 3888
 
 
 def is_outdated(server: Server, endpoint: Endpoint) -> bool:
@@ -35,13 +39,32 @@ def lines_to_publish(settings: MemberSettings, voters: VoterSet, published: byte
 def _voter_line(member_id: NodeId, endpoint: Endpoint, listed: Server | None, published: list[str]) -> str:
     if listed is not None and not is_outdated(listed, endpoint):
         return attrs.evolve(listed, is_observer=False).line(member_id)
-    server = Server(host=endpoint.host, port=endpoint.port, election_port=endpoint.port)
+    # Apache's parser, which Curator uses, rejects the whole znode if a line has the same port twice.
+    election_port = _USUAL_ELECTION_PORT if listed is None else listed.election_port
+    if election_port == endpoint.port:
+        election_port -= 1
+    server = Server(host=endpoint.host, port=endpoint.port, election_port=election_port)
+    start = f"server.{member_id}={server.address}:"
     for line in published:
-        if line.startswith(f"server.{member_id}={server.address}:") and ":participant" in line:
+        if (
+            line.startswith(start)
+            and ":participant" in line
+            and not line.startswith(f"{start}{server.port}:")
+        ):
             return line  # An earlier leader may have had the corrected file.
     if listed is not None and listed.port == endpoint.port:
-        # Only the host differs, so the parts of the line that name no host still hold.
-        server = attrs.evolve(server, election_port=listed.election_port)
-        if (listed.client_address or "").startswith(("0.0.0.0:", "[::]:")):
-            server = attrs.evolve(server, client_address=listed.client_address)
+        server = attrs.evolve(server, client_address=_client_address_at(server, listed))
     return server.line(member_id)
+
+
+def _client_address_at(server: Server, listed: Server) -> str | None:
+    """Returns the listed address for clients, for a voter that has only another host or name in the log.
+
+    Curator drops a member without such an address. Where machines have two names, it would be left with the leader.
+    """
+    host, _, port = (listed.client_address or "").rpartition(":")
+    if host in ("0.0.0.0", "[::]"):
+        return listed.client_address
+    if host.strip("[]").lower() != listed.host.lower():
+        return None
+    return attrs.evolve(server, port=int(port)).address

@@ -18,16 +18,24 @@ _NEW = Endpoint(LISTENER, "new", 2888)
     [
         (Endpoint(LISTENER, "OLD", 2888), "old:2181", "", "old:2888:3888:participant;old:2181"),
         (NO_ENDPOINT, None, "", "old:2888:3888:participant"),
-        (_NEW, "old:2181", "old:2888:3888:participant;old:2181", "new:2888:3888:participant"),
+        (_NEW, "old:2181", "old:2888:3888:participant;old:2181", "new:2888:3888:participant;new:2181"),
+        (_NEW, "old-outside:2181", "", "new:2888:3888:participant"),
+        (_NEW, None, "new:2888:2888:participant", "new:2888:3888:participant"),
+        (Endpoint(LISTENER, "::1", 2888), "OLD:2181", "", "[::1]:2888:3888:participant;[::1]:2181"),
+        (Endpoint(LISTENER, "old", 3888), None, "", "old:3888:3887:participant"),
         (_NEW, "0.0.0.0:2181", "", "new:2888:3888:participant;0.0.0.0:2181"),
-        (_NEW, "old:2181", "new:2888:3888:participant;new:2181", "new:2888:3888:participant;new:2181"),
-        (Endpoint(LISTENER, "old", 2889), "0.0.0.0:2181", "", "old:2889:2889:participant"),
+        (_NEW, "old:2181", "new:2888:3888:participant;new:2182", "new:2888:3888:participant;new:2182"),
+        (Endpoint(LISTENER, "old", 2889), "0.0.0.0:2181", "", "old:2889:3888:participant"),
     ],
 )
 def test_a_voters_line_has_nothing_of_its_former_host(endpoint, clients, published, expected):
     listed = Server(host="old", port=2888, election_port=3888, client_address=clients)
 
     assert _voter_line(3, endpoint, listed, [f"server.3={published}"]) == f"server.3={expected}"
+
+
+def test_a_voter_without_a_line_gets_two_different_ports_as_apaches_parser_demands():
+    assert _voter_line(3, _NEW, None, []) == "server.3=new:2888:3888:participant"
 
 
 @pytest.mark.slow
