@@ -17,7 +17,6 @@ from quorate.ensemble.settings import LISTENER
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.network.security.settings import StoreKeys, StoreSource, TlsSettings, TlsUse
-from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 
 _CLIENT_LISTENER: Final = "ZOOKEEPER"
@@ -149,11 +148,7 @@ def _read_store(keys: KeyReader, store: str) -> StoreSource | None:
 
 
 def _with_current_password(password_file: str, source: StoreSource) -> StoreSource:
-    try:
-        password = _first_line(password_file)
-    except ValueError as error:
-        remedy = f"restore the file that {source.keys.store_password} names"
-        raise TlsConfigError(f"Cannot read {password_file}", why=str(error), remedy=remedy) from None
+    password = _first_line(password_file)
     return attrs.evolve(source, store_password=password, key_password=password)
 
 

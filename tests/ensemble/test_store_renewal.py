@@ -2,6 +2,7 @@
 
 import os
 import ssl
+import threading
 
 import pytest
 
@@ -84,6 +85,36 @@ async def test_a_store_and_its_password_are_renewed_in_either_order(presented, t
     assert presented() == "second"
     write_store(tmp_path, "third")
     await until(lambda: presented() == "third", every_s=0.1)
+
+
+async def test_a_store_is_renewed_with_the_last_password_if_its_file_was_removed(presented, tmp_path):
+    write_store(tmp_path, "second")
+    (tmp_path / "password").write_text("of-second\n")
+    await until(lambda: presented() == "second", every_s=0.1)
+
+    (tmp_path / "password").unlink()
+    (tmp_path / "store.p12").write_bytes(p12(issue("third", AUTHORITY), password="of-second"))
+
+    await until(lambda: presented() == "third", every_s=0.1)
+
+
+def test_files_that_stay_silent_count_as_a_refused_renewal(tmp_path):
+    (tmp_path / "trusted.pem").write_text(AUTHORITY.pem)
+    (tmp_path / "password").write_text("of-first")
+    write_store(tmp_path, "first")
+    contexts = member(tmp_path).__self__
+    responds = threading.Event()
+    read_stores = contexts._read
+    contexts._read = lambda: responds.wait() and read_stores()
+
+    refused = []
+    for now_s in (0, 1, 60):
+        contexts._renew_aside(now_s)
+        refused.append(contexts.has_refused_renewal)
+    responds.set()
+    contexts._renewal.join()
+
+    assert (refused, contexts.has_refused_renewal) == ([False, False, True], False)
 
 
 @pytest.mark.parametrize("name", ["password", "store.p12", "trusted.pem"])

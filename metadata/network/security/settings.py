@@ -59,7 +59,7 @@ class StoreSource:
     store_password: str | None = attrs.field(default=None, repr=False)
     key_password: str | None = attrs.field(default=None, repr=False)
     reread: "Callable[[StoreSource], StoreSource] | None" = attrs.field(default=None, repr=False, eq=False)
-    """Returns this source with the passwords that other files have now. It raises TlsConfigError."""
+    """Returns this source with the passwords that other files have now. It raises ValueError."""
     keys: StoreKeys = StoreKeys()
     as_zookeeper: bool = False
     """Whether a truststore is read as in ZooKeeper, which trusts no key's certificate and knows fewer layouts."""

@@ -8,7 +8,7 @@ import errno
 import pathlib
 import ssl
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import Final, TypeVar
 
@@ -128,8 +128,11 @@ def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
 def _read(kind: type[_Store], source: StoreSource | None, in_use: _Store | None) -> _Store | None:
     if source is None:
         return None
-    if source.reread is not None:
-        source = source.reread(source)
+    if (reread := source.reread) is not None:
+        # A password file may be removed once it was read. The last password then serves further renewals.
+        source = source if in_use is None else in_use.source
+        with suppress(ValueError):
+            source = reread(source)
     if source.path is None:
         return kind(source, (source.text or "").encode(errors="replace"))
     try:
@@ -151,11 +154,7 @@ def with_current_passwords(settings: TlsSettings, provided: Callable[[], Mapping
     """
 
     def reread(source: StoreSource) -> StoreSource:
-        try:
-            values = provided()
-        except ValueError as error:
-            what = f"Cannot read the password for {source.keys.location}"
-            raise TlsConfigError(what, why=str(error), remedy="restore its file") from None
+        values = provided()
         return attrs.evolve(
             source,
             store_password=values.get(source.keys.store_password, source.store_password),

@@ -32,6 +32,8 @@ _READ_WAIT_S: Final = 0.25
 """How long a connection waits for the files of a renewal, before it goes on with the stores in use."""
 _CHECK_WAIT_S: Final = 5.0
 """How long it then waits for changed stores to be decoded and checked."""
+_STALLED_S: Final = 10.0
+"""A read that takes longer is reported, because no renewal is noticed until it ends."""
 _MAX_PEERS: Final = 5
 
 _log = structlog.get_logger("tls")
@@ -101,6 +103,7 @@ class TlsContexts:
         self._peers: tuple[Address, ...] = ()
         self._next_read_ms = 0
         self._renewal: threading.Thread | None = None
+        self._renewal_began_s = 0.0
         self._has_read = threading.Event()
 
     def server(self) -> ssl.SSLContext:
@@ -169,7 +172,10 @@ class TlsContexts:
     def _renew_aside(self, now_s: float) -> None:
         """Renews in a thread. A file system that hangs then delays one connection briefly, and no later one."""
         if self._renewal is not None and self._renewal.is_alive():
+            if not self._has_read.is_set() and now_s - self._renewal_began_s > _STALLED_S:
+                self._refuse(None, TimeoutError("reading their files hangs. Check that file system"), now_s)
             return
+        self._renewal_began_s = now_s
         self._has_read.clear()
         self._renewal = threading.Thread(
             target=contextvars.copy_context().run, args=(self.renew, now_s), name="quorate-tls", daemon=True
