@@ -1,10 +1,12 @@
 """A renewal never stands between a valid ticket and its use. The KDC is real."""
 
+import math
 import threading
+from types import SimpleNamespace
 
 import pytest
 
-from quorate.metadata.network.security.kerberos import library, sasl
+from quorate.metadata.network.security.kerberos import library, renewal, sasl
 from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
 from quorate.metadata.network.security.kerberos.names import NameMapping
 from tests.ensemble.kdc import OUTAGES, REALM, SERVER, run, running_realm
@@ -107,3 +109,22 @@ def test_an_idle_key_renews_its_ticket_and_leaves_no_cache_or_thread(realm, monk
     wait_until(lambda: (True, False) in freed, "no ticket was replaced and freed", within_s=30)
     key.stop_renewing()
     wait_until(lambda: not thread.is_alive(), within_s=30)
+
+
+def test_a_server_that_keeps_refusing_delays_no_login_once_the_kdc_has_proved_silent(monkeypatch):
+    clock = SimpleNamespace(monotonic=lambda: 0, time=lambda: 0)
+    monkeypatch.setattr(renewal, "time", clock)
+    valid = renewal.Ticket(None, expires_s=math.inf)
+    answers = threading.Semaphore(1)
+    ticket = renewal.RenewedTicket(SERVER, lambda: answers.acquire() and valid)
+    ticket.get(60)
+    ticket.replace()
+    clock.monotonic = lambda: 10
+    waits = []
+    monkeypatch.setattr(ticket._changed, "wait_for", lambda _condition, wait_s: waits.append(wait_s))
+
+    ticket.replace()
+    found = ticket.get(60)
+
+    answers.release()
+    assert (found, waits) == (valid, [0])

@@ -106,8 +106,8 @@ class RenewedTicket:
         """Asks for a new ticket after a refusal. The present one stays in use if the KDC gives none."""
         with self._changed:
             if time.monotonic() >= self._refused_s + _BETWEEN_REFUSALS_S:
-                self._refused_s = time.monotonic()
-                self._ask()
+                # A pending request keeps its age. Otherwise each refusal would make logins wait for a silent KDC anew.
+                self._refused_s = self._ask()
 
     def _valid_ticket(self) -> Ticket | None:
         return self._ticket if self._ticket is not None and self._ticket.remaining_s > 0 else None
