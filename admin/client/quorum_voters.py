@@ -270,6 +270,9 @@ def _before_replacing(report: VoterReport, voter: ReplicaKey) -> str:
     """Returns what to do about a voter that has no successor yet."""
     if report.is_ensemble:
         remedy = f"stop the member, {EMPTY_MEMBER}: it then replaces its former vote by itself"
+        if voter not in report.fetching:
+            on_new_host = f"start an empty member {voter.id} there, then repeat this command"
+            remedy = f"for a new host, {on_new_host}. For the same host, {remedy}"
         return report.instead_of_stop(voter.id) or remedy
     for other in report.observers:
         if other.id in report.voters and other in report.fetching and not report.votes(other):

@@ -120,6 +120,15 @@ def test_replace_points_to_a_forgotten_stop_or_a_mistyped_id(observers, advice) 
     assert advice in refusal.value.remedy
 
 
+def test_replace_points_to_the_new_host_of_a_dead_member() -> None:
+    seen = attrs.evolve(report(), is_ensemble=True, fetching=frozenset({KEYS[1], KEYS[2]}))
+
+    with pytest.raises(Refused) as refusal:
+        to_replace(seen, 3)
+
+    assert "for a new host, start an empty member 3" in refusal.value.remedy
+
+
 def test_a_step_builds_its_request_and_detects_its_completion() -> None:
     add = voters.Step(adds=True, key=KEYS[4], endpoint=AT_HERE)
     remove = voters.Step(adds=False, key=KEYS[3])
