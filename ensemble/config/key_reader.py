@@ -32,6 +32,8 @@ from quorate.metadata.server.config.settings import (
     closest_key,
 )
 
+_HARMLESS_FLAGS: Final = ("znode.container.checkIntervalMs", "readonlymode.enabled")
+"""If such a flag is invalid, the default holds, as in Java."""
 _SECRET: Final = re.compile(r"passw(or)?d$|superDigest|secret", re.IGNORECASE)
 """The value of a key that matches is never shown."""
 _MAX_SHOWN: Final = 200
@@ -140,7 +142,7 @@ class KeyReader:
                 )
             return parse(text.value.strip())
         except ValueError as error:
-            report = on_error or self.problem
+            report = on_error or (self.refuse if key in _HARMLESS_FLAGS else self.problem)
             report(key, f"{error}.")
             return default
 

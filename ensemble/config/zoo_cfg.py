@@ -86,7 +86,7 @@ def read_zoo_cfg(
     if keys.problems:
         raise InvalidSettings(keys.problems.values(), keys.warnings)
     config = tls_keys.load_certificates(keys, config, client_tls, peer_tls)
-    return config, keys.warnings
+    return config, list(dict.fromkeys(keys.warnings))  # Some keys are read twice.
 
 
 def _read_directory(keys: KeyReader, data_dir: pathlib.Path) -> pathlib.Path:

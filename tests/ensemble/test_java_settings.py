@@ -127,3 +127,18 @@ def test_a_variable_that_asks_for_nothing_gets_no_warning(read, monkeypatch, var
     monkeypatch.setenv(*variable.split("="))
 
     assert read()[1] == []
+
+
+def test_a_placeholder_in_an_option_that_only_java_reads_needs_no_value(read):
+    jaas = f'Server {{ {DIGEST} required user_admin="x" ticketCache="${{java.io.tmpdir}}/cache"; }};'
+
+    assert read(jaas=jaas)[0].settings.sasl_users == {"admin": "x"}
+
+
+@pytest.mark.parametrize("flag", ["znode.container.checkIntervalMs=60s", "readonlymode.enabled=1"])
+def test_an_invalid_flag_that_java_passes_over_only_gets_a_warning(read, flag):
+    config, (warning,) = read(flags=f"-D{flag}")
+
+    assert (warning.key, config.settings.lifetime_check_ms) == (flag.partition("=")[0], 60_000)
+    with pytest.raises(InvalidSettings):
+        read(flag)

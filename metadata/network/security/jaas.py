@@ -29,6 +29,8 @@ _ESCAPE = re.compile(r"\\(?:([0-3][0-7]{2}|[0-7]{1,2})|(.))", re.DOTALL)
 _CONTROLS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _PLACEHOLDER = re.compile(r"\$\{(?:\{.*?(?:\}\}|\Z)|(?P<name>[^}]*+)\}|.*)", re.DOTALL)
 """Only `${name}` is replaced. Java keeps `${{text}}`, and all that follows a brace which is not closed."""
+_USED_OPTION = re.compile(r"user_.*|username|password|useKeyTab|keyTab|principal", re.DOTALL)
+"""The other options of a file have no effect here, so they may name properties that only a JVM has."""
 
 Properties = Callable[[str], str | None]
 """Returns the value of one of Java's system properties, or None if that is not set."""
@@ -135,10 +137,13 @@ def section_entry(text: str, name: str, properties: Properties) -> LoginEntry | 
     (module, _), (flag, _), *rest = section[:-1]
     if module not in (DIGEST, PLAIN, KERBEROS) or flag.lower() not in _FLAGS:
         raise ValueError(f"The section {name} must begin with {DIGEST} required, or with {KERBEROS} required")
-    options = {
-        option: _expanded(value, properties, f"In the section {name}, the option {option:.100}")
-        for option, value in _options(rest).items()
-    }
+    options = {}
+    for option, value in _options(rest).items():
+        try:
+            options[option] = _expanded(value, properties, f"In the section {name}, the option {option:.100}")
+        except UnsetPlaceholder:
+            if _USED_OPTION.fullmatch(option):
+                raise
     return LoginEntry(module, options)
 
 
