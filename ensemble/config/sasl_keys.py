@@ -3,6 +3,7 @@
 The file's section for the server has one login module. It decides between DIGEST-MD5 and Kerberos, as in ZooKeeper.
 """
 
+import os
 from collections.abc import Mapping
 from typing import Final
 
@@ -16,6 +17,7 @@ from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.kerberos import library
 from quorate.metadata.network.security.kerberos.names import DEFAULT_RULES, NameMapping, Rules, parse_rules
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
+from quorate.metadata.server.config.settings import SettingsWarning
 
 JAAS_FILE: Final = "java.security.auth.login.config"
 QUORUM_SERVER_SECTION: Final = "quorum.auth.server.saslLoginContext"
@@ -42,6 +44,7 @@ class SaslLogins:
 def read_sasl_logins(keys: KeyReader) -> SaslLogins:
     """Reads the JAAS file. If that asks for Kerberos, it also checks that the keytab has the member's key."""
     section = keys.read("sasl.serverconfig", str, "Server")
+    _warn_of_default_file(keys)
     logins: SaslLogins | None = keys.read(
         JAAS_FILE, lambda value: _read_jaas_file(keys, value, section), None, on_error=keys.refuse
     )
@@ -56,6 +59,17 @@ def read_sasl_logins(keys: KeyReader) -> SaslLogins:
         else:
             keys.ignore(key, f"no JAAS file ({JAAS_FILE}) sets up Kerberos")
     return logins or SaslLogins()
+
+
+def _warn_of_default_file(keys: KeyReader) -> None:
+    """Java falls back on a JAAS file in the user's home. That may be meant for another program, so it is not read."""
+    home = keys.read_property("user.home")
+    if home is None or keys.is_given(JAAS_FILE):
+        return
+    path = os.path.join(home, ".java.login.config")
+    if os.path.isfile(path):
+        why = f"it is ignored. If it is meant for this server, name it in {JAAS_FILE}"
+        keys.warnings.append(SettingsWarning(origin=path, key="(the whole file)", why=why))
 
 
 def _read_jaas_file(keys: KeyReader, value: str, section: str) -> SaslLogins:

@@ -142,3 +142,12 @@ def test_an_invalid_flag_that_java_passes_over_only_gets_a_warning(read, flag):
     assert (warning.key, config.settings.lifetime_check_ms) == (flag.partition("=")[0], 60_000)
     with pytest.raises(InvalidSettings):
         read(flag)
+
+
+def test_javas_default_jaas_file_gets_a_warning_unless_another_is_named(read, tmp_path):
+    (tmp_path / ".java.login.config").write_text(admin_with("x"))
+
+    _, (warning,) = read(flags=f"-Duser.home={tmp_path} -D{JAAS_FILE}=")
+
+    assert warning.origin == f"{tmp_path}/.java.login.config"
+    assert read(flags=f"-Duser.home={tmp_path}")[1] == []
