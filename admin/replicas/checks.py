@@ -33,16 +33,39 @@ def require_acceptable(view: View, moves: Sequence[Move]) -> None:
 
 
 def require_in_sync(view: View, moves: Iterable[Move]) -> None:
-    """Refuses to lower a replication factor without a leader and `min.insync.replicas` replicas that are in sync."""
-    unsafe = [
-        move.place
-        for move in moves
-        if len(move.after) < len(move.before)
-        and move.place in view.assignments
-        and not stays_writable(view, move.place, move.after)
-    ]
+    """Refuses to lower a replication factor without a leader and `min.insync.replicas` replicas that are in sync.
+
+    Nor may a replica stay on a fenced broker, because such a reassignment would not end.
+    """
+    lowered = _lowered(view, moves)
+    unsafe = [move.place for move in lowered if not stays_writable(view, move.place, move.after)]
     if unsafe:
         raise too_few_in_sync(unsafe)
+    fenced = view.fenced.intersection(broker for move in lowered for broker in move.after)
+    if fenced:
+        stuck = [move.place for move in lowered if fenced.intersection(move.after)]
+        raise Refused(
+            f"The replication factor of {plural(len(stuck), 'partition')} cannot be lowered now.",
+            where=partition_names(stuck),
+            why=f"all replicas that stay must be in sync, and these brokers are fenced: {broker_names(fenced)}",
+            remedy="start them, or drain them first",
+        )
+
+
+def _lowered(view: View, moves: Iterable[Move]) -> list[Move]:
+    return [move for move in moves if len(move.after) < len(move.before) and move.place in view.assignments]
+
+
+def lag_warnings(view: View, moves: Iterable[Move]) -> list[str]:
+    """The controller lowers a replication factor only when all replicas that stay are in sync."""
+    waiting = [
+        move.place
+        for move in _lowered(view, moves)
+        if {*move.after} - {*move.receivers, *view.in_sync(move.place)}
+    ]
+    if not waiting:
+        return []
+    return [f"the move of {partition_names(waiting)} keeps a replica that is not in sync, and waits for it"]
 
 
 def stays_writable(view: View, place: Place, kept: Iterable[int]) -> bool:
@@ -61,12 +84,17 @@ def too_few_in_sync(places: Sequence[Place]) -> Refused:
 
 
 def rack_warnings(moves: Iterable[Move], racks: Mapping[int, str | None]) -> list[str]:
-    """Returns a warning if partitions end up in fewer racks. A broker whose rack is unknown does not count."""
+    """Returns a warning if partitions end up in fewer racks. A broker whose rack is unknown does not count.
+
+    Nor does a lower factor, if each replica that stays has a rack of its own.
+    """
 
     def rack_count(replicas: Iterable[int]) -> int:
         return len({racks.get(broker) for broker in replicas} - {None})
 
-    narrowed = [move.place for move in moves if rack_count(move.after) < rack_count(move.before)]
+    narrowed = [
+        move.place for move in moves if rack_count(move.after) < min(rack_count(move.before), len(move.after))
+    ]
     if not narrowed:
         return []
     return [f"the replicas of {partition_names(narrowed)} will be in fewer racks than now"]

@@ -81,6 +81,15 @@ class Factor(Goal):
         larger = {topic for (topic, _), replicas in view.assignments.items() if len(replicas) > self.factor}
         return larger & self.topics
 
+    def warnings(self, view: View, moves: Sequence[Move], receivers: Collection[int] | None) -> list[str]:
+        lowered = {move.topic for move in moves if len(move.before) > self.factor}
+        return [
+            f"topic {topic} keeps no replica beyond min.insync.replicas: writes with acks=all will fail "
+            "while one of its brokers is stopped"
+            for topic in sorted(lowered)
+            if self.factor == view.min_isr.get(topic, 1)
+        ]
+
 
 @attrs.frozen
 class Rebalance(Goal):

@@ -62,7 +62,7 @@ def plan_factor(
     _require_enough_brokers(view, changing, receivers, keepers=view.brokers, factor=factor)
     layout = _layout(view, places, receivers)
     layout.pinned = [*layout.before]
-    cordoned = view.cordoned
+    unwanted = (view.cordoned, view.fenced)
     for partition, place in enumerate(places):
         if len(layout.before[partition]) == factor:
             continue
@@ -70,11 +70,12 @@ def plan_factor(
         if len(layout.replicas[partition]) <= factor:
             choosing.grow(layout, partition, factor)
         else:
-            _lower(view, place, layout, partition, factor, cordoned)
+            _lower(view, place, layout, partition, factor, unwanted)
     balance(layout, topics_first=True)
     _restore_order(layout)
     moves = _moves(places, layout)
     checks.require_acceptable(view, moves)
+    checks.require_in_sync(view, moves)
     return moves
 
 
@@ -128,12 +129,14 @@ def plan_onto(
 
 
 def _lower(
-    view: View, place: Place, layout: Layout, partition: int, factor: int, cordoned: frozenset[int]
+    view: View, place: Place, layout: Layout, partition: int, factor: int, unwanted: Iterable[frozenset[int]]
 ) -> None:
-    """Gives up the replicas of cordoned brokers first, because the controller would not let them stay."""
+    """Gives up `unwanted` first: the controller rejects a cordoned broker, and waits for a fenced one."""
     topic, _ = place
-    if not cordoned.isdisjoint(layout.replicas[partition]):
-        others = set(layout.replicas[partition]) - cordoned
+    for brokers in unwanted:
+        if brokers.isdisjoint(layout.replicas[partition]):
+            continue
+        others = set(layout.replicas[partition]) - brokers
         if len(others) >= factor and checks.stays_writable(view, place, others):
             _keep_only(layout, partition, others)
     in_sync = tuple(broker for broker in view.in_sync(place) if broker in layout.replicas[partition])

@@ -8,9 +8,11 @@ import attrs
 from quorate.admin.client import running_brokers
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
+from quorate.admin.replicas.checks import partition_names
 from quorate.admin.replicas.disks import read_cordons, read_disks
 from quorate.admin.replicas.requests import read_reassignments
 from quorate.admin.replicas.view import Broker, Move, View
@@ -18,6 +20,7 @@ from quorate.admin.text.partition_files import Place
 from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
@@ -25,6 +28,8 @@ from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 
 _PRODUCE: Final = 0
 _MIN_ISR: Final = "min.insync.replicas"
+_USUAL_FACTOR: Final = 3
+"""A min.insync.replicas above this is too rare to ask every broker about every topic that moves."""
 
 
 @attrs.frozen(kw_only=True)
@@ -159,6 +164,28 @@ async def with_min_isr(session: Session, reading: Reading, topics: Collection[st
         for config in result.configs:
             min_isr[topic] = max(min_isr[topic], int(config.value or 1))
     return attrs.evolve(reading.view, min_isr=min_isr)
+
+
+async def read_outage_warnings(session: Session, reading: Reading, moves: Iterable[Move]) -> list[str]:
+    """Warns of the partitions that accept writes now, and reject them while they are being copied.
+
+    Kafka's broker caps min.insync.replicas at the number of replicas, and counts those that are being added.
+    """
+    small = [move for move in moves if move.receivers and len(move.before) < _USUAL_FACTOR]
+    min_isr: dict[str, int] = {}
+    try:
+        for part in in_parts(sorted({move.topic for move in small})):
+            min_isr |= (await with_min_isr(session, reading, part)).min_isr
+    except (Refused, NoResponse) as error:
+        return [f"{_MIN_ISR} was not checked: {' '.join(str(error).split())}"]
+    blocked = [move.place for move in small if len(move.before) < min_isr[move.topic]]
+    if not blocked:
+        return []
+    warning = (
+        f"writes with acks=all to {partition_names(blocked)} fail until the new replicas are in sync, because "
+        f"{_MIN_ISR} is above the present replication factor. To avoid that, lower it during the move"
+    )
+    return [warning]
 
 
 def shrinking_topics(moves: Iterable[Move]) -> set[str]:

@@ -20,9 +20,21 @@ from quorate.admin.client.partitions import read_partitions
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
-from quorate.admin.replicas.checks import partition_names, rack_warnings, require_acceptable, require_in_sync
+from quorate.admin.replicas.checks import (
+    lag_warnings,
+    partition_names,
+    rack_warnings,
+    require_acceptable,
+    require_in_sync,
+)
 from quorate.admin.replicas.goals import Goal
-from quorate.admin.replicas.reading import Replicas, read_cluster, shrinking_topics, with_min_isr
+from quorate.admin.replicas.reading import (
+    Replicas,
+    read_cluster,
+    read_outage_warnings,
+    shrinking_topics,
+    with_min_isr,
+)
 from quorate.admin.replicas.requests import read_reassignments, reassign
 from quorate.admin.replicas.state import MoveState, StateFile
 from quorate.admin.replicas.throttle import Throttle
@@ -86,6 +98,10 @@ class Mover:
         require_acceptable(view, moves)
         await self.check_receivers({broker for move in moves for broker in move.receivers})
         self._warn_once(reading.doubts)
+        self._warn_once(await read_outage_warnings(self.session, reading, moves))
+        self._warn_once(lag_warnings(view, moves))
+        if others and not moves:
+            self._warn_once([f"another command is still moving {partition_names(sorted(others))}"])
         self._warn_once(rack_warnings(moves, view.racks))
         self._warn_once(self.goal.warnings(view, moves, state.receivers))
         leaderless = [
@@ -138,11 +154,17 @@ class Mover:
         return [move for move in moves if move.place not in errors]
 
     def _for_planner(self, view: View, immovable: Collection[Place]) -> View:
+        """An immovable partition still counts for its brokers. It gets no leader, so that a rebalance leaves it."""
         brokers = view.brokers
         if not self.is_rack_aware:
             brokers = {id: attrs.evolve(broker, rack=None) for id, broker in brokers.items()}
-        movable = {place: replicas for place, replicas in view.assignments.items() if place not in immovable}
-        return attrs.evolve(view, brokers=brokers, assignments=movable)
+        counted = {
+            place: replicas
+            for place, replicas in view.assignments.items()
+            if place not in immovable or not self.goal.demands_change(place[0], replicas)
+        }
+        leaders = {**view.leaders, **dict.fromkeys(immovable, NO_LEADER)}
+        return attrs.evolve(view, brokers=brokers, assignments=counted, leaders=leaders)
 
     def _refuse_overlap(self, others: Collection[Place], replicas: Replicas) -> None:
         overlapping = [

@@ -38,6 +38,10 @@ class View:
         return frozenset(id for id, broker in self.brokers.items() if not (broker.fenced or broker.cordoned))
 
     @property
+    def fenced(self) -> frozenset[int]:
+        return frozenset(id for id, broker in self.brokers.items() if broker.fenced)
+
+    @property
     def cordoned(self) -> frozenset[int]:
         return frozenset(id for id, broker in self.brokers.items() if broker.cordoned)
 

@@ -23,12 +23,13 @@ from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.commands.partitions.rebalance import rebalance
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.replicas import requests
-from quorate.admin.replicas.checks import partition_names, require_acceptable
+from quorate.admin.replicas.checks import lag_warnings, partition_names, require_acceptable
 from quorate.admin.replicas.leftovers import Leftover, read_leftovers, remove_leftovers
 from quorate.admin.replicas.plan import plan_onto
 from quorate.admin.replicas.reading import (
     Reading,
     read_cluster,
+    read_outage_warnings,
     read_replicas,
     require_applied_configs,
     shrinking_topics,
@@ -215,9 +216,11 @@ async def _move_warnings(session: CommandSession, reading: Reading, moving: Assi
     warnings.extend(offline_replica_warnings(moving, reading.replicas.partitions))
     warnings.extend(dropped_replica_warnings(moving, {move.place: move.before for move in moves}))
     receivers = {id for move in moves for id in move.receivers}
-    fenced = {id for id, broker in reading.view.brokers.items() if broker.fenced}
+    warnings.extend(lag_warnings(reading.view, moves))
+    warnings.extend(await read_outage_warnings(session, reading, moves))
     warnings.extend(
-        f"broker {id} is fenced: its new replicas wait until it runs" for id in sorted(fenced & receivers)
+        f"broker {id} is fenced: its new replicas wait until it runs"
+        for id in sorted(reading.view.fenced & receivers)
     )
     try:
         view = await with_min_isr(session, reading, shrinking_topics(moves))

@@ -6,6 +6,7 @@ from quorate.admin.cli.moving import MoveCommand
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.topic_names import TopicsOption, required
 from quorate.admin.client.partitions import require_topics
+from quorate.admin.client.reach import hidden_topic_warnings
 from quorate.admin.replicas.goals import Rebalance
 
 
@@ -30,4 +31,6 @@ async def rebalance(
     # A topic that was deleted during the move must not keep the throttle from being removed.
     if topics is not None and not command.path.exists():
         await require_topics(session, topics)
+    if topics is None and not options.cancel:
+        session.printer.warn(await hidden_topic_warnings(session))
     await command.perform("Nothing is left to move.", dry_run=dry_run, yes=yes)

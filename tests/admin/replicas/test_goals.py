@@ -11,8 +11,9 @@ from quorate.admin.cli import moving
 from quorate.admin.cli.move_options import MoveOptions
 from quorate.admin.commands.brokers.drain import drain
 from quorate.admin.errors import Refused
-from quorate.admin.replicas.goals import Factor, Goal, Rebalance
+from quorate.admin.replicas.goals import Drain, Factor, Goal, Rebalance
 from quorate.admin.replicas.reading import read_cluster
+from quorate.admin.replicas.requests import reassign
 from quorate.metadata import system
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
@@ -189,3 +190,58 @@ async def test_only_a_proposal_does_without_the_right_to_list_reassignments(
     assert "too many replicas" in cluster.warnings[0]
     with pytest.raises(Refused, match="CLUSTER_AUTHORIZATION_FAILED"):
         await cluster.drain(1)
+
+
+async def test_lowering_keeps_no_replica_on_a_fenced_broker_for_its_rack(
+    autojump_clock: MockClock, cluster: LaggingCluster
+) -> None:
+    cluster.state.add_broker(4, rack="other")
+    cluster.state.set_broker(4, fenced=True)
+    cluster.state.add_topic("a", [1, 2, 4], isr=(1, 2))
+    await cluster.reach(Factor(TOPIC, 2))
+    assert replicas(cluster) == [(1, 2)]
+
+
+async def test_lowering_warns_of_a_lagging_replica_and_refuses_to_wait_for_a_fenced_one(
+    autojump_clock: MockClock, cluster: LaggingCluster
+) -> None:
+    for topic in "ab":
+        cluster.state.add_topic(topic, [1, 2, 3], isr=(1,))
+    await cluster.reach(Factor(frozenset("b"), 2))
+    assert cluster.warnings == ["the move of b-0 keeps a replica that is not in sync, and waits for it"]
+    for broker in (2, 3):
+        cluster.state.set_broker(broker, fenced=True)
+    with pytest.raises(Refused, match="these brokers are fenced"):
+        await cluster.reach(Factor(TOPIC, 2))
+
+
+async def test_lowering_warns_of_the_last_spare_replica_and_not_of_an_unavoidable_rack(
+    autojump_clock: MockClock, cluster: LaggingCluster
+) -> None:
+    for broker in (4, 5):
+        cluster.state.add_broker(broker, rack=str(broker))
+    cluster.state.add_topic("a", [4, 5])
+    await cluster.reach(Factor(TOPIC, 1))
+    (warning,) = cluster.warnings
+    assert "topic a keeps no replica beyond min.insync.replicas" in warning
+
+
+@pytest.mark.parametrize("min_isr", [1, 2])
+@pytest.mark.parametrize("goal", [Factor(TOPIC, 3), Rebalance(None), Drain([1])])
+async def test_a_plan_warns_if_writes_fail_during_the_copy(
+    autojump_clock: MockClock, cluster: LaggingCluster, goal: Goal, min_isr: int
+) -> None:
+    cluster.state.add_topic("a", [1], [1])
+    cluster.set_config(ResourceType.TOPIC, "a", "min.insync.replicas", str(min_isr))
+    await cluster.reach(goal)
+    assert any("fail until the new replicas" in warning for warning in cluster.warnings) == (min_isr == 2)
+
+
+async def test_a_rebalance_counts_and_names_the_moves_of_others(
+    autojump_clock: MockClock, cluster: LaggingCluster
+) -> None:
+    cluster.state.add_topic("a", [1], [1], [2], [2], [1], [2])
+    cluster.polls_per_copy = 1000
+    await reassign(cast(Any, cluster), {("a", 4): (3,), ("a", 5): (3,)})
+    assert await cluster.reach(Rebalance(None)) == []
+    assert cluster.warnings == ["another command is still moving a-4, a-5"]
