@@ -98,7 +98,7 @@ def answer_at(port):
 
 @pytest.mark.parametrize(
     ("command", "workers"),
-    [("gunicorn -c python:web -w 2 web:app -b 127.0.0.1:", 2), ("uvicorn api:app --port ", 1)],
+    [("gunicorn -w 2 web:app -b 127.0.0.1:", 2), ("uvicorn api:app --port ", 1)],
 )
 def test_a_web_service_leads_and_has_released_when_it_has_ended(serving, client, path, command, workers):
     port, election = free_port(), f"{path}/jobs/leader"
