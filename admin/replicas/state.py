@@ -92,6 +92,8 @@ class StateFile:
 def open_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> Iterator[StateFile]:
     """Yields the state of an interrupted command, or a new one. The file is removed once nothing is left to undo.
 
+    After an interruption between two batches it stays, if the next command needs its receivers or its throttle.
+
     Raises:
         Refused: the file is in use, unreadable, or of another command.
     """
@@ -101,10 +103,15 @@ def open_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> Iterat
         )
     with _locked(path):
         state = read_state(path, cluster_id, goal)
+        keeps_choices = False
         try:
             yield StateFile(path, state)
+        except BaseException as error:
+            has_choices = state.receivers is not None or state.throttle is not None
+            keeps_choices = has_choices and not isinstance(error, Refused)
+            raise
         finally:
-            if not state.has_changes:
+            if not (state.has_changes or keeps_choices):
                 path.unlink(missing_ok=True)
 
 

@@ -21,6 +21,12 @@ async def rebalance(
 ) -> None:
     """Spreads replicas evenly. It takes all topics, or the given ones; repeat it to resume."""
     topics = frozenset(required(topic)) if topic else None
+    await rebalance_topics(session, topics, options, dry_run=dry_run, yes=yes)
+
+
+async def rebalance_topics(
+    session: CommandSession, topics: frozenset[str] | None, options: MoveOptions, *, dry_run: bool, yes: bool
+) -> None:
     command = MoveCommand(
         session=session,
         goal=Rebalance(topics),

@@ -235,6 +235,9 @@ def _metadata(image: MetadataImage, request: cluster.MetadataRequest, hidden: Co
                 for index, partition in topic.partitions()
             )
             described.append(cluster.MetadataResponseTopic(name=topic.name, partitions=partitions))
+    absent = ErrorCode.topic_authorization_failed if hidden else ErrorCode.unknown_topic_or_partition
+    missing = {wanted.name for wanted in request.topics or ()} - {topic.name for topic in described}
+    described += [cluster.MetadataResponseTopic(name=name, error_code=absent) for name in missing]
     return cluster.MetadataResponse(topics=tuple(described))
 
 

@@ -10,10 +10,12 @@ from trio.testing import MockClock
 from quorate.admin.cli import moving
 from quorate.admin.cli.move_options import MoveOptions
 from quorate.admin.commands.brokers.drain import drain
+from quorate.admin.commands.partitions.rebalance import rebalance_topics
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.goals import Drain, Factor, Goal, Rebalance
 from quorate.admin.replicas.reading import read_cluster
 from quorate.admin.replicas.requests import reassign
+from quorate.admin.replicas.state import read_state
 from quorate.metadata import system
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
@@ -245,3 +247,29 @@ async def test_a_rebalance_counts_and_names_the_moves_of_others(
     await reassign(cast(Any, cluster), {("a", 4): (3,), ("a", 5): (3,)})
     assert await cluster.reach(Rebalance(None)) == []
     assert cluster.warnings == ["another command is still moving a-4, a-5"]
+
+
+async def test_an_interruption_between_two_batches_keeps_the_receivers(
+    autojump_clock: MockClock, cluster: LaggingCluster
+) -> None:
+    def interrupt(_request: object) -> None:
+        if replicas(cluster)[0] == (2,) and not read_state(cluster.state_file, "cluster", Drain([1])).batch:
+            raise Killed
+
+    cluster.state.add_topic("a", [1], [1])
+    cluster.after_request = interrupt
+    options = MoveOptions(state_file=cluster.state_file, to="2", batch_size=1)
+    with pytest.raises(Killed):
+        await drain(cast(Any, cluster), [1], options, cordon=False, dry_run=False, yes=True)
+    cluster.after_request = lambda _: None
+    await drain_command(cluster, 1)
+    assert replicas(cluster) == [(2,), (2,)]
+    assert not cluster.state_file.exists()
+
+
+@pytest.mark.parametrize("hidden", [[], ["payroll"]])
+async def test_a_rebalance_says_that_topics_may_be_hidden(cluster: LaggingCluster, hidden: list[str]) -> None:
+    cluster.hidden_topics = hidden
+    options = MoveOptions(state_file=cluster.state_file)
+    await rebalance_topics(cast(Any, cluster), None, options, dry_run=True, yes=False)
+    assert any("may not describe all topics" in warning for warning in cluster.warnings) == bool(hidden)
