@@ -17,6 +17,7 @@ from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas.checks import partition_names
 from quorate.admin.replicas.goals import Goal
 from quorate.admin.replicas.reading import read_sizes, require_applied_configs
+from quorate.admin.replicas.rights import read_rights_warnings
 from quorate.admin.replicas.run import Mover, Plan
 from quorate.admin.replicas.state import MoveState, StateFile, open_state, read_state
 from quorate.admin.replicas.view import Move
@@ -60,6 +61,9 @@ class MoveCommand:
         unplanned = {move.place for move in state.batch} - {move.place for move in plan.moves}
         begun = [move for move in state.batch if move.place in unplanned]
         plan = attrs.evolve(plan, moves=[*begun, *plan.moves])
+        self.session.printer.warn(
+            await read_rights_warnings(self.session, plan.moves, is_throttled=state.throttle is not None)
+        )
         if plan.moves or not plan.leaderless:
             sizes = await read_sizes(self.session, plan.moves)
             document = self._document("planned", state, plan) | {"bytes": _bytes_to_copy(plan.moves, sizes)}

@@ -6,6 +6,7 @@ plan, planner/  choose the moves; `checks` says what forbids one
 goals           a drain, a replication factor or a balance, as the engine sees them
 run             the engine: moves one batch after the other, resumes and cancels
 requests        lists, starts and cancels reassignments
+rights          what the login may not do of a plan
 state           the file that says what the engine has changed and not yet undone
 throttle        the engine's throttles, beside those of others
 leftovers       the throttles that remain after a reassignment from a file

@@ -35,6 +35,7 @@ from quorate.admin.replicas.reading import (
     shrinking_topics,
     with_min_isr,
 )
+from quorate.admin.replicas.rights import read_rights_warnings
 from quorate.admin.replicas.view import Move
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import (
@@ -207,6 +208,7 @@ async def _show_foreseen(
         f"move {one.topic}-{one.partition} from {_ids(one.before)} to {_ids(one.after)}" for one in moves
     ]
     warnings = await _move_warnings(session, reading, wanted)
+    warnings += await read_rights_warnings(session, moves, is_throttled=False)
     show_dry_run(session.printer, reach.Reach(targets=targets, warnings=warnings))
 
 

@@ -46,6 +46,7 @@ class LaggingCluster:
     warnings: list[str] = attrs.Factory(list)
     hidden_topics: Collection[str] = ()
     """The login may not describe these."""
+    cluster_operations: int = cluster.NOT_ASKED
     shown: list[Any] = attrs.Factory(list)
     _images: deque[MetadataImage] = attrs.Factory(lambda: deque(maxlen=_LAG + 1))
     _polls: int = 0
@@ -153,7 +154,11 @@ class LaggingCluster:
         )
         return cluster.DescribeClusterResponse(cluster_id="cluster", brokers=listed), True
 
-    async def read(self, _request_for_controllers: cluster.DescribeClusterRequest) -> Any:
+    async def read(self, request: cluster.DescribeClusterRequest) -> Any:
+        if request.include_cluster_authorized_operations:
+            return cluster.DescribeClusterResponse(
+                cluster_id="cluster", cluster_authorized_operations=self.cluster_operations
+            )
         return cluster.DescribeClusterResponse(
             cluster_id="cluster", error_code=ErrorCode.mismatched_endpoint_type
         )

@@ -17,6 +17,7 @@ from quorate.admin.replicas.reading import read_cluster
 from quorate.admin.replicas.requests import reassign
 from quorate.admin.replicas.state import read_state
 from quorate.metadata import system
+from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import (
@@ -273,3 +274,19 @@ async def test_a_rebalance_says_that_topics_may_be_hidden(cluster: LaggingCluste
     options = MoveOptions(state_file=cluster.state_file)
     await rebalance_topics(cast(Any, cluster), None, options, dry_run=True, yes=False)
     assert any("may not describe all topics" in warning for warning in cluster.warnings) == bool(hidden)
+
+
+@pytest.mark.parametrize(
+    ("granted", "lacking"),
+    [
+        (Operation.ALTER, "ALTER_CONFIGS on the cluster"),
+        (Operation.ALTER_CONFIGS, "ALTER on the cluster"),
+    ],
+)
+async def test_a_dry_run_names_the_rights_that_the_run_would_lack(
+    cluster: LaggingCluster, granted: Operation, lacking: str
+) -> None:
+    cluster.state.add_topic("a", [1], [2], [3])
+    cluster.cluster_operations = 1 << granted
+    await drain_command(cluster, 1, dry_run=True)
+    assert cluster.warnings == [f"this login cannot carry the plan out: it lacks {lacking}"]

@@ -1,0 +1,45 @@
+"""The rights that a login lacks for its plan (KIP-430). A reassignment has no way to only validate."""
+
+from collections.abc import Sequence
+
+from quorate.admin.client.parts import in_parts
+from quorate.admin.client.session import Session
+from quorate.admin.replicas.view import Move
+from quorate.admin.text.wording import first_names
+from quorate.metadata.acls.permissions import Operation
+from quorate.metadata.protocol.cluster import (
+    NOT_ASKED,
+    DescribeClusterRequest,
+    MetadataRequest,
+    MetadataRequestTopic,
+)
+
+
+async def read_rights_warnings(session: Session, moves: Sequence[Move], *, is_throttled: bool) -> list[str]:
+    """A dry run only warns, because another login may carry its plan out."""
+    if not moves:
+        return []
+    throttled = sorted({move.topic for move in moves if move.receivers}) if is_throttled else []
+    needed = [Operation.ALTER, Operation.ALTER_CONFIGS] if throttled else [Operation.ALTER]
+    cluster = await session.read(DescribeClusterRequest(include_cluster_authorized_operations=True))
+    missing = [
+        f"{operation.name} on the cluster"
+        for operation in needed
+        if _lacks(cluster.cluster_authorized_operations, operation)
+    ]
+    for part in in_parts(throttled):
+        request = MetadataRequest(
+            topics=tuple(MetadataRequestTopic(name=name) for name in part),
+            allow_auto_topic_creation=False,
+            include_topic_authorized_operations=True,
+        )
+        missing += [
+            f"ALTER_CONFIGS on topic {topic.name}"
+            for topic in (await session.write(request)).topics
+            if _lacks(topic.topic_authorized_operations, Operation.ALTER_CONFIGS)
+        ]
+    return [f"this login cannot carry the plan out: it lacks {first_names(missing)}"] if missing else []
+
+
+def _lacks(authorized: int, operation: Operation) -> bool:
+    return authorized != NOT_ASKED and not authorized & (1 << operation)
