@@ -21,6 +21,8 @@ _HIDDEN: Final = ":x"
 class QueueAcls:
     """The rules for one client."""
 
+    has_login: bool = False
+    """Without one, its znodes are entirely open wherever everybody may create znodes."""
     digest_user: str | None = None
     """The name in its digest login."""
     set_acl: bool = False
@@ -28,7 +30,8 @@ class QueueAcls:
 
     def of_path(self, parent: tuple[Acl, ...]) -> tuple[Acl, ...]:
         """Returns the ACL of a queue's path, or of one of its ancestors."""
-        if not self.set_acl and permits(parent, Permission.CREATE, ()):
+        is_open = OPEN[0] in parent if self.has_login else permits(parent, Permission.CREATE, ())
+        if is_open and not self.set_acl:
             return OPEN
         inherited = [self._inherited(entry) for entry in parent if not _is_hidden(entry)]
         acl = tuple(entry for entry in inherited if entry.permissions)

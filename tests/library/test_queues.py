@@ -110,6 +110,18 @@ def test_a_lock_is_taken_only_where_it_can_be_released(log_in, client, path, use
     assert client.get_children(f"{path}/new") == []
 
 
+def test_who_may_only_queue_cannot_change_the_znodes_of_a_login(log_in, client, path, caplog):
+    client.create(path, acl=[WITHOUT_DELETE, *for_both(**TO_QUEUE)])
+    with log_in("blue").lock(f"{path}/new") as tenure:
+        for znode in (f"{path}/new", tenure.znode):
+            with pytest.raises(NoAuthError):
+                client.set(znode, b"stranger")
+            with pytest.raises(NoAuthError):
+                client.set_acls(znode, [WITHOUT_DELETE])
+    take(log_in(), f"{path}/new")
+    assert "is closed to" not in caplog.text
+
+
 def test_a_contender_waits_behind_a_znode_that_it_may_not_read(log_in, client, path):
     client.create(path)
     client.create(f"{path}/a__lock__", acl=for_both(all=True), sequence=True)

@@ -7,7 +7,8 @@ import attrs
 import trio
 from kazoo.protocol.serialization import Create2
 
-from quorate.metadata.zookeeper.acls import OPEN, Acl, Permission
+from quorate.metadata.zookeeper.acls import OPEN, Acl, Permission, permits
+from quorate.metadata.zookeeper.client.connect_settings import authenticates
 from quorate.metadata.zookeeper.client.own_ensemble import OnLowerZxid
 from quorate.metadata.zookeeper.client.session import CannotConnect, KazooZooKeeper, kazoo_acl
 from quorate.metadata.zookeeper.interface import ConnectSettings
@@ -45,6 +46,7 @@ class QueueClient(KazooZooKeeper):
         )
         self._is_for_one_lock: Final = is_for_one_lock
         self._rules: Final = QueueAcls(
+            has_login=authenticates(settings),
             digest_user=None if settings.digest is None else settings.digest.partition(":")[0],
             set_acl=settings.acl == KafkaAcls(set_acl=True),
         )
@@ -100,7 +102,7 @@ class QueueClient(KazooZooKeeper):
     def _acl_of_path(self, path: str, parent_acl: tuple[Acl, ...]) -> tuple[Acl, ...]:
         acl = self._rules.of_path(parent_acl)
         left_out = self._rules.hidden_users(parent_acl, Permission.CREATE)
-        if left_out and acl != OPEN and not self._has_warned_of_hidden_users:
+        if left_out and not permits(acl, Permission.CREATE, ()) and not self._has_warned_of_hidden_users:
             self._has_warned_of_hidden_users = True
             _log.warning(
                 "The new path %s is closed to %s, because this login may not see their digests in the parent's ACL. "
