@@ -13,8 +13,15 @@ class Response:
     """Replaces kazoo's `AsyncResult`, which holds a lock while it runs callbacks. The first outcome counts."""
 
     def __init__(self) -> None:
+        self.generation: int | None = None
+        """The client's generation for which the request is meant. With None it is meant for any."""
         self._outcomes: Final[list[tuple[Any, Exception | None]]] = []
         self._callbacks: Final[deque[Callable[[Response], object]]] = deque()
+
+    @property
+    def exception(self) -> Exception | None:
+        """kazoo reads it when it refuses a create."""
+        return self._outcomes[0][1] if self._outcomes else None
 
     def set(self, value: Any = None) -> None:
         self._outcomes.append((value, None))

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from kazoo.client import CLOSED_STATES, KazooClient, TransactionRequest
+from kazoo.client import KazooClient, TransactionRequest
 from kazoo.exceptions import AuthFailedError, ConnectionDropped, ConnectionLoss, SessionClosedRequireSaslError
 from kazoo.handlers.threading import SequentialThreadingHandler
 from kazoo.protocol.serialization import (
@@ -190,6 +190,10 @@ class Client(KazooClient):  # type: ignore[misc]
         """kazoo does not keep it, but derives its read timeout from it."""
         self._latest: tuple[str, str, int] | None = None
         """The address of the latest attempt."""
+        self.generation = 0
+        """It rises with each change of state, so each connection has its own."""
+        self.known_generation = 0
+        """The latest one that the event loop has been told of."""
         self._last_xid = 0
         self._has_logged_in = False
         self._was_login_cut = False
@@ -207,6 +211,7 @@ class Client(KazooClient):  # type: ignore[misc]
         connection._expand_client_hosts = self._addresses_in_turn
         connection._connect_attempt = partial(self._run_connection, connection._connect_attempt)
         connection._connect = partial(self._handshake, partial(self.guard.connect, connection._connect))
+        connection._send_request = partial(self._send_unless_outdated, connection._send_request)
         connection._invoke = partial(self._invoke_in_time, connection._invoke)
         if self.kerberos_key is not None:
             connection._authenticate_with_sasl = KerberosLogins(self.kerberos_key, connection).log_in
@@ -250,15 +255,32 @@ class Client(KazooClient):  # type: ignore[misc]
         self._notify_pending(KeeperState.CLOSED)
 
     def _call(self, request: Any, async_object: Any) -> Any:
-        """When a session ends, kazoo replaces its queue. A request of that moment would never get a response."""
-        queue = self._queue
+        """A request is meant for the connection that its caller knows.
+
+        If that has just ended, kazoo would lose the request, or keep it and send it later, even in another session.
+        """
+        if request is not CloseInstance:
+            async_object.generation = self.known_generation
         outcome = super()._call(request, async_object)
-        if queue is not self._queue or self._state in CLOSED_STATES:
+        if self._is_outdated(async_object):
             async_object.set_exception(ConnectionLoss())
         return outcome
 
+    def _is_outdated(self, response: Response) -> bool:
+        return response.generation not in (None, self.generation)
+
+    def _send_unless_outdated(self, send: Callable[..., None], *arguments: Any) -> None:
+        queue: Any = self._queue
+        if queue and self._is_outdated(queue[0][1]):
+            _, response = queue.popleft()
+            response.set_exception(ConnectionLoss())
+        else:
+            send(*arguments)
+
     def _session_callback(self, state: Any) -> None:
         if not self.guard.is_examining:
+            if state != self._state:
+                self.generation += 1
             self.guard.note_zxid()
             super()._session_callback(state)
 

@@ -306,6 +306,9 @@ class KazooZooKeeper:
         except ZooKeeperError as error:
             self._raise_if_login_required(error)
             await self._authenticated(confirm=True)
+            with contextlib.suppress(ZooKeeperError):  # the guard then goes by zxids alone
+                data, _ = await self._call(CONFIG, self._client.call_async, GetData(CONFIG, None))
+                self._client.guard.note_config(data)
 
     async def ensure_chroot(self) -> None:
         """Creates the chroot if it is missing, as Kafka's brokers do."""
@@ -613,7 +616,11 @@ class KazooZooKeeper:
         """Runs in kazoo's connection thread; uses the same queue as responses."""
         if self._client.client_state == KeeperState.AUTH_FAILED:  # kazoo resets this state at once
             self._auth_failed = True
-        self._run_in_loop(partial(self._changed, _STATES[state]))
+        self._run_in_loop(partial(self._enter_generation, self._client.generation, _STATES[state]))
+
+    def _enter_generation(self, generation: int, state: SessionState) -> None:
+        self._client.known_generation = generation
+        self._changed(state)
 
     def _changed(self, state: SessionState) -> None:
         if state is not self._state:

@@ -8,12 +8,13 @@ import trio
 
 import quorate
 from quorate.ensemble.main import running_server
+from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.client import ensemble_guard, own_ensemble
 from quorate.metadata.zookeeper.client.own_ensemble import Finding, Marks, compare, is_own_gone, members_in
 from quorate.metadata.zookeeper.client.queue_client import QueueClient
 from quorate.metadata.zookeeper.client.session import connected, started
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from quorate.metadata.zookeeper.znodes import SessionState
+from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, ZooKeeperError
 from tests.rigs.waiting import until
 
 
@@ -82,6 +83,20 @@ async def test_a_session_outlasts_a_restart_beside_a_stranger(nursery, tmp_path,
         await until(lambda: zookeeper.session_id)
 
         assert zookeeper.session_id == session
+
+
+async def test_the_members_are_known_without_multi_reads(nursery, tmp_path, monkeypatch, caplog):
+    """As on ZooKeeper 3.5."""
+
+    def unknown(_reader):
+        raise ZooKeeperError(ErrorCode.UNIMPLEMENTED)
+
+    monkeypatch.setattr(messages, "_multi_read", unknown)
+    async with left_with_a_stranger(nursery, tmp_path, 40) as (zookeeper, session, _):
+        warning = Finding.OTHER_MEMBERS.value
+        await until(lambda: warning in caplog.text or zookeeper.session_id not in (0, session))
+
+        assert zookeeper.session_id == 0
 
 
 async def test_a_recovery_with_other_members_is_followed(nursery, tmp_path, monkeypatch, caplog):

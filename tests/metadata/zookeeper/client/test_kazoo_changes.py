@@ -28,6 +28,7 @@ REPLACED = {
     "_invoke": ["timeout", "request", "xid"],
     "_authenticate_with_sasl": ["host", "timeout"],
     "_submit": ["request", "timeout", "xid"],
+    "_send_request": ["read_timeout", "connect_timeout"],
 }
 CALLED = {"_read_header": ["timeout"]}
 """The login by Kerberos calls it."""

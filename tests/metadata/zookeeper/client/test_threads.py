@@ -5,13 +5,16 @@ import threading
 
 import pytest
 import trio
+from kazoo.client import KazooClient
 
 from quorate.ensemble.main import running_server
 from quorate.metadata.zookeeper.client.kazoo_sockets import WakeUp
 from quorate.metadata.zookeeper.client.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.client.session import CannotConnect, KazooZooKeeper, connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
-from tests.rigs.waiting import until
+from quorate.metadata.zookeeper.znodes import SessionState, ZooKeeperError
+from quorate.testing import ensemble
+from tests.rigs.waiting import until, wait_until
 
 PATIENCE_S = 30
 
@@ -43,6 +46,53 @@ async def test_requests_queue_while_kazoos_thread_is_stuck_and_then_share_their_
 
     assert was_opened == [True]
     assert len(waits) < 1000
+
+
+async def test_a_create_fails_properly_before_the_loop_has_heard_of_the_sessions_end(settings):
+    async with connected(settings) as zookeeper:
+        zookeeper._client.abort()
+        wait_until(lambda: not zookeeper._client.has_session, "the thread goes on")  # it blocks the loop
+        with pytest.raises(ZooKeeperError) as caught:
+            await zookeeper.create("/a")
+
+    assert caught.value.outcome_unknown
+
+
+@pytest.fixture(scope="module")
+def hosts():
+    """This server goes on while the test's loop is blocked."""
+    with ensemble(members=1) as running:
+        yield running.hosts
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_within_call", [False, True])
+async def test_a_request_is_not_sent_in_a_session_that_its_caller_does_not_know(
+    hosts, is_within_call, monkeypatch
+):
+    call, path = KazooClient._call, f"/{is_within_call}"
+
+    def replace_session():
+        former = zookeeper.session_id
+        zookeeper._client._session_passwd = bytes(16)  # the server then calls the session expired
+        zookeeper.reconnect()
+        wait_until(lambda: zookeeper.session_id not in (0, former), "the session stays")
+
+    def call_late(*arguments):
+        monkeypatch.setattr(KazooClient, "_call", call)
+        replace_session()
+        return call(*arguments)
+
+    async with connected(ConnectSettings(hosts=hosts)) as zookeeper:
+        if is_within_call:
+            monkeypatch.setattr(KazooClient, "_call", call_late)
+        else:
+            replace_session()
+        with pytest.raises(ZooKeeperError, match="CONNECTION_LOSS"):
+            await zookeeper.create(path, ephemeral=True)
+        await until(lambda: zookeeper.state is SessionState.CONNECTED)
+
+        assert await zookeeper.exists(path) is None
 
 
 async def test_names_are_looked_up_while_the_loop_is_blocked():
