@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from kazoo.exceptions import AuthFailedError, ConnectionDropped, SessionExpiredError
 from kazoo.handlers.threading import KazooTimeoutError
-from kazoo.protocol.serialization import CloseInstance, GetData
+from kazoo.protocol.serialization import CloseInstance, GetData, Sync
 
 from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
@@ -178,15 +178,18 @@ class EnsembleGuard:
             )
 
     def _examine(self, server: Server, connect: _Connect) -> Marks:
-        """Opening a session is a write, so a member that only lags has caught up when it responds."""
+        """A member that only lags catches up at the sync. Opening one of Apache's local sessions is no write."""
         connection = self._client._connection
         with self._other_session():
             _, timeout_ms = connect()
             timeout_s = timeout_ms / 1000
-            connection._submit(GetData(CONFIG, None), timeout_s, 1)
+            connection._submit(Sync(CONFIG), timeout_s, 1)
             header, buffer, offset = connection._read_header(timeout_s)
+            if not header.err:
+                connection._submit(GetData(CONFIG, None), timeout_s, 2)
+                header, buffer, offset = connection._read_header(timeout_s)
             with contextlib.suppress(ConnectionDropped, KazooTimeoutError):  # then it expires
-                connection._submit(CloseInstance, timeout_s, 2)
+                connection._submit(CloseInstance, timeout_s, 3)
                 connection._read_header(timeout_s)
         if header.err == ErrorCode.SESSION_CLOSED_REQUIRE_SASL:
             raise AuthFailedError
