@@ -11,6 +11,7 @@ import errno
 import os
 import pathlib
 import select
+import selectors
 import signal
 import struct
 import sys
@@ -253,6 +254,11 @@ class Epoll:
         self._epoll.register(fd, select.EPOLLIN)
 
 
+def cheap_selector() -> selectors.BaseSelector:
+    """A selector for one wait. `poll` needs one system call, but some builds of Python for macOS lack it."""
+    return selectors.PollSelector() if hasattr(select, "poll") else selectors.DefaultSelector()
+
+
 def can_listen_on_bound_port() -> bool:
     """Whether SO_REUSEADDR lets a socket listen on the address of a socket that is only bound. macOS does not."""
     return _is_linux()
@@ -314,6 +320,21 @@ def release_free_memory() -> None:
             import ctypes  # only nodes need it
 
             ctypes.CDLL(None).malloc_trim(ctypes.c_size_t(0))
+
+
+def free_ticket_cache(extension: str | None, name: bytes) -> None:
+    """Frees a cache of Kerberos, if the extension's file is linked to libkrb5. Otherwise a few kilobytes stay."""
+    with contextlib.suppress(ImportError, OSError, AttributeError):
+        import ctypes
+
+        krb5 = ctypes.CDLL(extension)
+        context = ctypes.c_void_p()
+        cache = ctypes.c_void_p()
+        if krb5.krb5_init_context(ctypes.byref(context)) != 0:
+            return
+        if krb5.krb5_cc_resolve(context, name, ctypes.byref(cache)) == 0:
+            krb5.krb5_cc_destroy(context, cache)
+        krb5.krb5_free_context(context)
 
 
 def die_with_parent() -> None:

@@ -15,7 +15,7 @@ LEVELS: Final[Mapping[str, int]] = MappingProxyType(
 )
 """Kafka's names of the levels, and their severities."""
 LOGGERS: Final = (
-    *("authorizer", "broker", "controller", "migration", "node"),
+    *("authorizer", "broker", "controller", "kerberos", "migration", "node"),
     *("process", "quorum", "raft", "tls", "zookeeper"),
     "quorate.metadata.network.call",
     "quorate.metadata.network.listener",

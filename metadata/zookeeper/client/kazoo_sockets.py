@@ -8,7 +8,7 @@ which takes 5 ms for every busy thread. Here a burst of requests shares its syst
 import contextlib
 import errno
 import os
-import select
+import selectors
 import socket
 import ssl
 from collections.abc import Callable
@@ -55,20 +55,20 @@ class WakeUp:
 
     def wait(self, peer: socket.socket, events: int, deadline_s: float, *, or_request: bool = False) -> bool:
         """Returns whether the socket is ready. Raises ConnectionAbortedError after `abort`."""
-        poll = select.poll()
-        poll.register(peer, events)
-        poll.register(self._receiving, select.POLLIN)
-        while True:
-            self._is_waiting = True  # before the checks, so that a change after them sends a byte
-            if self._is_aborted:
-                raise ConnectionAbortedError(errno.ECONNABORTED, "the client is closed")
-            if or_request and self.has_requests():
-                return False
-            ready = dict(poll.poll(max(deadline_s - system.elapsed_s(), 0) * 1000))
-            self._is_waiting = False
-            if not ready or peer.fileno() in ready:
-                return bool(ready)
-            self._receiving.recv(_RECEIVE_BYTES)
+        with system.cheap_selector() as selector:
+            selector.register(peer, events)
+            selector.register(self._receiving, selectors.EVENT_READ)
+            while True:
+                self._is_waiting = True  # before the checks, so that a change after them sends a byte
+                if self._is_aborted:
+                    raise ConnectionAbortedError(errno.ECONNABORTED, "the client is closed")
+                if or_request and self.has_requests():
+                    return False
+                ready = [key.fileobj for key, _ in selector.select(deadline_s - system.elapsed_s())]
+                self._is_waiting = False
+                if not ready or peer in ready:
+                    return bool(ready)
+                self._receiving.recv(_RECEIVE_BYTES)
 
 
 class BufferedSocket:
@@ -124,7 +124,7 @@ class BufferedSocket:
 
     def _exchange(self, deadline_s: float, *, or_request: bool) -> bool:
         """It reads while it writes, because a server stops reading from a client that takes no responses."""
-        events = select.POLLIN | (select.POLLOUT if self._unsent else 0)
+        events = selectors.EVENT_READ | (selectors.EVENT_WRITE if self._unsent else 0)
         if not self._wake_up.wait(self._peer, events, deadline_s, or_request=or_request):
             return False
         with contextlib.suppress(*_WOULD_BLOCK):
@@ -150,7 +150,7 @@ def connect(address: tuple[str, int], wake_up: WakeUp, timeout_s: float) -> sock
         peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         with contextlib.suppress(BlockingIOError):
             peer.connect(where)
-        if not wake_up.wait(peer, select.POLLOUT, system.elapsed_s() + timeout_s):
+        if not wake_up.wait(peer, selectors.EVENT_WRITE, system.elapsed_s() + timeout_s):
             raise TimeoutError(errno.ETIMEDOUT, "no response to the attempt to connect")
         if code := peer.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             raise OSError(code, os.strerror(code))
@@ -174,7 +174,7 @@ def _continue_handshake(peer: ssl.SSLSocket) -> int:
     try:
         peer.do_handshake()
     except ssl.SSLWantReadError:
-        return select.POLLIN
+        return selectors.EVENT_READ
     except ssl.SSLWantWriteError:
-        return select.POLLOUT
+        return selectors.EVENT_WRITE
     return 0

@@ -5,7 +5,6 @@ contacts it: for each login it reads its keytab, and notes the ticket in a repla
 """
 
 import contextlib
-import ctypes
 import importlib
 import logging
 import os
@@ -242,15 +241,7 @@ class ServerKey:
 
 def _destroy_cache(name: bytes) -> None:
     """Frees a ticket cache in memory. GSSAPI has no call for that, but the library to which it is linked has."""
-    with contextlib.suppress(ImportError, OSError, AttributeError):  # Otherwise a few kilobytes stay.
-        krb5 = ctypes.CDLL(importlib.import_module("gssapi.raw.creds").__file__)
-        context = ctypes.c_void_p()
-        cache = ctypes.c_void_p()
-        if krb5.krb5_init_context(ctypes.byref(context)) != 0:
-            return
-        if krb5.krb5_cc_resolve(context, name, ctypes.byref(cache)) == 0:
-            krb5.krb5_cc_destroy(context, cache)
-        krb5.krb5_free_context(context)
+    system.free_ticket_cache(importlib.import_module("gssapi.raw.creds").__file__, name)
 
 
 def _client_name(principal: str | None) -> Any:
