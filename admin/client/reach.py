@@ -179,7 +179,8 @@ async def of_token_expiry(session: Session, hmac: bytes) -> Reach:
     check_response("Could not describe the tokens.", response.error_code, None)
     for token in response.tokens:
         if token.hmac == hmac:
-            item = f"token {token.token_id} of {token.principal_type}:{token.principal_name}"
+            # Its id is a secret too.
+            item = f"a token of {token.principal_type}:{token.principal_name}"
             return Reach(
                 targets=[f"expire {item}"], warnings=[f"clients cannot log in with {item} once it expires"]
             )
