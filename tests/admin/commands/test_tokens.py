@@ -92,7 +92,7 @@ def test_a_token_is_created_used_renewed_and_expired(as_alice, by_token):
     assert members(renewed) == members(json.loads(EXAMPLES["tokens renew"]))
 
     code, planned = as_alice(f"tokens expire --hmac {token['hmac']} --dry-run")
-    assert (code, planned["would"]) == (0, ["expire a token of {token['owner']}"])
+    assert (code, planned["would"]) == (0, [f"expire a token of {token['owner']}"])
     code, gone = as_alice(f"tokens expire --hmac {token['hmac']}")
     assert (code, gone) == (0, {"expires_ms": None, "removed": True})
     assert members(gone) == members(json.loads(EXAMPLES["tokens expire"]))
