@@ -13,6 +13,9 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = ("README.md", "docs/coordination.md", "docs/metadata-feed.md")
 EXAMPLES = ("examples/leader_service.py", "examples/new_topics.py")
+SERVICE = re.compile(r"# \S+\.py\n")
+"""A file of a service begins with its name. Its framework is not installed, and may have no types."""
+SERVICE_MODE = "# pyright: standard, reportMissingImports=false\n"
 
 
 def programs() -> dict[str, str]:
@@ -29,7 +32,7 @@ def programs() -> dict[str, str]:
 def main(python: str) -> int:
     with tempfile.TemporaryDirectory() as folder:
         for name, text in programs().items():
-            Path(folder, name).write_text(text)
+            Path(folder, name).write_text(SERVICE_MODE + text if SERVICE.match(text) else text)
         Path(folder, "pyrightconfig.json").write_text(json.dumps({"typeCheckingMode": "strict"}))
         command = [sys.executable, "-m", "pyright", "--pythonpath", str(Path(python).absolute())]
         return subprocess.run(command, cwd=folder, check=False).returncode
