@@ -36,7 +36,7 @@ def gone(place: Place, error: ZooKeeperError) -> PlaceGone:
 
 
 def expired() -> PlaceGone:
-    return PlaceGone("the session has expired")
+    return PlaceGone("the session that created the znode has expired")
 
 
 class Proof(NamedTuple):
