@@ -10,6 +10,7 @@ The response to a fetch is awaited while its bytes arrive (`core.transfers`). If
 connection is closed: the rest would take the link, and later requests would wait for it.
 """
 
+import uuid
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Protocol
@@ -19,7 +20,7 @@ import structlog
 import trio
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError
-from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey, is_quorum_of, split_quorum_name
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import (
     LONGEST_TRANSFER_MS,
@@ -185,6 +186,14 @@ class PeerLinks:
         """A quorum that was recovered without this node, or another cluster: it rejects requests by quorum name."""
         return connection.peer.quorum_name not in ("", self._cluster_id)
 
+    def _incarnation_at(self, connection: Connection) -> uuid.UUID | None:
+        """Another cluster that was formatted with the same directory ids has no incarnation of our replicas."""
+        peer = connection.peer
+        cluster_id, _ = split_quorum_name(self._cluster_id)
+        if self._is_another_log(connection) and not is_quorum_of(peer.quorum_name, cluster_id):
+            return None
+        return peer.incarnation_id if peer.incarnation_id.int else None
+
     def _put(self, connection: Connection, request: SendRequest) -> None:
         """Writes a request to an open connection and reports its result."""
         if (why := self._why_not(connection, request.peer)) is not None:
@@ -195,7 +204,7 @@ class PeerLinks:
             response = VersionsResponse(
                 kraft_versions=_kraft_versions(connection),
                 replica=connection.replica,
-                incarnation_id=connection.peer.incarnation_id if connection.peer.incarnation_id.int else None,
+                incarnation_id=self._incarnation_at(connection),
             )
             self._tell(ResponseReceived(request.correlation, response))
             return

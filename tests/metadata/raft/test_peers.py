@@ -1,6 +1,7 @@
 """Links to the other replicas: what becomes of a request, reported exactly once and in the words of the core."""
 
 import socket
+import uuid
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any, Final
@@ -274,6 +275,17 @@ async def test_a_peers_kraft_versions_come_from_its_api_versions_response(
         await trio.testing.wait_all_tasks_blocked()
 
         assert links.events == [ResponseReceived(Correlation(1), VersionsResponse(kraft_versions=spoken))]
+
+
+@pytest.mark.parametrize(("quorum", "reported"), [("ours", uuid.UUID(int=7)), ("theirs", None)])
+async def test_a_node_of_another_cluster_is_no_copy_of_a_replica(quorum, reported) -> None:
+    """A voter that meets another incarnation of itself stops voting."""
+    async with linked() as links:
+        links.offers = attrs.evolve(OFFERS, quorum_name=quorum, incarnation_id=uuid.UUID(int=7))
+        links.send(vote(1, request=VersionsRequest()))
+        await trio.testing.wait_all_tasks_blocked()
+
+        assert [event.response.incarnation_id for event in links.events] == [reported]
 
 
 async def test_a_retry_at_the_moment_of_a_reset_gets_a_new_connection() -> None:
