@@ -51,7 +51,7 @@ class Replay:
 
     def _load(self, snapshot_id: OffsetAndEpoch, batches: deque[RecordBatch]) -> Iterator[None]:
         load = SnapshotLoad(snapshot_id, rewrite=_without_secrets)
-        yield from load.steps(_with_runs(batches.popleft()) for _ in range(len(batches)))
+        yield from load.steps(batches.popleft() for _ in range(len(batches)))
         self._committed.load(load.image(), snapshot_id.offset)
         self.end = snapshot_id
 

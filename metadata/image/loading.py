@@ -1,7 +1,7 @@
 """Reads a snapshot of any format, for controllers, brokers and offline tools (pure). `packed` describes them."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 import attrs
 
@@ -32,6 +32,9 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, array_head, encode_records
+
+if TYPE_CHECKING:
+    from quorate.metadata.image.kafka_pages import PageReader, Stretch
 
 Rewrite: TypeAlias = Callable[[Sequence[AnyRecord | Run]], Sequence[AnyRecord | Run]]
 
@@ -95,7 +98,7 @@ class SnapshotLoad:
     """
 
     def __init__(self, snapshot_id: OffsetAndEpoch, rewrite: Rewrite | None = None) -> None:
-        """`rewrite` may replace records before they are replayed. It does not see the topics of formats 2 and 3."""
+        """`rewrite` may replace records before they are replayed. It need not see topics and partitions."""
         self._rewrite = rewrite
         self.record_count = 0
         """The number of data records so far. Each topic and partition counts, in every format."""
@@ -106,17 +109,22 @@ class SnapshotLoad:
         """It is None for a snapshot in format 1."""
         self._topics: TopicsBuilder | None = None
         """It exists from the first block to the last."""
+        self._kafkas: PageReader | None = None
 
     def steps(self, batches: Iterable[RecordBatch]) -> Iterator[None]:
-        """Replays one batch per step.
+        """Replays one batch per step. One of Kafka's has up to 8 MiB, and takes many steps.
 
         Raises:
             CannotReplay: a record that cannot be decoded or replayed.
         """
         try:
             for batch in batches:
-                self._take(batch)
-                yield
+                position = batch.kafka_entries_at
+                if position is None or batch.is_control or self._packed is not None:
+                    self._take(batch)
+                    yield
+                else:
+                    yield from self._take_kafkas(batch, position)
             if self._packed is not None:
                 self._packed.finish()
         except (MalformedRecord, ReplayError) as problem:
@@ -148,10 +156,48 @@ class SnapshotLoad:
                 self._packed = PackedReader(snapshot_format)
                 self._topics = TopicsBuilder()
         if self._packed is None:
-            self._replay(records_and_runs(batch), batch)
+            self._replay(records_and_runs(batch), batch.base_offset)
             self.record_count += batch.record_count
         else:
             self._take_packed(self._packed, batch)
+
+    def _take_kafkas(self, batch: RecordBatch, position: int) -> Iterator[None]:
+        # These imports are slow, and most processes never need them.
+        from quorate.metadata.image.kafka_pages import PageReader, read_plainly
+        from quorate.metadata.records.kafka_records import check_end
+
+        self._kafkas = reader = self._kafkas or PageReader()
+        index = 0
+        try:
+            while index < batch.record_count:
+                stretch = reader.read(batch.data, position, range(index, batch.record_count))
+                stop = stretch.indexes.stop
+                if self._try_stretch(stretch):
+                    index, position = stop, stretch.end
+                yield
+                while index < stop:
+                    records, position = read_plainly(batch.data, position, range(index, stop))
+                    self._replay(records, batch.base_offset + index)
+                    index += len(records)
+                    yield
+            check_end(batch.data, position)
+        except MalformedRecord as error:
+            raise MalformedRecord(f"the batch at offset {batch.base_offset}: {error}") from error
+        self.record_count += batch.record_count
+
+    def _try_stretch(self, stretch: "Stretch") -> bool:
+        """Replays all of a stretch, or nothing if the order of its records matters or one of them is wrong."""
+        if stretch.page is None or any(isinstance(record, _TOPIC_RECORDS) for record in stretch.others):
+            return False
+        topics = self._image.topics.extended(stretch.page, stretch.continued, stretch.topics)
+        if topics is None:
+            return False
+        try:
+            self._replay(stretch.others, None)
+        except ReplayError:
+            return False
+        self._image = attrs.evolve(self._image, topics=topics)
+        return True
 
     def _take_packed(self, reader: PackedReader, batch: RecordBatch) -> None:
         records: list[AnyRecord] = []
@@ -166,12 +212,12 @@ class SnapshotLoad:
             self._image = attrs.evolve(self._image, topics=topics)
             self._topics = None
         if records:
-            self._replay(records, batch)
+            self._replay(records, batch.base_offset)
             self.record_count += len(records)
 
-    def _replay(self, records: Sequence[AnyRecord | Run], batch: RecordBatch) -> None:
+    def _replay(self, records: Sequence[AnyRecord | Run], offset: int | None) -> None:
         if self._rewrite is not None:
             records = self._rewrite(records)
         delta = MetadataDelta(self._image)
-        delta.replay_all(records, batch.base_offset)
+        delta.replay_all(records, offset)
         self._image = delta.apply(self._provenance())

@@ -153,7 +153,7 @@ def _encode(parts: list[Part], spans: list[Span]) -> bytes:
         patterns=b"".join([_encode_pattern(pattern.positions) for pattern in patterns]),
         directories=b"".join(directories),
         pattern_numbers=pattern_numbers,
-        epochs=_in_other_order(rows.epochs).tobytes(),
+        epochs=in_other_order(rows.epochs).tobytes(),
         brokers=bytes(rows.brokers),
         directory_numbers=directory_numbers,
     )
@@ -197,7 +197,7 @@ def _unpacked(kind: str, data: bytes) -> Numbers:
     return struct.unpack(f">{len(data) // struct.calcsize(kind)}{kind}", data)
 
 
-def _in_other_order(numbers: "array[int]") -> "array[int]":
+def in_other_order(numbers: "array[int]") -> "array[int]":
     """Converts between this machine's byte order and big-endian, in place."""
     if sys.byteorder == "little":
         numbers.byteswap()
@@ -262,7 +262,7 @@ class BlockReader:
             brokers=bytearray(sections.brokers),
             directories=_decoded(directories, sections.directory_numbers),
             patterns=patterns,
-            epochs=_in_other_order(array("i", sections.epochs)),
+            epochs=in_other_order(array("i", sections.epochs)),
         )
         return Block(parts, page)
 

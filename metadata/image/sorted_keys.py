@@ -3,7 +3,7 @@
 Snapshots and paged responses list topics by name. Sorting 100,000 names for each would stop the event loop.
 """
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 from operator import itemgetter
@@ -15,6 +15,7 @@ K = TypeVar("K", bound=tuple[str, bytes] | tuple[int, str])
 
 _PAGE_KEYS: Final = 128
 """A page is split when it has twice as many."""
+_FEW_KEYS: Final = 16
 
 
 @attrs.frozen(eq=False)
@@ -78,10 +79,20 @@ def _insert(pages: list[tuple[K, ...]], keys: list[K]) -> None:
             first_of_next_page = pages[page_number + 1][0]
             end = bisect_left(keys, first_of_next_page, begin + 1)
         present = pages[page_number] if pages else ()
-        merged = tuple(sorted(chain(present, keys[begin:end])))
+        merged = _merged(present, keys[begin:end])
         replacements = [merged] if len(merged) < 2 * _PAGE_KEYS else _in_pages(merged)
         pages[page_number : page_number + 1] = replacements
         begin = end
+
+
+def _merged(page: tuple[K, ...], keys: list[K]) -> tuple[K, ...]:
+    """Sorting compares every key of the page, which is a waste for a few new ones. Kafka lists topics in no order."""
+    if len(keys) > _FEW_KEYS:
+        return tuple(sorted(chain(page, keys)))
+    merged = [*page]
+    for key in keys:
+        insort(merged, key)
+    return tuple(merged)
 
 
 def _page_of(pages: Sequence[tuple[K, ...]], key: K) -> int:

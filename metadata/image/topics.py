@@ -249,6 +249,36 @@ class TopicsImage:
         """Yields all topics, by name."""
         return (TopicImage(self.by_key[key], self.table) for _, key in self._names)
 
+    def extended(
+        self, page: Page, continued: int, new: Sequence[tuple[str, bytes, int]]
+    ) -> "TopicsImage | None":
+        """Returns the image with these rows, or None if they conflict with it. `kafka_pages` has the gain.
+
+        The first `continued` rows are the next partitions of a present topic. The others are those of the `new` topics,
+        each of which has a name, a key and its number of partitions.
+        """
+        table = TableEdit(self.table)
+        rows = table.add(page) if page.patterns else range(0)
+        topics = self.by_key.mutate()
+        if continued:
+            topic = topics.get(page.topic_ids[0])
+            first = page.indexes[0]
+            if topic is None or first != len(topic.rows) or first + continued > MAX_PARTITIONS_PER_TOPIC:
+                return None
+            topic = attrs.evolve(topic, rows=topic.rows[:])
+            topic.add(first, rows[:continued])
+            topics[topic.key] = topic
+        keys: dict[str, bytes] = {}
+        begin = continued
+        for name, key, size in new:
+            if key in topics or name in keys or self.key_of(name) is not None:
+                return None
+            keys[name] = key
+            topics[key] = Topic(name, key, rows[begin : begin + size], size)
+            begin += size
+        names = self._names.changed((), keys.items())
+        return TopicsImage(topics.finish(), names, table.finish(), self.partition_count + len(rows))
+
     def brokers_with_replicas(self) -> list[int]:
         """Returns the ids of all brokers that hold a replica, ascending, whether they are registered or not."""
         return sorted(broker_id for trait, broker_id in self.table.counts if trait is Trait.REPLICA)

@@ -90,6 +90,11 @@ class RecordBatch:
         """Tells whether the payload is one whole batch in Kafka's form."""
         return self.data[_LENGTH_AND_CRC.size] == WRAPPING_FORMAT
 
+    @property
+    def kafka_entries_at(self) -> int | None:
+        """The position of the first record in `data`, if the records are in Kafka's form."""
+        return WRAPPED_ENTRIES_AT if self.wraps_kafka_batch else None
+
     def records(self) -> tuple[AnyRecord, ...]:
         """The records, decoded at each call.
 
@@ -207,9 +212,11 @@ class RecordBatch:
         """
         attributes = CONTROL if kafkas.is_control else 0
         fields = (kafkas.base_offset, kafkas.epoch, kafkas.record_count, kafkas.append_time_ms)
-        tail = _AFTER_CRC.pack(WRAPPING_FORMAT, attributes, *fields) + kafkas.data
-        length = _LENGTH_AND_CRC.size + len(tail) - _UNCOUNTED
-        return cls.decode(_LENGTH_AND_CRC.pack(length, crc32c(tail)) + tail)
+        head = _AFTER_CRC.pack(WRAPPING_FORMAT, attributes, *fields)
+        length = HEADER_BYTES + len(kafkas.data) - _UNCOUNTED
+        return cls.decode(
+            _LENGTH_AND_CRC.pack(length, crc32c(kafkas.data, crc32c(head))) + head + kafkas.data
+        )
 
     @classmethod
     def decode(cls, buffer: bytes | memoryview, position: int = 0) -> Self:
@@ -227,7 +234,7 @@ class RecordBatch:
             raise CorruptBatch(f"impossible batch length {size}")
         if size > len(view):
             raise CorruptBatch(f"the batch has {size} bytes, only {len(view)} are left")
-        data = bytes(view[:size])
+        data = buffer if type(buffer) is bytes and size == len(buffer) else bytes(view[:size])
         actual = crc32c(view[_LENGTH_AND_CRC.size : size])
         if actual != crc:
             raise CorruptBatch(f"crc is {actual:#010x}, the header says {crc:#010x}")

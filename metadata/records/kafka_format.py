@@ -77,6 +77,10 @@ class KafkaRecordBatch(RecordBatch):
     def payload(self) -> memoryview:
         return memoryview(self.data)[HEADER_BYTES:]
 
+    @property
+    def kafka_entries_at(self) -> int:
+        return HEADER_BYTES
+
     def records(self) -> tuple[AnyRecord, ...]:
         return self._kafkas_records(HEADER_BYTES)
 
@@ -134,7 +138,7 @@ def read_batch(data: bytes) -> KafkaRecordBatch:
     base, _, epoch, magic, crc, attributes, last, time_ms, _, _, _, _, count = _BATCH.unpack_from(data)
     if magic != _MAGIC or attributes & _COMPRESSION:
         raise MalformedRecord(f"magic {magic}, attributes {attributes:#x}: not a plain batch")
-    if (actual := crc32c(data[_BEFORE_ATTRIBUTES:])) != crc:
+    if (actual := crc32c(memoryview(data)[_BEFORE_ATTRIBUTES:])) != crc:
         raise MalformedRecord(f"crc is {actual:#010x}, the header says {crc:#010x}")
     if count < 1 or last != count - 1:
         raise MalformedRecord(f"the batch has {count} records and {last + 1} offsets")

@@ -435,45 +435,19 @@ def offset_deltas(indexes: range) -> list[bytes]:
 
 
 def _delta_block(block: int) -> list[bytes]:
-    first = block * _DELTAS_IN_A_BLOCK
-    return [*map(_zigzag, range(first, first + _DELTAS_IN_A_BLOCK))]
+    """The varints of a block differ only in their first byte, and the rest is the varint of the block's number."""
+    if block == 0:
+        return [*map(_zigzag, range(_DELTAS_IN_A_BLOCK))]
+    rest = _zigzag(block * _DELTAS_IN_A_BLOCK)[1:]
+    return [first + rest for first in _FIRST_DELTA_BYTES]
 
 
 _DELTAS_IN_A_BLOCK: Final = 64
+_FIRST_DELTA_BYTES: Final = [bytes([byte]) for byte in range(0x80, 0x100, 2)]
 _DELTA_BYTES: Final = 64
 """A short `bytes` object and its place in a list take at most so much memory."""
 _DELTA_BLOCKS: Final = Memo(_delta_block, lambda _block, deltas: _DELTA_BYTES * len(deltas))
 """A batch of Kafka's snapshots has more entries than `_ZIGZAG` keeps."""
-
-
-def count_whole_entries(data: bytes) -> tuple[int, int]:
-    """Returns the number of entries that the data has completely, and the position after them. It reads only lengths.
-
-    A length that repeats the one before is compared and not decoded, which saves about a tenth of a conversion.
-
-    Raises:
-        MalformedRecord: a length is impossible.
-    """
-    count = 0
-    position = 0
-    while True:
-        try:
-            length, body_at = read_varint(data, position, LONG_BYTES)
-        except IndexError:
-            return count, position
-        except VarintTooLong as error:
-            raise MalformedRecord(str(error)) from None
-        if signed(length) <= 0:
-            raise MalformedRecord(f"an entry cannot have {signed(length)} bytes")
-        end = body_at + signed(length)
-        if end > len(data):
-            return count, position
-        encoded_length = data[position:body_at]
-        size = end - position
-        last_start = len(data) - size
-        while position <= last_start and data.startswith(encoded_length, position):
-            count += 1
-            position += size
 
 
 def _read_entry(r: _Reader, index: int, is_control: bool) -> tuple[bytes, bytes]:

@@ -49,6 +49,10 @@ class SnapshotComposer:
         self._data_records = 0
         self._digest = hashlib.sha256()
 
+    @property
+    def next_offset(self) -> Offset:
+        return self._next
+
     def header(
         self,
         *,

@@ -1,17 +1,16 @@
-"""Converts a snapshot of Apache Kafka into format 1 while its chunks arrive (pure).
+"""Stores a snapshot of Apache Kafka in format 1 while its chunks arrive (pure).
 
-A batch with a record that this release cannot decode is stored as it is. The node then has the snapshot and reports the
-record, where it would otherwise fetch the same snapshot for ever.
-
-The work for a chunk depends on its own size, and not on that of the batch that it ends. The replica fetches nothing
-meanwhile, and decoding 8 MiB of ACLs at once would outlast its fetch timeout, at every attempt.
+It gets our header and footer. Its data batches are wrapped as they are, like those of the log, and are first decoded
+when the snapshot is loaded. So Kafka's nodes get their own bytes back. And a node that cannot decode a record has the
+snapshot and reports the record, where it would otherwise fetch the same snapshot for ever.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
+import attrs
+
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.image.runs import Run, encode_run, read_kafka_entries
 from quorate.metadata.raft.log.snapshot_format import BadSnapshot, SnapshotComposer
 from quorate.metadata.records import (
     AnyRecord,
@@ -22,13 +21,10 @@ from quorate.metadata.records import (
     kafka_format,
 )
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, RecordBatch
-from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_into_batches
-from quorate.metadata.records.codec import EncodedRecords, MalformedRecord
-from quorate.metadata.records.kafka_records import count_whole_entries
+from quorate.metadata.records.codec import MalformedRecord
 
 _MAX_KAFKA_BATCH_BYTES: Final = MAX_BATCH_BYTES * 3 // 2
-"""No more is buffered. Kafka writes up to `MAX_BATCH_BYTES`. A record grows by at most half when it is converted, so
-even one of this size fits a stored batch."""
+"""No more is buffered. Kafka writes up to `MAX_BATCH_BYTES`."""
 
 
 def choose_converter(snapshot_id: OffsetAndEpoch, first_chunk: bytes) -> "SnapshotFromKafka | None":
@@ -45,34 +41,6 @@ def header_from_kafka(composer: SnapshotComposer, time_ms: int, records: Sequenc
     )
 
 
-class _ArrivingRecords:
-    """Converts the entries of one data batch as they arrive. The result counts only once the batch's CRC is checked."""
-
-    def __init__(self) -> None:
-        self.count = 0
-        self.position = kafka_format.HEADER_BYTES
-        """The position of the next entry in the batch."""
-        self.parts: list[EncodedRecords] = []
-        self.is_readable = True
-
-    def read(self, arrived: bytes) -> None:
-        """Takes the batch's bytes from `position` on, and converts the entries that are complete."""
-        try:
-            count, end = count_whole_entries(arrived)
-            records = read_kafka_entries(arrived[:end], 0, range(self.count, self.count + count))
-            encoded = (encode_run(record) if isinstance(record, Run) else record for record in records)
-            self.parts += cut_into_batches(encoded, SNAPSHOT_BATCH)
-        except MalformedRecord:
-            self.is_readable = False
-            self.parts.clear()
-            return
-        self.count += count
-        self.position += end
-
-    def are_all_of(self, batch: RecordBatch) -> bool:
-        return self.is_readable and (self.count, self.position) == (batch.record_count, len(batch.data))
-
-
 class SnapshotFromKafka:
     """Implements `fetched_snapshot.SnapshotConverter`."""
 
@@ -81,7 +49,6 @@ class SnapshotFromKafka:
         self._id = snapshot_id
         self._buffer = bytearray()
         """It begins with the batch that is arriving."""
-        self._records = _ArrivingRecords()
         self._next_offset = 0
         self._composer: SnapshotComposer | None = None
         self._has_footer = False
@@ -98,7 +65,6 @@ class SnapshotFromKafka:
         except (MalformedRecord, CorruptBatch, BadSnapshot):
             self._is_damaged = True
             self._buffer.clear()
-            self._records = _ArrivingRecords()
             return b"\xff"  # no batch begins so, and thus even a snapshot that has its footer is rejected
         return b"".join(converted)
 
@@ -106,31 +72,32 @@ class SnapshotFromKafka:
         buffer = self._buffer
         while len(buffer) >= kafka_format.HEADER_BYTES and not self._has_footer:
             size = kafka_format.batch_size(bytes(buffer[: kafka_format.HEADER_BYTES]), _MAX_KAFKA_BATCH_BYTES)
-            if self._records.is_readable:  # a control batch is not, from its first entry on
-                self._records.read(bytes(buffer[self._records.position : size]))
             if size > len(buffer):
                 return
-            batch = kafka_format.read_batch(bytes(buffer[:size]))
+            batch = kafka_format.read_batch(bytes(memoryview(buffer)[:size]))
             del buffer[:size]
             if batch.base_offset != self._next_offset:
                 raise BadSnapshot(
                     f"a batch has offset {batch.base_offset}, but {self._next_offset} was expected"
                 )
             self._next_offset = batch.end_offset
-            yield from self._convert(batch)
-            self._records = _ArrivingRecords()
+            yield self._convert(batch)
 
-    def _convert(self, batch: RecordBatch) -> Iterable[RecordBatch]:
+    def _convert(self, batch: RecordBatch) -> RecordBatch:
         if self._composer is None:
-            return [self._header(batch)]
+            return self._header(batch)
         if batch.is_control:
             if not isinstance(batch.records()[0], SnapshotFooterRecord):
                 raise BadSnapshot("a control batch inside is not the footer")
             self._has_footer = True
-            return [self._composer.footer()]
-        if self._records.are_all_of(batch):
-            return self._composer.data(self._records.parts)
-        return [self._composer.sealed_data(RecordBatch.wrap(batch))]
+            return self._composer.footer()
+        offset, epoch = self._composer.next_offset, self._id.epoch
+        if (batch.base_offset, batch.epoch) != (offset, epoch):  # our header may have fewer records
+            moved = attrs.evolve(batch, base_offset=offset, epoch=epoch)
+            batch = kafka_format.read_batch(
+                kafka_format.seal_entries(moved, batch.record_count, bytes(batch.payload))
+            )
+        return self._composer.sealed_data(RecordBatch.wrap(batch))
 
     def _header(self, batch: RecordBatch) -> RecordBatch:
         records = batch.records() if batch.is_control else ()

@@ -4,6 +4,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+import attrs
+
 from quorate.metadata.errors import CannotReplay
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.loading import SnapshotLoad
@@ -47,6 +49,9 @@ def _snapshots() -> Iterator[bytes]:
     yield b"".join(
         snapshot_in_kafkas_form(snapshots.snapshot([snapshots.LEVEL, *snapshots.topic(1, {0: 1})]))
     )
+    topic, partition = snapshots.topic(1, {0: 2})
+    alike = [attrs.evolve(partition, partition_id=index) for index in range(40)]  # enough to get a layout
+    yield b"".join(snapshot_in_kafkas_form(snapshots.snapshot([snapshots.LEVEL, topic, *alike])))
 
 
 def _pieces() -> list[bytes]:
@@ -61,7 +66,8 @@ TARGET: Final = Target(
     (
         "metadata/records/kafka_",
         "metadata/image/kafka_flats.py",
-        "metadata/image/runs.py",
+        "metadata/image/kafka_pages.py",
+        "metadata/image/loading.py",
         "metadata/raft/log/snapshot_format.py",
         "metadata/server/kafka_controllers/",
     ),

@@ -20,7 +20,7 @@ from quorate.metadata.records import UNCHANGED, NoOpRecord, PartitionChangeRecor
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, encode_records
 from quorate.metadata.records.kafka_format import KafkaBatch, read_batch, read_batches, seal_entries
-from quorate.metadata.records.kafka_records import count_whole_entries, encode_entries, encode_record
+from quorate.metadata.records.kafka_records import encode_entries, encode_record
 from tests.metadata.image.sample_records import TOPIC
 from tests.metadata.records.kafka_logs import ARTEFACTS
 from tests.properties.strategies import UUIDS, records_of
@@ -224,13 +224,3 @@ def test_the_batches_that_kafka_wrote_are_read_as_by_the_plain_decoder():
     assert batches
     for batch in batches:
         assert by_shortcut(batch) == encode_records(batch.records())
-
-
-def test_whole_entries_are_counted_wherever_the_data_is_cut():
-    records = [*topic_of(3), TOPIC, TOPIC, NoOpRecord(), *topic_of(2, replicas=(1,))]
-    entries = entries_of(records)
-    ends = [len(entries_of(records[:count])) for count in range(len(records) + 1)]
-
-    for cut in range(len(entries) + 1):
-        expected = max((count, end) for count, end in enumerate(ends) if end <= cut)
-        assert count_whole_entries(entries[:cut]) == expected

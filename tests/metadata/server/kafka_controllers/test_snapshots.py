@@ -1,5 +1,6 @@
-"""Kafka's snapshots are converted chunk by chunk, and a damaged one is discarded."""
+"""Kafka's snapshots are stored chunk by chunk, and a damaged one is discarded."""
 
+import attrs
 import pytest
 
 from quorate.metadata.errors import CannotReplay
@@ -46,7 +47,13 @@ def test_a_snapshot_has_the_same_image_in_chunks_of_any_size(chunk_bytes):
     log = installed(KAFKAS, chunk_bytes=chunk_bytes)
 
     assert digest(image_of(log)) == digest(load(PATH, ID.offset))
-    assert not any(batch.wraps_kafka_batch for batch in log.snapshot_records(ID))
+    assert list(snapshot_in_kafkas_form(log.snapshot_records(ID)))[1:-1] == [DATA.data]
+
+
+def test_a_batch_of_another_epoch_gets_that_of_the_snapshot():
+    other = seal_entries(attrs.evolve(DATA, epoch=0), DATA.record_count, bytes(DATA.payload))
+
+    assert digest(image_of(installed(HEADER.data + other + FOOTER.data))) == digest(load(PATH, ID.offset))
 
 
 def test_a_transfer_can_begin_again_with_a_leader_of_the_other_kind():
@@ -86,7 +93,7 @@ def test_a_batch_with_an_unknown_record_is_stored_and_served_unchanged_but_not_r
         image_of(log)
 
 
-def test_a_large_batch_is_decoded_as_it_arrives_and_stored_only_when_it_is_complete(monkeypatch):
+def test_a_large_batch_is_stored_undecoded_and_only_when_it_is_complete(monkeypatch):
     decoded = []
     decode = kafka_records.decode_record
     monkeypatch.setattr(kafka_records, "decode_record", lambda value: decoded.append(value) or decode(value))
@@ -95,15 +102,14 @@ def test_a_large_batch_is_decoded_as_it_arrives_and_stored_only_when_it_is_compl
     converter.convert(HEADER.data)
 
     for position in range(0, len(large), 1_200):
-        decoded.clear()
         stored = converter.convert(large[position : position + 1_200])
-        assert 0 < len(decoded) < 120
+        assert not decoded
         assert bool(stored) == (position + 1_200 >= len(large))
     assert sum(batch.record_count for batch in decode_batches(stored)) == 1_000
 
 
 @pytest.mark.parametrize("more", [-1, 1])
-def test_a_batch_with_another_count_than_its_entries_is_not_converted(more):
+def test_a_batch_with_another_count_than_its_entries_is_not_replayed(more):
     entries = encode_entries(0, [b"\x01\x14\x00\x00"] * (DATA.record_count + more))
     log = installed(HEADER.data + seal_entries(DATA, DATA.record_count, entries) + FOOTER.data)
 
