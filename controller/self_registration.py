@@ -24,7 +24,7 @@ from quorate.metadata.network.connection import CallFailed, ClientSecurity, Conn
 from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import features
-from quorate.metadata.server.voter_kinds import unmarked_voters
+from quorate.metadata.server.voter_kinds import registered_as_kafkas
 
 _TIMEOUT_MS: Final = 2_000
 _FIRST_PAUSE_S: Final = 0.05
@@ -50,7 +50,9 @@ async def keep_registered(
             await trio.sleep(_POLL_INTERVAL_S)
         elif not machine.node.is_voter and machine.caught_up_image is None:
             await trio.sleep(_FIRST_PAUSE_S)  # only the replayed log shows whether a voter is Kafka's
-        elif not machine.node.is_voter and unmarked_voters(machine.image.cluster, machine.node.voters.last):
+        elif not machine.node.is_voter and registered_as_kafkas(
+            machine.image.cluster, machine.node.voters.last
+        ):
             await trio.sleep(_POLL_INTERVAL_S)
         elif await _register(
             leader := machine.node.leader, registration, security, is_voter=machine.node.is_voter

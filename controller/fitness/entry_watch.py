@@ -15,7 +15,7 @@ from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.raft.core.events import EndpointsApproved, Fitness
 from quorate.metadata.raft.node import RaftNode
-from quorate.metadata.server.voter_kinds import unmarked_voters
+from quorate.metadata.server.voter_kinds import registered_as_kafkas
 
 _DIAL_INTERVAL_S: Final = 1.0
 _DEAD_INTERVAL_S: Final = 10.0
@@ -86,8 +86,8 @@ class EntryWatch:
 
     def _is_mixed(self) -> bool:
         """A voter's own answer counts more than its registration, which may be that of its predecessor."""
-        unmarked = unmarked_voters(self._machine.image.cluster, self._node.voters.last)
-        kinds = dict.fromkeys(unmarked, True) | {id: one.is_kafka for id, one in self._peers.answers.items()}
+        kafkas = registered_as_kafkas(self._machine.image.cluster, self._node.voters.last)
+        kinds = dict.fromkeys(kafkas, True) | {id: one.is_kafka for id, one in self._peers.answers.items()}
         return any(is_kafka for id, is_kafka in kinds.items() if id != self._node.id)
 
     def _may_be_in_use(self, listener: str) -> bool:

@@ -192,7 +192,7 @@ class NodeReport:
     findings: tuple[MixedFinding, ...] | None
     """What its log says against a mixed quorum; None until it has replayed that log."""
     unmarked_voters: tuple[int, ...] = ()
-    """The voters that have registered without Quorate's mark. So a voter of Kafka is known while it is stopped."""
+    """The voters whose registration is one of Kafka's. So a voter of Kafka is known while it is stopped."""
     advertised: tuple[Endpoint, ...] = ()
     """The endpoints that it will ask for as a voter. Release 0.4.0 does not report them."""
     standing: Standing = Standing.OPEN

@@ -35,7 +35,7 @@ from quorate.controller.mixed.scram_login import SCRAM_LOGIN
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.server.metrics.families import Sample, gauge
-from quorate.metadata.server.voter_kinds import unmarked_voters
+from quorate.metadata.server.voter_kinds import registered_as_kafkas
 
 MIXED_FINDINGS: Final = gauge(
     "controller_mixed_quorum_findings",
@@ -72,11 +72,11 @@ class MixedQuorumWatch:
     def observed(self) -> dict[str, str]:
         """Returns the report for the commands that add a voter. A quorum that is not mixed yet needs it too."""
         findings = self._replayed_findings()
-        unmarked = unmarked_voters(self._machine.image.cluster, self._machine.node.voters.last)
+        kafkas = registered_as_kafkas(self._machine.image.cluster, self._machine.node.voters.last)
         report = NodeReport(
             settings=self.settings,
             findings=None if findings is None else tuple(findings),
-            unmarked_voters=tuple(unmarked),
+            unmarked_voters=tuple(kafkas),
             standing=self.standing,
             advertised=self._config.advertised_listeners,
         )

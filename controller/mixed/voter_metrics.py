@@ -20,7 +20,7 @@ from quorate.metadata.protocol.raft import DescribeQuorumResponse, DescribeQuoru
 from quorate.metadata.server.metrics import quorum_metrics
 from quorate.metadata.server.metrics.families import Sample, gauge
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
-from quorate.metadata.server.voter_kinds import VoterKind, unmarked_voters, voter_kinds
+from quorate.metadata.server.voter_kinds import VoterKind, registered_as_kafkas, voter_kinds
 
 KAFKA_VOTERS: Final = gauge("controller_kafka_voters", "Voters that are controllers of Apache Kafka.")
 FOLLOWS_KAFKA: Final = gauge(
@@ -40,7 +40,9 @@ def follows_kafka(machine: ControllerMachine) -> bool:
     if node.voters.kraft_version == 0:  # only Kafka has static quorums
         return True
     is_active = machine.active.active_epoch is not None
-    return not is_active and node.leader.leader_id in unmarked_voters(machine.image.cluster, node.voters.last)
+    return not is_active and node.leader.leader_id in registered_as_kafkas(
+        machine.image.cluster, node.voters.last
+    )
 
 
 class VoterMetrics:
@@ -62,7 +64,7 @@ class VoterMetrics:
         machine = self._machine
         cluster, voters = machine.image.cluster, machine.node.voters.last
         if machine.active.active_epoch is None:
-            return len(unmarked_voters(cluster, voters))
+            return len(registered_as_kafkas(cluster, voters))
         kinds = voter_kinds(self._config.node_id, voters, cluster, machine.fetchers())
         return sum(kinds[voter_id] is VoterKind.KAFKA for voter_id in voters.ids)
 

@@ -34,6 +34,11 @@ from quorate.metadata.records import (
 from quorate.metadata.records.features import LIGHTWEIGHT, METADATA_VERSION, SNAPSHOT_FORMAT, UNREGISTERED
 
 _NO_FEATURES: Final[Map[str, VersionRange]] = Map()
+_LEVELS_OF_RELEASE_0_1: Final = (
+    VersionRange(min_supported_version=21, max_supported_version=30),
+    VersionRange(min_supported_version=21, max_supported_version=33),
+)
+"""The ranges of metadata.version that the two releases 0.1.0 register. Kafka 3's begin at 1, and Kafka 4's at 7."""
 
 
 class RegistrationState(enum.Enum):
@@ -127,8 +132,13 @@ class ControllerRegistration:
 
     @property
     def is_quorate(self) -> bool:
-        """Tells whether it has the mark of Quorate's controllers. Apache Kafka's and those of release 0.1 lack it."""
-        return SNAPSHOT_FORMAT in self.features
+        """Tells whether a controller of Quorate has registered, and not one of Apache Kafka.
+
+        Release 0.1 has no mark, but no release of Kafka supports the same levels.
+        """
+        return (
+            SNAPSHOT_FORMAT in self.features or self.features.get(METADATA_VERSION) in _LEVELS_OF_RELEASE_0_1
+        )
 
     def listener(self, name: str) -> BrokerEndpoint | None:
         """Returns the controller's listener with that name, or None."""

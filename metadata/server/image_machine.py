@@ -13,7 +13,12 @@ from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.state_machine import SnapshotSource, StateMachine
 from quorate.metadata.records import FeatureRange, VersionRange
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.features import SNAPSHOT_FORMAT
+from quorate.metadata.records.features import (
+    LOWEST_METADATA_VERSION,
+    METADATA_VERSION,
+    SNAPSHOT_FORMAT,
+    SUPPORTED,
+)
 
 SNAPSHOT_FORMATS: Final = FeatureRange(
     name=SNAPSHOT_FORMAT, min_supported_version=0, max_supported_version=PACKED_FORMAT
@@ -34,8 +39,8 @@ class Host(Protocol):
 class ImageMachine(StateMachine, ABC):
     """A `StateMachine` that loads and writes its snapshots as images.
 
-    It writes format 3 while all voters and registered nodes read it. So a node can return to an earlier release with
-    its directory as it is, until the last node is upgraded.
+    It writes format 3 while Quorate's voters and registered nodes all read it. So a node can return to an earlier
+    release with its directory as it is, until the last node is upgraded.
     """
 
     _host: Host | None = None
@@ -76,29 +81,47 @@ class ImageMachine(StateMachine, ABC):
                 f"{' and others' if older[_NAMED_NODES:] else ''} did not register as reading format {PACKED_FORMAT}"
             )
         elif chosen != self._format:
-            self._host.note(f"writes snapshots in format {chosen}: all voters and registered nodes read it")
+            self._host.note(
+                f"writes snapshots in format {chosen}: no voter or registered node needs an older one"
+            )
         self._format = chosen
         return chosen
 
 
 def nodes_without_packed_format(image: MetadataImage, voters: Iterable[NodeId]) -> list[str]:
-    """The voters and registered nodes that may not read format 3.
+    """Names the voters and registered nodes that may be of a release of Quorate that does not read format 3.
 
-    Kafka's brokers and brokers in ZooKeeper mode do not count: they read none of our formats.
+    Only a node that reads one of our formats has a say. Kafka's controllers, Kafka's brokers and brokers in ZooKeeper
+    mode read none. All evidence is in the image, so a node decides alike in every role, and after a restart.
+
+    A registration may be that of an id's previous owner. That is safe, because the leader converts its snapshot for a
+    replica that does not ask for format 3.
     """
-    controllers, brokers = image.cluster.registered_controllers, image.cluster.brokers
+    controllers = _unknown_voters(image, voters) | {
+        controller.id
+        for controller in image.cluster.registered_controllers.values()
+        if controller.is_quorate and not _reads_packed(controller.features)
+    }
+    brokers = {
+        broker.id
+        for broker in image.cluster.brokers.values()
+        if broker.is_lightweight and not (broker.is_migrating_zk_broker or _reads_packed(broker.features))
+    }
     return [
-        *(
-            f"controller {one}"
-            for one in sorted({*controllers, *voters})
-            if one not in controllers or not _reads_packed(controllers[one].features)
-        ),
-        *(
-            f"broker {one}"
-            for one, broker in sorted(brokers.items())
-            if broker.is_lightweight and not (broker.is_migrating_zk_broker or _reads_packed(broker.features))
-        ),
+        *(f"controller {node_id}" for node_id in sorted(controllers)),
+        *(f"broker {node_id}" for node_id in sorted(brokers)),
     ]
+
+
+def _unknown_voters(image: MetadataImage, voters: Iterable[NodeId]) -> set[NodeId]:
+    """Returns the voters without a registration, unless the quorum is one in which no earlier release can vote."""
+    if LOWEST_METADATA_VERSION <= image.features.metadata_version < SUPPORTED[METADATA_VERSION].lowest:
+        return set()  # only Kafka's controllers run at this level
+    registered = image.cluster.registered_controllers
+    voter_ids = set(voters)
+    if any(not registered[voter_id].is_quorate for voter_id in voter_ids.intersection(registered)):
+        return set()  # every release that can vote with Kafka's controllers reads format 3
+    return voter_ids.difference(registered)
 
 
 def _reads_packed(features: Mapping[str, VersionRange]) -> bool:

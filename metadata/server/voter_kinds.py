@@ -54,7 +54,7 @@ def voter_kinds(
             return VoterKind.UNKNOWN
         if registered[voter_id].is_quorate:
             return VoterKind.QUORATE
-        # Release 0.1 has no mark either. Only Quorate's controllers accept a lightweight broker.
+        # Only a quorum without Kafka's voters accepts a lightweight broker, so the registration may be a predecessor's.
         has_lightweight = any(broker.is_lightweight for broker in cluster.brokers.values())
         return VoterKind.UNKNOWN if has_lightweight else VoterKind.KAFKA
 
@@ -62,15 +62,15 @@ def voter_kinds(
     return kinds | dict.fromkeys(fetchers.joining, VoterKind.KAFKA)
 
 
-def unmarked_voters(cluster: ClusterImage, voters: VoterSet) -> list[NodeId]:
-    """Returns the voters that have registered without Quorate's mark. That is all that a follower or a log can tell.
+def registered_as_kafkas(cluster: ClusterImage, voters: VoterSet) -> list[NodeId]:
+    """Returns the voters whose registration is one of Kafka's. That is all that a follower or a log can tell.
 
     A static quorum's log names no voters, so there every such controller counts.
     """
-    unmarked = [node.id for node in cluster.registered_controllers.values() if not node.is_quorate]
+    kafkas = [node.id for node in cluster.registered_controllers.values() if not node.is_quorate]
     if len(voters) == 0:
-        return sorted(unmarked)
-    return sorted(node_id for node_id in unmarked if node_id in voters.ids)
+        return sorted(kafkas)
+    return sorted(node_id for node_id in kafkas if node_id in voters.ids)
 
 
 def of_kafka(kinds: Mapping[NodeId, VoterKind]) -> list[NodeId]:

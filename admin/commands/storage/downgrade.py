@@ -34,7 +34,7 @@ from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter, SnapshotReader
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
-from quorate.metadata.server.voter_kinds import unmarked_voters
+from quorate.metadata.server.voter_kinds import registered_as_kafkas
 
 
 @offline_command
@@ -150,7 +150,7 @@ def _log_lines(wrapped: Wrapped) -> list[str]:
 
 
 def _mixed_warnings(directory: pathlib.Path, voters: VoterSet) -> list[str]:
-    kafkas = unmarked_voters(LogFiles.at(directory).image().cluster, voters)
+    kafkas = registered_as_kafkas(LogFiles.at(directory).image().cluster, voters)
     if not kafkas:
         return []
     warning = (

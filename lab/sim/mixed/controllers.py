@@ -17,13 +17,18 @@ from quorate.metadata.raft.core.events import Event, Fitness
 from quorate.metadata.raft.core.roles import Follower
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.features import supported_ranges
+from quorate.metadata.records.features import METADATA_VERSION, supported_ranges
 from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS
 from quorate.metadata.server.startup import registered_features
 from quorate.metadata.server.voter_kinds import Fetchers
 
 _REGISTER_EVERY_MS: Final = 2_000
 _NEVER_MS: Final = 1 << 60
+_KAFKAS_RANGES: Final = tuple(
+    attrs.evolve(levels, min_supported_version=7) if levels.name == METADATA_VERSION else levels
+    for levels in supported_ranges()
+)
+"""The features that a controller of Kafka 4.4 registers."""
 
 
 class MixedController(SimController):
@@ -51,11 +56,11 @@ class MixedController(SimController):
             known = self.image.cluster.controllers.get(node.id)
             is_current = known is not None and known.is_quorate != node.is_kafka
             if node.up and not node.is_broker and not is_current:
-                marks = () if node.is_kafka else (SNAPSHOT_FORMATS,)
+                ranges = _KAFKAS_RANGES if node.is_kafka else (*supported_ranges(), SNAPSHOT_FORMATS)
                 request = ControllerRegistrationRequest(
                     controller_id=node.id,
                     incarnation_id=uuid.UUID(int=1_000 + node.id),
-                    features=registered_features((*supported_ranges(), *marks)),
+                    features=registered_features(ranges),
                 )
                 self._submit(request, lambda _: None, lambda: True)
 

@@ -4,7 +4,10 @@ import pathlib
 
 import pytest
 
+from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.metadata.server.snapshot_formats import stored_format
+from tests.compatibility.releases import check_out, command_of
 from tests.e2e.mixed import manual
 from tests.e2e.mixed.cluster import REGISTERED, STANDBY_ID, Cell, background
 from tests.e2e.mixed.elections import leave_behind
@@ -127,3 +130,33 @@ async def test_each_kind_truncates_its_tail_for_a_leader_of_the_other(tmp_path: 
             for voter in quorum.cluster.voters:
                 assert name not in await quorum.writes.names_at(voter)
                 assert not is_on_disk(voter, name)
+
+
+def newest_format(node: Node) -> int | None:
+    files = LogFiles.at(node.files.data)
+    return stored_format(files.snapshot_batches(files.snapshots[-1])) if files.snapshots else None
+
+
+async def test_a_new_voter_of_kafka_and_release_0_4_start_from_our_snapshot_in_format_3(
+    tmp_path: pathlib.Path,
+) -> None:
+    async with one_voter(tmp_path, Cell(fetch_timeout_ms=6_000)) as quorum:
+        cluster, ours = quorum.cluster, quorum.ours
+        await ours.stop()
+        ours.override({"metadata.log.max.snapshot.interval.ms": "5000"})
+        await ours.start()
+        await quorum.hand_over(ours)
+        await cluster.until(lambda: newest_format(ours) == 3, "our leader has a snapshot in format 3")
+
+        new = await manual.roll_back(cluster, quorum.kafkas[0])
+
+        # Kafka's controllers write their first snapshot after an hour, so this one is ours.
+        assert LogFiles.at(new.files.data).snapshots[-1].offset > 0
+        await quorum.hand_over(new)
+        await quorum.judge.check()
+
+        await ours.stop()
+        assert newest_format(ours) == 3
+        ours.use_quorate(command_of(check_out("0.4.0", tmp_path / "release")))
+        await ours.start()
+        await quorum.judge.check()

@@ -1,5 +1,6 @@
 """Which format a node writes, and which one it sends."""
 
+import tarfile
 import uuid
 from types import SimpleNamespace
 
@@ -7,25 +8,43 @@ import attrs
 import pytest
 import trio
 
+from quorate.admin.directories.offline_log import LogFiles
 from quorate.broker.state_machine import BrokerMachine
+from quorate.metadata.ids import ReplicaKey
 from quorate.metadata.image.image import Provenance
 from quorate.metadata.image.packed import format_block
 from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
 from quorate.metadata.raft.core.messages import FetchSnapshotRequest
+from quorate.metadata.raft.core.voters import VoterSet, voter_entry
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.raft.log.memory import MemoryLog
+from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.raft.messages_codec import request_to_wire
-from quorate.metadata.records import FeatureRange, RegisterBrokerRecord, RegisterControllerRecord
+from quorate.metadata.records import (
+    FeatureRange,
+    KRaftVersionRecord,
+    RegisterBrokerRecord,
+    RegisterControllerRecord,
+)
 from quorate.metadata.records.features import LIGHTWEIGHT, UNREGISTERED
 from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS, nodes_without_packed_format
+from quorate.metadata.server.snapshot_formats import stored_format
+from tests.compatibility.releases import RELEASES, archive, since
+from tests.completeness.sample_log import ADDITIONS
 from tests.metadata.image.format_2 import in_format_2
-from tests.metadata.image.snapshots import ID, LEVEL, SMALL, snapshot
+from tests.metadata.image.snapshots import ID, LEVEL, SMALL, in_kafkas_form, snapshot
 from tests.metadata.records.building import image_of
+from tests.metadata.records.kafka_logs import ARTEFACTS, load
 from tests.metadata.server.kafka_brokers.fetch_rig import BROKER, Node, Sent, decided
 from tests.paper.rig import CoreRig
 
 NEW = SNAPSHOT_FORMATS
+FORMAT_2 = attrs.evolve(NEW, max_supported_version=2)
+OLD, KAFKA, LATER_KAFKA = (
+    FeatureRange(name=LEVEL.name, min_supported_version=lowest, max_supported_version=highest)
+    for lowest, highest in ((21, 33), (7, 33), (21, 40))
+)
 LIGHT, REMOVED = (
     FeatureRange(name=name, min_supported_version=1, max_supported_version=1)
     for name in (LIGHTWEIGHT, UNREGISTERED)
@@ -59,8 +78,19 @@ def broker(node_id, *features, **more):
     ("records", "older"),
     [
         pytest.param([], ["controller 2"], id="a voter that is not registered"),
-        pytest.param([controller(2)], ["controller 2"], id="an old voter"),
-        pytest.param([controller(2, NEW), controller(3)], ["controller 3"], id="an old observer"),
+        pytest.param([controller(2, OLD)], ["controller 2"], id="an old voter"),
+        pytest.param([controller(2, NEW), controller(3, OLD)], ["controller 3"], id="an old observer"),
+        pytest.param([controller(2, OLD, FORMAT_2)], ["controller 2"], id="release 0.2"),
+        pytest.param([controller(2, KAFKA)], [], id="a Kafka voter"),
+        pytest.param([controller(2, LATER_KAFKA)], [], id="a Kafka that has dropped old levels"),
+        pytest.param([controller(1, KAFKA)], [], id="not registered, beside a Kafka voter"),
+        pytest.param([controller(3, KAFKA)], ["controller 2"], id="not registered, after Kafka has left"),
+        pytest.param(
+            [controller(2, NEW), controller(3, KAFKA), broker(7, LIGHT, NEW)], [], id="Kafka has left"
+        ),
+        pytest.param([controller(2, OLD), controller(3, KAFKA)], ["controller 2"], id="an old import"),
+        pytest.param([controller(2, KAFKA), controller(2, OLD)], ["controller 2"], id="Kafka's id reused"),
+        pytest.param([controller(2, OLD), controller(2, KAFKA)], [], id="an id reused by Kafka"),
         pytest.param([controller(2, NEW), controller(3, REMOVED)], [], id="an unregistered controller"),
         pytest.param([controller(2, NEW), broker(7, LIGHT)], ["broker 7"], id="an old broker"),
         pytest.param([controller(2, NEW), broker(7, LIGHT, NEW)], [], id="a new broker"),
@@ -74,11 +104,64 @@ def test_only_quorates_older_nodes_keep_format_1(records, older):
     assert nodes_without_packed_format(image_of([LEVEL, controller(1, NEW), *records]), (1, 2)) == older
 
 
+@pytest.mark.parametrize(("level", "older"), [(7, []), (14, []), (20, []), (21, ["controller 1"])])
+def test_voters_at_a_level_that_only_kafka_runs_need_no_registration(level, older):
+    assert nodes_without_packed_format(image_of([attrs.evolve(LEVEL, feature_level=level)]), (1,)) == older
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_recorded_registration_of_each_release_is_quorates(release, tmp_path):
+    with tarfile.open(archive("release", release)) as files:
+        files.extractall(tmp_path)
+    image = LogFiles.at(tmp_path / "controller-1").image()
+
+    assert image.cluster.controllers[1].is_quorate
+    assert ("controller 1" in nodes_without_packed_format(image, (1,))) == (release not in since("0.3.0"))
+
+
+def own_snapshot(batches, voters):
+    """Returns the snapshot that a node writes after it has loaded these batches."""
+    machine = BrokerMachine(publish=lambda _: None, leader_changed=lambda _: None)
+    machine.run_on(SimpleNamespace(voters=SimpleNamespace(last=SimpleNamespace(ids=voters)), note=[].append))
+    list(machine.load_snapshot(ID, batches))
+    return snapshot(machine.snapshot_source().records)
+
+
+@pytest.mark.parametrize("cluster", ["log-3.9.2", "log-4.3.1", "upgraded-4.4.0", "migrated-4.4.0"])
+def test_kafkas_recorded_registrations_allow_format_3_also_after_a_restart(cluster):
+    image = load(max((ARTEFACTS / cluster).rglob("0*.checkpoint")), ID.offset)
+    voters = tuple(image.cluster.controllers)
+    in_format_1 = snapshot(snapshot_records(image))
+
+    first = own_snapshot(in_format_1, voters)
+    second = own_snapshot(first, voters)
+
+    assert voters
+    assert stored_format(first) == stored_format(second) == 3
+    assert in_kafkas_form(second) == in_kafkas_form(in_format_1)
+
+
+def test_kafka_gets_the_voters_and_every_type_of_record_from_format_3():
+    image = image_of(ADDITIONS)
+    version = KRaftVersionRecord(k_raft_version=1)
+    voters = VoterSet.of([voter_entry(ReplicaKey(1, uuid.UUID(int=1_001)), (), (0, 1))]).record()
+
+    def converted(records):
+        composer = SnapshotComposer(ID, wall_ms=5)
+        header = composer.header(last_contained_log_timestamp=5, kraft_version=version, voters=voters)
+        return in_kafkas_form([header, *composer.data(records), composer.footer()])
+
+    from_format_3 = converted(packed_snapshot_records(image))
+
+    assert from_format_3 == converted(snapshot_records(image))
+    assert [record for _, _, record in from_format_3[1:3]] == [version, voters]
+
+
 def test_a_node_switches_the_format_in_both_directions_and_logs_it_once():
     notes, packed = [], []
     machine = BrokerMachine(publish=lambda _: None, leader_changed=lambda _: None)
     machine.run_on(SimpleNamespace(voters=SimpleNamespace(last=SimpleNamespace(ids=(1,))), note=notes.append))
-    for features in ((), (), (NEW,), (NEW,), ()):
+    for features in ((OLD,), (OLD,), (NEW,), (NEW,), (OLD,)):
         image = image_of([LEVEL, controller(1, *features)])
         machine.load_image(
             ID, attrs.evolve(image, provenance=Provenance(offset=499, epoch=7, append_time_ms=0))
@@ -87,7 +170,7 @@ def test_a_node_switches_the_format_in_both_directions_and_logs_it_once():
 
     assert packed == [False, False, True, True, False]
     old = "writes snapshots in format 1: controller 1 did not register as reading format 3"
-    assert notes == [old, "writes snapshots in format 3: all voters and registered nodes read it", old]
+    assert notes == [old, "writes snapshots in format 3: no voter or registered node needs an older one", old]
 
 
 def service_with(records, directory):

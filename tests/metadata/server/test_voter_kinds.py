@@ -56,7 +56,7 @@ def test_a_fetch_outweighs_a_registration(cluster: ClusterImage, fetchers: Fetch
     assert is_mixed(kinds) == (kind is not VoterKind.QUORATE)
 
 
-def test_a_voter_without_the_mark_beside_lightweight_brokers_may_be_of_release_0_1() -> None:
+def test_kafkas_registration_beside_lightweight_brokers_may_be_a_predecessors() -> None:
     state = ClusterState()
     state.add_broker(7, lightweight=True)
     cluster = attrs.evolve(registered_with("group.version"), brokers=state.image.cluster.brokers)
