@@ -279,6 +279,10 @@ class TopicsImage:
         names = self._names.changed((), keys.items())
         return TopicsImage(topics.finish(), names, table.finish(), self.partition_count + len(rows))
 
+    def stored(self) -> list[Topic]:
+        """Returns all topics, by name, without making a view of each."""
+        return [self.by_key[key] for _, key in self._names]
+
     def brokers_with_replicas(self) -> list[int]:
         """Returns the ids of all brokers that hold a replica, ascending, whether they are registered or not."""
         return sorted(broker_id for trait, broker_id in self.table.counts if trait is Trait.REPLICA)

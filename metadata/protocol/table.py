@@ -24,7 +24,14 @@ from quorate.metadata.protocol import cluster, sizes
 from quorate.metadata.protocol.api_names import api_name
 from quorate.metadata.protocol.convert import message_plan, without_own_tags
 from quorate.metadata.protocol.reading import Read, message_reader, read_message, read_whole, skip_tags
-from quorate.metadata.protocol.writing import Write, message_writer, plan_writer, write_message, write_whole
+from quorate.metadata.protocol.writing import (
+    Encoded,
+    Write,
+    message_writer,
+    plan_writer,
+    write_message,
+    write_whole,
+)
 from quorate.metadata.values import value_class
 
 API_VERSIONS: Final = cluster.ApiVersionsRequest.api_key
@@ -479,9 +486,11 @@ def _error_finder(value_class: type) -> Callable[[Any, ErrorCode], bool]:
             return True
         for name, find_in in parts:
             items = getattr(value, name)
-            if items is not None and any(
-                find_in(item, code) for item in (items if type(items) is tuple else (items,))
-            ):
+            if (
+                items is None or type(items) is Encoded
+            ):  # such a list has only errors of topics and partitions
+                continue
+            if any(find_in(item, code) for item in (items if type(items) is tuple else (items,))):
                 return True
         return False
 

@@ -6,9 +6,9 @@ thousand partitions that takes a tenth of a second. Even with a plain loop over 
 """
 
 import struct
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable
 from functools import cache, cached_property
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, TypeVar
 
 from quorate.metadata.protocol.convert import Source, StructPlan, UnencodableValue, WireField, message_plan
 from quorate.metadata.protocol.reading import FIXED_FORMATS, MAX_STRING_BYTES
@@ -44,20 +44,24 @@ class Repeated(tuple[_T, ...]):
         self._encoded[write_item] = out[start:]
 
 
-class Streamed(Generic[_T]):
-    """A list of structures, each of which is made when it is written. Only a writer takes it in place of a tuple.
+class Encoded:
+    """A list of structures that brings its own bytes. Only a writer takes it in place of a tuple.
 
-    The objects of a long list take ten times as much memory as its bytes, and `max_bytes` does not bound them.
+    The bytes are made piece by piece while they are written, so `max_bytes` also bounds the work and the memory.
     """
 
-    def __init__(self, make: Callable[[Any], _T], keys: Sequence[Any]) -> None:
-        self._make, self._keys = make, keys
+    def __init__(self, count: int, pieces: Callable[[], Iterable[bytes]]) -> None:
+        self._count = count
+        self._pieces = pieces
 
     def __len__(self) -> int:
-        return len(self._keys)
+        return self._count
 
-    def __iter__(self) -> Iterator[_T]:
-        return map(self._make, self._keys)
+    def write(self, out: bytearray, _write_item: Write, max_bytes: int) -> None:
+        for piece in self._pieces():
+            out += piece
+            if len(out) > max_bytes:
+                raise _over_limit(max_bytes)
 
 
 def write_message(
@@ -134,7 +138,7 @@ class _Source(Source):
             "dropped": _dropped,
             "over_limit": _over_limit,
             "pack": struct.pack,
-            "Repeated": Repeated,
+            "SELF_WRITING": frozenset({Repeated, Encoded}),
         }
         exec("\n".join(["def write(out, value, limit):", *self.lines, "    return"]), scope)
         write: Write = scope["write"]
@@ -237,7 +241,9 @@ def _add_array(source: _Source, field: WireField) -> None:
         source.add(f"    out += pack(f'>{{n}}{FIXED_FORMATS[field.kind]}', *x)")
     else:
         write = source.bind("write", _element_writer(field, source.flexible))
-        source.add("    if type(x) is Repeated:", f"        x.write(out, {write}, limit)", "        x = ()")
+        source.add(
+            "    if type(x) in SELF_WRITING:", f"        x.write(out, {write}, limit)", "        x = ()"
+        )
         source.add(
             "    for item in x:", "        if len(out) > limit:", "            raise over_limit(limit)"
         )

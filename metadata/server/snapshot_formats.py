@@ -56,7 +56,7 @@ class PackedContent:
     def __init__(self, snapshot_format: int) -> None:
         self.footer: RecordBatch | None = None
         self._reader = PackedReader(snapshot_format)
-        self._metadata_version = LOWEST_METADATA_VERSION
+        self.metadata_version = LOWEST_METADATA_VERSION
         """It decides the version of Partition records, and is known before the first topic."""
         self._topic: str | None = None
 
@@ -68,19 +68,28 @@ class PackedContent:
         """
         for kind, group in groupby(self._records(batches), type):
             if kind is tuple:
-                yield from snapshot_runs(cast(Iterator[FlatPartition], group), self._metadata_version)
+                yield from snapshot_runs(cast(Iterator[FlatPartition], group), self.metadata_version)
             else:
                 yield from cast(Iterator[AnyRecord], group)
 
+    def records_and_blocks(self, batch: RecordBatch) -> Iterator[AnyRecord | Block]:
+        """Takes the next batch after the header, and leaves its topics in blocks.
+
+        Raises:
+            MalformedRecord: a record or a block cannot be read.
+        """
+        if batch.is_control:
+            self._reader.finish()
+            self.footer = batch
+            return
+        for one in self._reader.read(batch):
+            if isinstance(one, FeatureLevelRecord) and one.name == METADATA_VERSION:
+                self.metadata_version = one.feature_level
+            yield one
+
     def _records(self, batches: Iterable[RecordBatch]) -> Iterator[AnyRecord | FlatPartition]:
         for batch in batches:
-            if batch.is_control:
-                self._reader.finish()
-                self.footer = batch
-                continue
-            for one in self._reader.read(batch):
-                if isinstance(one, FeatureLevelRecord) and one.name == METADATA_VERSION:
-                    self._metadata_version = one.feature_level
+            for one in self.records_and_blocks(batch):
                 yield from self._of_block(one) if isinstance(one, Block) else (one,)
 
     def _of_block(self, block: Block) -> Iterator[TopicRecord | FlatPartition]:

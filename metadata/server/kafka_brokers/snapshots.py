@@ -1,21 +1,27 @@
 """Snapshots in Kafka's format, for Kafka brokers that are too far behind (shell)."""
 
 from collections.abc import Iterable, Iterator
+from functools import partial
 from itertools import chain, islice
 from pathlib import Path
-from typing import cast
+from typing import Final, cast
 
 import attrs
 
-from quorate.metadata.ids import Offset
+from quorate.metadata.ids import Offset, uuid_from_bytes
 from quorate.metadata.image.kafka_runs import kafka_values
-from quorate.metadata.image.packed import RECORDS_FORMAT
-from quorate.metadata.image.runs import Run
+from quorate.metadata.image.packed import RECORDS_FORMAT, Block
+from quorate.metadata.image.patterns import Pattern
+from quorate.metadata.image.runs import Run, in_version
+from quorate.metadata.image.stencils import RowStencils, topic_stencil
+from quorate.metadata.image.table import Page
+from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.raft.core.log_interface import Log
 from quorate.metadata.raft.disk.free_space import FreeSpace
-from quorate.metadata.records import AnyDataRecord, AnyRecord
+from quorate.metadata.records import AnyDataRecord, PartitionRecord, TopicRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_snapshot_batch
+from quorate.metadata.records.features import record_version
 from quorate.metadata.records.kafka_format import seal_entries
 from quorate.metadata.records.kafka_records import encode_entries, encode_record
 from quorate.metadata.server.converted_snapshots import ConvertedSnapshots
@@ -42,23 +48,91 @@ def snapshot_in_kafkas_form(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
     header, data = first
     yield in_kafkas_form(header)
     content, offset = PackedContent(stored_format(first)), header.end_offset
-    for values in _in_batches(content.read(chain([data], rest))):
-        yield seal_entries(attrs.evolve(data, base_offset=offset), len(values), encode_entries(0, values))
+    for values in _in_batches(map(_Values(content).of, chain([data], rest))):
+        yield seal_entries(attrs.evolve(data, base_offset=offset), len(values), _as_entries(values))
         offset = Offset(offset + len(values))
     if content.footer is not None:
         yield in_kafkas_form(attrs.evolve(content.footer, base_offset=offset))
 
 
-def _in_batches(records: Iterable[AnyRecord | Run]) -> Iterator[list[bytes]]:
-    """The records of each batch, in Kafka's form. A record above the limit is a batch of its own."""
+class _Values:
+    """Turns the stored batches of one snapshot into the values of Kafka's records, the topics by `image.stencils`."""
+
+    def __init__(self, content: PackedContent) -> None:
+        self._content = content
+        self._topic: str | None = None
+        self._row_stencils = RowStencils[Pattern](has_directories=True)
+        self._topic_stencils = Memo(partial(topic_stencil, encode=_encode_topic), small_entry)
+
+    def of(self, batch: RecordBatch) -> Iterator[bytes]:
+        """The values of the next batch. Each is encoded when it is taken."""
+        return chain.from_iterable(self._groups(batch))
+
+    def _groups(self, batch: RecordBatch) -> Iterator[Iterable[bytes]]:
+        for one in self._content.records_and_blocks(batch):
+            if not isinstance(one, Block):
+                yield (encode_record(cast(AnyDataRecord, one)),)
+                continue
+            rows = self._rows(one.page)
+            for name, key, _, size in one.parts:
+                if name != self._topic:
+                    self._topic = name
+                    text = name.encode()
+                    before, _, between, _ = self._topic_stencils[len(text)]
+                    yield (before + text + key + between,)
+                yield islice(rows, size)
+
+    def _rows(self, page: Page) -> Iterator[bytes]:
+        encode = partial(_encode_row, record_version(PartitionRecord, self._content.metadata_version))
+        return self._row_stencils.write(page, page.patterns, encode, lambda made_up, _: encode(made_up, 0))
+
+
+def _encode_topic(name: str, key: bytes, rows: bytes) -> bytes:
+    return encode_record(TopicRecord(name=name, topic_id=uuid_from_bytes(key))) + rows
+
+
+def _encode_row(version: int, page: Page, slot: int) -> bytes:
+    (one,) = in_version([page.flat(slot)], version)
+    return kafka_values(one)[0] if isinstance(one, Run) else encode_record(one)
+
+
+def _in_batches(groups: Iterable[Iterator[bytes]]) -> Iterator[list[bytes]]:
+    """The values of each batch. A value above the limit is a batch of its own. It reads at most one group ahead."""
     values: list[bytes] = []
-    size = 0
-    for one in records:
-        for value in kafka_values(one) if isinstance(one, Run) else [encode_record(cast(AnyDataRecord, one))]:
-            if values and not SNAPSHOT_BATCH.admits(len(values) + 1, size + len(value)):
-                yield values
-                values, size = [], 0
-            values.append(value)
-            size += len(value)
+    for group in groups:
+        while True:
+            values += islice(group, SNAPSHOT_BATCH.max_records + 1 - len(values))
+            count = _count_admitted(values)
+            if count == len(values):
+                break
+            yield values[:count]
+            del values[:count]
     if values:
         yield values
+
+
+def _count_admitted(values: list[bytes]) -> int:
+    """How many of the first values are one batch."""
+    count = len(values)
+    size = sum(map(len, values))
+    while count > 1 and not SNAPSHOT_BATCH.admits(count, size):
+        count -= 1
+        size -= len(values[count])
+    return count
+
+
+def _as_entries(values: list[bytes]) -> bytes:
+    """Returns `encode_entries(0, values)`. All batches have the same few heads, and reusing them gains a fifth."""
+    pieces = [_NO_HEADERS] * (3 * len(values))
+    pieces[0::3] = map(_ENTRY_HEADS.__getitem__, enumerate(map(len, values)))
+    pieces[1::3] = values
+    return b"".join(pieces)
+
+
+def _entry_head(index_and_size: tuple[int, int]) -> bytes:
+    index, size = index_and_size
+    return encode_entries(index, [bytes(size)]).removesuffix(bytes(size) + _NO_HEADERS)
+
+
+_NO_HEADERS: Final = b"\0"
+_ENTRY_HEADS: Final = Memo(_entry_head, small_entry)

@@ -4,15 +4,16 @@ As in Kafka, a partition whose leader the client cannot reach has an error and n
 and ISR. A topic that is requested twice is listed once.
 """
 
-from collections.abc import Set
-from typing import Final, cast
+from collections.abc import Sequence, Set
+from functools import cache, partial
+from typing import Final
 
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.image.topics import Topic
 from quorate.metadata.protocol.cluster import (
     NOT_ASKED,
     MetadataRequest,
@@ -22,10 +23,9 @@ from quorate.metadata.protocol.cluster import (
     MetadataResponsePartition,
     MetadataResponseTopic,
 )
-from quorate.metadata.protocol.writing import Streamed
-from quorate.metadata.server.queries.cost import SLOW_PARTITIONS
 from quorate.metadata.server.queries.operations import operations_on_cluster, operations_on_topic
 from quorate.metadata.server.queries.partitions import INTERNAL_TOPICS, PartitionView, unknown_topic
+from quorate.metadata.server.queries.topic_lists import TopicListFormat
 from quorate.metadata.server.queries.viewpoint import NO_NODE, Viewpoint, visible_nodes
 
 _FIRST_WITH_LISTENER_NOT_FOUND: Final = 6
@@ -112,6 +112,11 @@ class _TopicDescriber:
         self._may_not_make = may_not_create
 
     def topics(self) -> tuple[MetadataResponseTopic, ...]:
+        return _format(self._version).listed(
+            self._entries(), self._image.topics.table, self._view, self._operations
+        )
+
+    def _entries(self) -> Sequence[Topic | MetadataResponseTopic]:
         wanted = self._request.topics
         # v0 has no null: there an empty list asks for all.
         if wanted is None or (self._version == 0 and not wanted):
@@ -124,19 +129,14 @@ class _TopicDescriber:
                 )
         return tuple(map(self._one, dict.fromkeys(wanted)))
 
-    def _all(self) -> tuple[MetadataResponseTopic, ...]:
-        topics = self._image.topics
-        keys = [
-            topic.key
-            for topic in topics
+    def _all(self) -> list[Topic]:
+        return [
+            topic
+            for topic in self._image.topics.stored()
             if self._permits(Operation.DESCRIBE, Resource.TOPIC, topic.name, log_if_denied=False)
         ]
-        listed = Streamed(lambda key: self._known(TopicImage(topics.by_key[key], topics.table)), keys)
-        if topics.partition_count > SLOW_PARTITIONS:  # nothing but the writer sees the result of a slow read
-            return cast("tuple[MetadataResponseTopic, ...]", listed)
-        return tuple(listed)
 
-    def _one(self, wanted: MetadataRequestTopic) -> MetadataResponseTopic:
+    def _one(self, wanted: MetadataRequestTopic) -> Topic | MetadataResponseTopic:
         if wanted.topic_id != ZERO_UUID:
             found = self._image.topics.by_id(wanted.topic_id)
             error = ErrorCode.unknown_topic_id
@@ -147,7 +147,7 @@ class _TopicDescriber:
         if name is not None and not self._permits(Operation.DESCRIBE, Resource.TOPIC, name):
             return _unauthorized(wanted)
         if found is not None:
-            return self._known(found)
+            return self._image.topics.by_key[found.key]
         if wanted.name in self._may_not_make:
             return _unauthorized(wanted)
         return MetadataResponseTopic(
@@ -157,43 +157,42 @@ class _TopicDescriber:
             is_internal=wanted.name in INTERNAL_TOPICS,
         )
 
-    def _known(self, topic: TopicImage) -> MetadataResponseTopic:
-        return MetadataResponseTopic(
-            name=topic.name,
-            topic_id=topic.id,
-            is_internal=topic.name in INTERNAL_TOPICS,
-            partitions=tuple([self._partition(index, p) for index, p in topic.partitions()]),
-            topic_authorized_operations=(
-                operations_on_topic(self._permits, topic.name)
-                if self._request.include_topic_authorized_operations
-                else NOT_ASKED
-            ),
-        )
+    def _operations(self, name: str) -> int:
+        if self._request.include_topic_authorized_operations:
+            return operations_on_topic(self._permits, name)
+        return NOT_ASKED
 
-    def _partition(self, index: int, partition: PartitionRegistration) -> MetadataResponsePartition:
-        view = self._view
-        error = view.leader_error(partition.leader)
-        leader = partition.leader if error is ErrorCode.none else NO_NODE
-        if error is ErrorCode.listener_not_found and self._version < _FIRST_WITH_LISTENER_NOT_FOUND:
-            error = ErrorCode.leader_not_available
-        replicas, isr = partition.replicas, partition.isr
-        if self._version == 0:
-            # Clients of v0 look up the address of every replica and know nothing of offline ones.
-            replicas, isr = view.reachable(replicas), view.reachable(isr)
-            if error is ErrorCode.none and (len(replicas), len(isr)) != (
-                len(partition.replicas),
-                len(partition.isr),
-            ):
-                error = ErrorCode.replica_not_available
-        return MetadataResponsePartition(
-            error_code=error,
-            partition_index=index,
-            leader_id=leader,
-            leader_epoch=partition.leader_epoch,
-            replica_nodes=replicas,
-            isr_nodes=isr,
-            offline_replicas=view.offline_replicas(partition),
-        )
+
+@cache
+def _format(version: int) -> TopicListFormat[MetadataResponseTopic]:
+    return TopicListFormat(MetadataResponse, version, MetadataResponseTopic, partial(_partition, version))
+
+
+def _partition(
+    version: int, view: PartitionView, index: int, partition: PartitionRegistration
+) -> MetadataResponsePartition:
+    error = view.leader_error(partition.leader)
+    leader = partition.leader if error is ErrorCode.none else NO_NODE
+    if error is ErrorCode.listener_not_found and version < _FIRST_WITH_LISTENER_NOT_FOUND:
+        error = ErrorCode.leader_not_available
+    replicas, isr = partition.replicas, partition.isr
+    if version == 0:
+        # Clients of v0 look up the address of every replica and know nothing of offline ones.
+        replicas, isr = view.reachable(replicas), view.reachable(isr)
+        if error is ErrorCode.none and (len(replicas), len(isr)) != (
+            len(partition.replicas),
+            len(partition.isr),
+        ):
+            error = ErrorCode.replica_not_available
+    return MetadataResponsePartition(
+        error_code=error,
+        partition_index=index,
+        leader_id=leader,
+        leader_epoch=partition.leader_epoch,
+        replica_nodes=replicas,
+        isr_nodes=isr,
+        offline_replicas=view.offline_replicas(partition),
+    )
 
 
 def _unauthorized(wanted: MetadataRequestTopic) -> MetadataResponseTopic:

@@ -5,16 +5,24 @@ response, and a cluster has far fewer of those than partitions.
 """
 
 import uuid
+from itertools import product
+from struct import unpack
 from typing import Final
 
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.table import Page
 from quorate.metadata.server.queries.viewpoint import Viewpoint, visible_endpoint
 from quorate.metadata.topic_names import is_topic_name
 
 INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state", "__share_group_state"})
 """The internal topics of Kafka's coordinators."""
+
+_LEADER_ERRORS: Final = (ErrorCode.none, ErrorCode.leader_not_available, ErrorCode.listener_not_found)
+_STATUSES: Final = tuple(product(_LEADER_ERRORS, (True, False)))
+"""All that a view can know of a replica: its error as a leader, and whether it is online."""
 
 
 def unknown_topic(name: str) -> ErrorCode:
@@ -27,13 +35,14 @@ def unknown_topic(name: str) -> ErrorCode:
 class PartitionView:
     """Partitions of one image from one viewpoint."""
 
-    __slots__ = ("_image", "_leaders", "_online", "_viewpoint")
+    __slots__ = ("_image", "_leaders", "_online", "_statuses", "_viewpoint")
 
     def __init__(self, image: MetadataImage, viewpoint: Viewpoint) -> None:
         self._image = image
         self._viewpoint = viewpoint
         self._leaders: dict[int, ErrorCode] = {}
         self._online: dict[tuple[int, int], bool] = {}  # a UUID would be hashed by Python code
+        self._statuses: dict[tuple[int, bytes], int] = {}
 
     def leader_error(self, leader: int) -> ErrorCode:
         """`none` if the client can reach the leader; else why not: LISTENER_NOT_FOUND, LEADER_NOT_AVAILABLE."""
@@ -61,6 +70,28 @@ class PartitionView:
             for replica, directory in places
             if not (online.get((replica, directory.int)) or self._is_online(replica, directory))
         ])  # fmt: skip
+
+    def statuses(self, page: Page) -> bytes:
+        """A number for each replica of a page. This view treats replicas with the same number alike."""
+        brokers = unpack(f">{len(page.directories)}i", page.brokers)
+        try:
+            return bytes(map(self._statuses.__getitem__, zip(brokers, page.directories, strict=True)))
+        except KeyError:
+            for broker, directory in set(zip(brokers, page.directories, strict=True)).difference(
+                self._statuses
+            ):
+                status = self.leader_error(broker), self._is_online(broker, uuid_from_bytes(directory))
+                self._statuses[broker, directory] = _STATUSES.index(status)
+            return self.statuses(page)
+
+    def assuming(self, partition: PartitionRegistration, statuses: bytes) -> "PartitionView":
+        """A view in which the replicas of a made-up partition have these statuses."""
+        view = PartitionView(MetadataImage.EMPTY, self._viewpoint)
+        for replica, directory, status in zip(
+            partition.replicas, partition.directories, statuses, strict=True
+        ):
+            view._leaders[replica], view._online[replica, directory.int] = _STATUSES[status]
+        return view
 
     def _is_online(self, replica: int, directory: uuid.UUID) -> bool:
         found = self._online.get(place := (replica, directory.int))

@@ -4,13 +4,16 @@ A page ends at a limit of partitions, and its cursor says where the next one beg
 so a cursor is a position in the order of names; the topic need not exist.
 """
 
+from collections.abc import Sequence
+from functools import cache, partial
 from typing import Final
 
 from quorate.metadata.acls.permissions import Operation, Permits, Resource, permit_everything
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.image.table import NO_ROW
+from quorate.metadata.image.topics import Topic, TopicImage
 from quorate.metadata.protocol.topics import (
     Cursor,
     DescribeTopicPartitionsRequest,
@@ -19,11 +22,13 @@ from quorate.metadata.protocol.topics import (
     DescribeTopicPartitionsResponseTopic,
 )
 from quorate.metadata.server.queries.operations import operations_on_topic
-from quorate.metadata.server.queries.partitions import INTERNAL_TOPICS, PartitionView, unknown_topic
+from quorate.metadata.server.queries.partitions import PartitionView, unknown_topic
+from quorate.metadata.server.queries.topic_lists import TopicListFormat
 from quorate.metadata.server.queries.viewpoint import NO_NODE, Viewpoint
 
 MAX_PARTITIONS_PER_PAGE: Final = 2000
 """Kafka's `max.request.partition.size.limit`; a request may ask for fewer."""
+_ONLY_VERSION: Final = 0
 
 
 def topic_partitions_response(
@@ -47,24 +52,25 @@ def topic_partitions_response(
     start = "" if cursor is None else cursor.topic_name
     named = sorted({topic.name for topic in request.topics if topic.name >= start})
     limit = min(max(request.response_partition_limit, 1), MAX_PARTITIONS_PER_PAGE)
-    page = _Page(image, viewpoint, limit, permits)
+    page = _Page(image, limit, permits)
     for name in image.topics.names_from(start) if all_topics else named:
         if all_topics and not permits(Operation.DESCRIBE, Resource.TOPIC, name, log_if_denied=False):
             continue
         first = cursor.partition_index if cursor is not None and name == cursor.topic_name else 0
         if not page.add(name, first):
             break
-    return DescribeTopicPartitionsResponse(topics=tuple(page.topics), next_cursor=page.next_cursor)
+    view = PartitionView(image, viewpoint)
+    topics = _format().listed(page.topics, image.topics.table, view, partial(operations_on_topic, permits))
+    return DescribeTopicPartitionsResponse(topics=topics, next_cursor=page.next_cursor)
 
 
 class _Page:
     """Builds one page."""
 
-    def __init__(self, image: MetadataImage, viewpoint: Viewpoint, limit: int, permits: Permits) -> None:
-        self.topics: list[DescribeTopicPartitionsResponseTopic] = []
+    def __init__(self, image: MetadataImage, limit: int, permits: Permits) -> None:
+        self.topics: list[Topic | DescribeTopicPartitionsResponseTopic] = []
         self.next_cursor: Cursor | None = None
         self._image = image
-        self._view = PartitionView(image, viewpoint)
         self._remaining = limit
         self._permits = permits
 
@@ -88,45 +94,45 @@ class _Page:
             return True
         shown, following = self._take(topic, first)
         self._remaining -= len(shown)
-        self.topics.append(
-            DescribeTopicPartitionsResponseTopic(
-                name=topic.name,
-                topic_id=topic.id,
-                is_internal=topic.name in INTERNAL_TOPICS,
-                partitions=shown,
-                topic_authorized_operations=operations_on_topic(self._permits, topic.name),
-            )
-        )
+        self.topics.append(Topic(topic.name, topic.key, shown, len(shown)))
         if following is not None:
             self.next_cursor = Cursor(topic_name=name, partition_index=following)
         return following is None
 
-    def _take(
-        self, topic: TopicImage, first: int
-    ) -> tuple[tuple[DescribeTopicPartitionsResponsePartition, ...], int | None]:
-        """The partitions that fit on the page, and the index of the next one."""
-        shown: list[DescribeTopicPartitionsResponsePartition] = []
+    def _take(self, topic: TopicImage, first: int) -> tuple[Sequence[int], int | None]:
+        """The rows of the partitions that fit on the page, and the index of the next one."""
+        if topic.partition_count == len(topic.rows):  # no number is missing
+            end = first + self._remaining
+            return topic.rows[first:end], end if end < len(topic.rows) else None
+        shown: list[int] = []
         for index in range(first, len(topic.rows)):
-            partition = topic.partition(index)
-            if partition is None:
+            if topic.rows[index] == NO_ROW:
                 continue
             if len(shown) == self._remaining:
-                return tuple(shown), index
-            shown.append(self._partition(index, partition))
-        return tuple(shown), None
+                return shown, index
+            shown.append(topic.rows[index])
+        return shown, None
 
-    def _partition(
-        self, index: int, partition: PartitionRegistration
-    ) -> DescribeTopicPartitionsResponsePartition:
-        error = self._view.leader_error(partition.leader)
-        return DescribeTopicPartitionsResponsePartition(
-            error_code=error,
-            partition_index=index,
-            leader_id=partition.leader if error is ErrorCode.none else NO_NODE,
-            leader_epoch=partition.leader_epoch,
-            replica_nodes=partition.replicas,
-            isr_nodes=partition.isr,
-            eligible_leader_replicas=partition.eligible_leader_replicas,
-            last_known_elr=partition.last_known_elr,
-            offline_replicas=self._view.offline_replicas(partition),
-        )
+
+@cache
+def _format() -> TopicListFormat[DescribeTopicPartitionsResponseTopic]:
+    return TopicListFormat(
+        DescribeTopicPartitionsResponse, _ONLY_VERSION, DescribeTopicPartitionsResponseTopic, _partition
+    )
+
+
+def _partition(
+    view: PartitionView, index: int, partition: PartitionRegistration
+) -> DescribeTopicPartitionsResponsePartition:
+    error = view.leader_error(partition.leader)
+    return DescribeTopicPartitionsResponsePartition(
+        error_code=error,
+        partition_index=index,
+        leader_id=partition.leader if error is ErrorCode.none else NO_NODE,
+        leader_epoch=partition.leader_epoch,
+        replica_nodes=partition.replicas,
+        isr_nodes=partition.isr,
+        eligible_leader_replicas=partition.eligible_leader_replicas,
+        last_known_elr=partition.last_known_elr,
+        offline_replicas=view.offline_replicas(partition),
+    )

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.protocol.table import decode_response, encode_response
 from quorate.metadata.protocol.topics import (
     Cursor,
     DescribeTopicPartitionsRequest,
@@ -38,7 +39,8 @@ ALL = DescribeTopicPartitionsRequest()
 
 
 def page(cluster: Cluster, request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse:
-    return topic_partitions_response(cluster.image(), request, AT)
+    response = topic_partitions_response(cluster.image(), request, AT)
+    return decode_response(request.api_key, 0, encode_response(request.api_key, 0, 1, response)[4:])
 
 
 def places(response: DescribeTopicPartitionsResponse) -> list[tuple[str | None, int]]:

@@ -1,0 +1,64 @@
+"""Copies any rows of a table to new pages, in the order in which a reader wants them (pure)."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import accumulate
+from typing import Final
+
+from quorate.metadata.image.table import Page, Span, Table, columns, in_pages, int_array
+
+GATHERED_AT_ONCE: Final = 2_048
+"""A new page has at most so many rows and replicas together, unless it has a single row."""
+
+
+def gathered(table: Table, row_lists: Iterable[Sequence[int]]) -> Iterator[Page]:
+    """Yields pages with all these rows. It skips NO_ROW."""
+    spans: list[Span] = []
+    room = GATHERED_AT_ONCE
+    for size, span in _spans(table, _joined(row_lists)):
+        if size > room and spans:
+            yield _page_of(spans)
+            spans = []
+            room = GATHERED_AT_ONCE
+        spans.append(span)
+        room -= size
+    if spans:
+        yield _page_of(spans)
+
+
+def _joined(row_lists: Iterable[Sequence[int]]) -> Iterator[Sequence[int]]:
+    """Joins ranges that touch. After a snapshot was loaded, all topics lie side by side in the order of their names."""
+    start = stop = 0
+    for rows in row_lists:
+        if type(rows) is not range:
+            yield range(start, stop)
+            yield rows
+            start = stop
+        elif rows.start == stop:
+            stop = rows.stop
+        else:
+            yield range(start, stop)
+            start, stop = rows.start, rows.stop
+    yield range(start, stop)
+
+
+def _spans(table: Table, row_lists: Iterable[Sequence[int]]) -> Iterator[tuple[int, Span]]:
+    """Yields spans, each with its number of rows and replicas. A span above the limit is cut into rows."""
+    for rows in row_lists:
+        for page_number, begin, end in in_pages(rows):
+            page = table.pages[page_number]
+            size = end - begin + page.starts[end] - page.starts[begin]
+            if size <= GATHERED_AT_ONCE:
+                yield size, (page, begin, end)
+            else:
+                for slot in range(begin, end):
+                    yield 1 + page.patterns[slot].size, (page, slot, slot + 1)
+
+
+def _page_of(spans: list[Span]) -> Page:
+    patterns, epochs, brokers, directories = columns(spans)
+    starts = int_array([*accumulate([pattern.size for pattern in patterns], initial=0)])
+    new = Page(starts=starts, brokers=brokers, directories=directories, patterns=patterns, epochs=epochs)
+    for page, begin, end in spans:
+        new.topic_ids += page.topic_ids[begin:end]
+        new.indexes += page.indexes[begin:end]
+    return new

@@ -1,0 +1,177 @@
+"""Writes rows and topics in any of Kafka's forms, without an object for any of them (pure).
+
+Kafka's numbers have a fixed width. So all rows with one pattern have the same layout: each byte of the result is either
+a constant, or a copy of one byte of the row. A *stencil* lists which, and `bytes.translate` does the copying:
+
+    source    index · topic id · epochs · brokers · directories · the stencil's constants      (256 bytes)
+    result    source[places[0]], source[places[1]], …
+
+No format is spelled out here. The general encoder writes two made-up rows, which differ in every byte, and in the first
+of which each byte is its own place. Where the two results agree, they have a constant. The general encoder also gets
+every row without a stencil. With stencils, listing topics and converting a snapshot are about three times as fast.
+"""
+
+from array import array
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from itertools import count, pairwise, repeat
+from operator import itemgetter
+from struct import Struct
+from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar, cast
+
+from quorate.metadata.errors import check
+from quorate.metadata.image.patterns import NOBODY, Pattern
+from quorate.metadata.image.table import BROKER_BYTES, Page, shifted
+
+MAX_REPLICAS: Final = 9
+"""A source has room for so many replicas."""
+ROWS_BEFORE_A_STENCIL: Final = 16
+"""Learning a stencil costs about as much as encoding so many rows, so a rarer kind of row gets none."""
+MAX_LESSONS_FOR_A_PAGE: Final = 8
+"""A page teaches at most so many stencils, so that it stays a short step."""
+MAX_KINDS: Final = 4_096
+"""A `RowStencils` forgets all when it knows more kinds of row. Each takes up to about 2 kB, with its pattern."""
+
+_ID_BYTES: Final = 16
+_CONSTANT_BYTES: Final = 48
+_SOURCE: Final = Struct(
+    f">i {_ID_BYTES}s ii {BROKER_BYTES * MAX_REPLICAS}s {_ID_BYTES * MAX_REPLICAS}s {_CONSTANT_BYTES}s"
+)
+_FIRST_CONSTANT: Final = _SOURCE.size - _CONSTANT_BYTES
+
+_Kind = TypeVar("_Kind", bound=Hashable)
+EncodeRow: TypeAlias = Callable[[Page, int], bytes]
+"""The general encoder. It takes a page and a slot."""
+
+
+class _Stencil(NamedTuple):
+    places: bytes
+    constants: bytes
+
+
+class RowStencils(Generic[_Kind]):
+    """The stencils of one format. Threads may share it: at worst they learn a stencil twice.
+
+    A row's *kind* is its pattern, and all else that the encoder looks at and does not merely copy.
+    """
+
+    def __init__(self, *, has_directories: bool) -> None:
+        """`has_directories`: whether the format may have the directories of replicas."""
+        self._has_directories = has_directories
+        self._stencils: dict[_Kind, _Stencil] = {}
+        self._rows_seen: dict[_Kind, int] = {}
+
+    def write(
+        self, page: Page, kinds: Sequence[_Kind], encode: EncodeRow, teach: Callable[[Page, _Kind], bytes]
+    ) -> Iterator[bytes]:
+        """Returns what `encode` would for each row of a page without free rows. A row is written when it is taken.
+
+        `teach` encodes the only row of a made-up page as if it were of that kind.
+        """
+        stencils = [*map(self._stencils.get, kinds)]
+        if all(stencils):
+            return self._copy(page, cast(list[_Stencil], stencils))
+        self._learn(page, kinds, teach)
+        stencils = [*map(self._stencils.get, kinds)]
+        if not any(stencils):
+            return map(encode, repeat(page), range(len(kinds)))
+        blank = _Stencil(b"", b"")
+        copies = self._copy(page, [stencil or blank for stencil in stencils])
+        return (copy or encode(page, slot) for slot, copy in enumerate(copies))
+
+    def _copy(self, page: Page, stencils: list[_Stencil]) -> Iterator[bytes]:
+        directories: Iterable[bytes] = repeat(b"")
+        if self._has_directories:
+            directories = by_row(page, b"".join(page.directories), _ID_BYTES)
+        sources = map(
+            _SOURCE.pack,
+            page.indexes,
+            page.topic_ids,
+            page.epochs[0::2],
+            page.epochs[1::2],
+            by_row(page, bytes(page.brokers), BROKER_BYTES),
+            directories,
+            map(itemgetter(1), stencils),
+        )
+        return map(bytes.translate, map(itemgetter(0), stencils), sources)
+
+    def _learn(self, page: Page, kinds: Sequence[_Kind], teach: Callable[[Page, _Kind], bytes]) -> None:
+        if len(self._rows_seen) > MAX_KINDS:
+            self._rows_seen.clear()
+            self._stencils.clear()
+        lessons = count(1)
+        for kind, pattern in zip(kinds, page.patterns, strict=True):
+            if kind in self._stencils or not _fits_a_source(pattern):
+                continue
+            seen = self._rows_seen[kind] = self._rows_seen.get(kind, 0) + 1
+            if seen >= ROWS_BEFORE_A_STENCIL and next(lessons) <= MAX_LESSONS_FOR_A_PAGE:
+                first = teach(_made_up(pattern, first_byte=0), kind)
+                second = teach(_made_up(pattern, first_byte=1), kind)
+                self._stencils[kind] = _stencil(first, second)
+
+
+def by_row(page: Page, column: bytes, width: int) -> Sequence[bytes]:
+    """Cuts a column with `width` bytes for each replica of a page into the bytes of each row.
+
+    Rows of one size are cut in one call, which saves about a tenth of a conversion.
+    """
+    rows = len(page.patterns)
+    size = page.starts[1] if rows else 0
+    if size and page.starts[1:] == shifted(page.starts[:-1], size):
+        return Struct(f"{size * width}s" * rows).unpack(column)
+    return [column[width * begin : width * end] for begin, end in pairwise(page.starts)]
+
+
+def _fits_a_source(pattern: Pattern) -> bool:
+    """Tells whether a row names only its few replicas. With short lists, it also has few different constants."""
+    if pattern.size > MAX_REPLICAS or pattern.others != NOBODY:
+        return False
+    return max(map(len, pattern.positions.lists)) <= MAX_REPLICAS
+
+
+def _made_up(pattern: Pattern, first_byte: int) -> Page:
+    """Returns a page with one row, whose source counts up from this byte."""
+    source = bytes(range(first_byte, first_byte + _FIRST_CONSTANT)) + bytes(_CONSTANT_BYTES)
+    index, topic_id, leader_epoch, partition_epoch, brokers, directories, _ = _SOURCE.unpack(source)
+    return Page(
+        topic_ids=[topic_id],
+        indexes=array("i", [index]),
+        starts=array("i", [0, pattern.size]),
+        brokers=bytearray(brokers[: BROKER_BYTES * pattern.size]),
+        directories=[directories[_ID_BYTES * at : _ID_BYTES * (at + 1)] for at in range(pattern.size)],
+        patterns=[pattern],
+        epochs=array("i", [leader_epoch, partition_epoch]),
+    )
+
+
+def _stencil(first: bytes, second: bytes) -> _Stencil:
+    """Reads a stencil from the encodings of the two made-up rows."""
+    pairs = [*zip(first, second, strict=False)]
+    only_copies = len(first) == len(second) and {other - byte for byte, other in pairs} <= {0, 1}
+    check(only_copies, "an encoder computes with the values of a row, so no stencil can stand for it")
+    constants = bytes({byte for byte, other in pairs if byte == other})
+    places = [_FIRST_CONSTANT + constants.index(byte) if byte == other else byte for byte, other in pairs]
+    return _Stencil(bytes(places), constants)
+
+
+class TopicStencil(NamedTuple):
+    """The constants of a topic, which is written as `before · name · id[:id_bytes] · between · rows · after`."""
+
+    before: bytes
+    id_bytes: int
+    """It is 0 if the format has no topic ids."""
+    between: bytes
+    after: bytes
+
+
+def topic_stencil(name_bytes: int, encode: Callable[[str, bytes, bytes], bytes]) -> TopicStencil:
+    """Learns how topics with a name of this size are written. `encode` takes a name, an id, and the encoded rows."""
+    first = encode("a" * name_bytes, b"i" * _ID_BYTES, b"r")
+    second = encode("b" * name_bytes, b"j" * _ID_BYTES, b"s")
+    copied = [at for at, byte in enumerate(first) if byte != second[at]]
+    name_at = copied[0]
+    rows_at = copied.pop()
+    id_bytes = len(copied) - name_bytes
+    id_end = name_at + len(copied)
+    is_in_order = first[name_at:id_end] == b"a" * name_bytes + b"i" * id_bytes
+    check(is_in_order, "a topic's id does not follow its name, so no stencil can stand for it")
+    return TopicStencil(first[:name_at], id_bytes, first[id_end:rows_at], first[rows_at + 1 :])
