@@ -15,12 +15,12 @@ from array import array
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from itertools import count, pairwise, repeat
 from operator import itemgetter
-from struct import Struct
+from struct import Struct, iter_unpack
 from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar, cast
 
 from quorate.metadata.errors import check
 from quorate.metadata.image.patterns import NOBODY, Pattern
-from quorate.metadata.image.table import BROKER_BYTES, Page, shifted
+from quorate.metadata.image.table import BROKER_BYTES, Page
 
 MAX_REPLICAS: Final = 9
 """A source has room for so many replicas."""
@@ -109,15 +109,14 @@ class RowStencils(Generic[_Kind]):
                 self._stencils[kind] = _stencil(first, second)
 
 
-def by_row(page: Page, column: bytes, width: int) -> Sequence[bytes]:
+def by_row(page: Page, column: bytes, width: int) -> Iterable[bytes]:
     """Cuts a column with `width` bytes for each replica of a page into the bytes of each row.
 
     Rows of one size are cut in one call, which saves about a tenth of a conversion.
     """
-    rows = len(page.patterns)
-    size = page.starts[1] if rows else 0
-    if size and page.starts[1:] == shifted(page.starts[:-1], size):
-        return Struct(f"{size * width}s" * rows).unpack(column)
+    sizes = {pattern.size for pattern in set(page.patterns)}
+    if len(sizes) == 1 and column:
+        return map(itemgetter(0), iter_unpack(f"{sizes.pop() * width}s", column))
     return [column[width * begin : width * end] for begin, end in pairwise(page.starts)]
 
 
