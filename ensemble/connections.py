@@ -28,10 +28,10 @@ from quorate.ensemble.serving import Serving
 from quorate.ensemble.settings import MemberSettings
 from quorate.ensemble.turns import Share
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
-from quorate.metadata.steps import Steps
+from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.acls import Acl, Permission, permits
-from quorate.metadata.zookeeper.messages import PING_XID, Connect, Kind, Multi, Request
+from quorate.metadata.zookeeper.messages import PING_XID, SINGLE_WRITES, Connect, Kind, Multi, Request
 from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.transactions import SessionClosed, SessionOpened, SessionResumed
 from quorate.metadata.zookeeper.tree import Applied
@@ -227,14 +227,15 @@ class Connections:
             else:
                 self.send(connection, data)
 
+    def client_of(self, entry: Entry) -> Connection | None:
+        """Returns the connection that has sent this record's write, if it is one of this member."""
+        connection = self._by_session.get(entry.transaction.session)
+        return connection if connection is not None and connection.attachment == entry.origin else None
+
     def owed_reads(self, entry: Entry) -> Connection | None:
         """Returns the connection of this record's write, if that has passed reads which are not answered yet."""
-        connection = self._by_session.get(entry.transaction.session)
-        if (
-            connection is None
-            or not connection.requests.passed_count
-            or connection.attachment != entry.origin
-        ):
+        connection = self.client_of(entry)
+        if connection is None or not connection.requests.passed_count:
             return None
         write = connection.requests.forwarded[0]
         return connection if write.number == entry.number and write.passed.frames else None
@@ -242,12 +243,13 @@ class Connections:
     def on_applied(self, entry: Entry, results: list[Applied]) -> Steps[None]:
         """Tells the record's client of its outcome, if that client is connected to this member."""
         self._event_count = 0
-        attached = self._by_session.get(entry.transaction.session)
         is_write = entry.number != 0
         if is_write:
-            if attached is not None and attached.attachment == entry.origin:
-                yield from self._answer_write(attached, entry, results)
+            client = self.client_of(entry)
+            if client is not None:
+                yield from self._answer_write(client, entry, results)
             return
+        attached = self._by_session.get(entry.transaction.session)
         if attached is not None and isinstance(entry.transaction.changes[0], SessionClosed | SessionResumed):
             # The session has expired, or has gone on in another connection. Closing still hands the socket what was
             # answered before this record, if the lease allows it. Whatever the socket does not take at once is dropped.
@@ -256,6 +258,19 @@ class Connections:
         connecting = self._by_ticket.get(entry.origin)
         if connecting is not None:
             self._answer_handshake(connecting, entry)
+
+    def answer_short_write(self, connection: Connection, entry: Entry, results: list[Applied]) -> None:
+        """Does at once what `on_applied` does, for a short record that has changed znodes."""
+        forwarded = connection.requests.forwarded
+        write = forwarded[0] if forwarded else None
+        if write is None or write.request.kind not in SINGLE_WRITES or not _is_result_of(write, entry):
+            finish(self._answer_write(connection, entry, results))
+            return
+        request = write.request
+        self.send(
+            connection, messages.write_written(request.xid, entry.transaction.zxid, request.kind, results[0])
+        )
+        self._on_write_answered(connection, write)
 
     def _answer_write(self, connection: Connection, entry: Entry, results: list[Applied]) -> Steps[None]:
         forwarded = connection.requests.forwarded
@@ -271,8 +286,11 @@ class Connections:
             return
         if connection.is_closed:
             return  # That has happened between two steps of a long response.
-        connection.requests.remove_first_write()
         self.send(connection, *pieces)
+        self._on_write_answered(connection, write)
+
+    def _on_write_answered(self, connection: Connection, write: Forwarded) -> None:
+        connection.requests.remove_first_write()
         duration_ms = self._now_ms() - write.since_ms
         self._traffic.add_write(duration_ms)
         connection.traffic.add_write(duration_ms)
@@ -378,13 +396,13 @@ def _is_result_of(write: Forwarded, entry: Entry) -> bool:
     """It is False only if another sender than this member has forwarded a write in the connection's name."""
     if write.number != entry.number:
         return False
-    if entry.error is not ErrorCode.OK:
-        return True
-    return len(entry.transaction.changes) == _change_count(write.request)
+    return len(entry.transaction.changes) == _change_count(write.request) or entry.error is not ErrorCode.OK
 
 
 def _change_count(request: Request) -> int:
     """Returns how many changes the record of a successful write has."""
+    if request.kind in SINGLE_WRITES:
+        return 1
     if isinstance(request.body, Multi):
         return len(request.body.kinds)
     return 0 if request.kind is Kind.SYNC else 1

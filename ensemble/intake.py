@@ -15,13 +15,15 @@ from typing import Final, NamedTuple
 
 from quorate.ensemble.forward import LIGHT_WORK, Forward, NotTaken, OnResult, Taken, Writes, work_of
 from quorate.ensemble.limits import MESSAGE_OVERHEAD, ServerLimits
+from quorate.metadata.values import value_class
 
 HOLD_MS: Final = 500
 """After this time a held Forward is refused, before its request times out. Its member sends it again."""
 _MAX_HELD: Final = 64
 
 
-class Queued(NamedTuple):
+@value_class
+class Queued:
     """One write."""
 
     writes: Writes

@@ -6,7 +6,7 @@ record. A job is a generator, so a long one takes several turns of the replica. 
 1. once in a turn, housekeeping: it publishes changed voters, and deletes containers and TTL nodes;
 2. the expiry of a session;
 3. a handshake, unless very many have overtaken the writes;
-4. a write.
+4. the writes that fit into the rest of the turn.
 
 A write is validated on the tree as the earlier records will leave it (`overlay.py`), without waiting for their commit.
 A refusal is a record too. So it reaches the client in order, and only if the records that caused it are committed.
@@ -17,8 +17,6 @@ from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final, NamedTuple, Protocol
-
-import attrs
 
 from quorate.ensemble.forward import (
     MAX_ITEMS,
@@ -39,11 +37,18 @@ from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.errors import RemoteProtocolError
 from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.raft.core.voters import VoterHistory, VoterSet
-from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, RecordBatch
+from quorate.metadata.records.codec import encode_opaque
 from quorate.metadata.steps import Steps, is_step_end
 from quorate.metadata.zookeeper.acls import SUPER, Identity, acl_bytes
-from quorate.metadata.zookeeper.messages import InvalidRequest, Kind, Multi, Request, read_request
+from quorate.metadata.zookeeper.messages import (
+    InvalidRequest,
+    Kind,
+    Multi,
+    Request,
+    read_request,
+    read_single_write,
+)
 from quorate.metadata.zookeeper.paths import CONFIG
 from quorate.metadata.zookeeper.pending_write import PendingWrite, Write
 from quorate.metadata.zookeeper.state import ServerState
@@ -104,13 +109,6 @@ class LeaderHost(Protocol):
     def note(self, text: str) -> None: ...
 
 
-@attrs.define
-class _Job:
-    steps: Steps[None]
-    work: int = 1
-    """Its last step costs as much as so many short writes. A write corrects this once it is decoded."""
-
-
 class _Appended(NamedTuple):
     """A batch that is not known to be committed."""
 
@@ -156,14 +154,17 @@ class Leader:
         """The next check of containers and TTL nodes begins at this time."""
         self._unchecked_paths: Iterator[str] | None = None
         """The check that is under way has these paths left."""
-        self._job: _Job | None = None
+        self._job: Steps[None] | None = None
+        self._turn_number = 0
+        self._work_left = 0
+        """This turn has time for so many more short writes."""
 
         # What the jobs have made. Invariant: _committed_zxid <= _encoded_zxid <= _issued_zxid.
         self._issued_zxid = state.last_zxid
         """It is the zxid of the newest record, which a job may still be encoding."""
         self._encoded_zxid = state.last_zxid
         self._committed_zxid = state.last_zxid
-        self._records: list[OpaqueRecord] = []
+        self._records: list[bytes] = []
         """They become the batch of this turn."""
         self._record_bytes = 0
         self._appended: deque[_Appended] = deque()
@@ -243,8 +244,9 @@ class Leader:
         self.intake.poll(now_ms)
         if not self._records:
             return ()
-        batch = RecordBatch.seal(
-            self._records,
+        batch = RecordBatch.seal_payload(
+            encode_opaque(self._records),
+            record_count=len(self._records),
             base_offset=log_end,
             epoch=self.epoch,
             append_time_ms=self._host.wall_ms(),
@@ -266,9 +268,10 @@ class Leader:
             self._pulse_ms = now_ms + _PULSE_MS
 
     def _run_jobs(self) -> None:
-        work_left = self._limits.turn_requests
+        self._turn_number += 1
+        self._work_left = self._limits.turn_requests
         may_keep_house = True
-        while work_left > 0 and self._record_bytes < _BATCH_BYTES:
+        while self._has_room_in_turn():
             if self._job is None and self._may_propose():
                 # Housekeeping has only the first job of a turn, so a check of many containers delays no client.
                 if may_keep_house:
@@ -276,21 +279,23 @@ class Leader:
                     may_keep_house = False
                 if self._job is None:
                     self._job = self._next_job()
-            job = self._job
-            if job is None:
+            if self._job is None:
                 return
             try:
-                next(job.steps)
+                next(self._job)
             except StopIteration:
                 self._job = None
-                work_left -= job.work
+                self._work_left -= 1
             else:
-                work_left -= _REQUESTS_PER_STEP
+                self._work_left -= _REQUESTS_PER_STEP
 
-    def _housekeeping_job(self) -> _Job | None:
+    def _has_room_in_turn(self) -> bool:
+        return self._work_left > 0 and self._record_bytes < _BATCH_BYTES
+
+    def _housekeeping_job(self) -> Steps[None] | None:
         if self._have_voters_changed():
             self._published_voters = self._host.voters.last
-            return _Job(self._publish_voters(self._published_voters))
+            return self._publish_voters(self._published_voters)
         if self._unchecked_paths is None:
             if self._now_ms < self._lifetime_check_ms:
                 return None
@@ -299,27 +304,26 @@ class Leader:
         paths = list(islice(self._unchecked_paths, _REQUESTS_PER_STEP))
         if len(paths) < _REQUESTS_PER_STEP:
             self._unchecked_paths = None
-        return _Job(self._delete_outlived(paths))
+        return self._delete_outlived(paths)
 
-    def _next_job(self) -> _Job | None:
+    def _next_job(self) -> Steps[None] | None:
         """Takes the next expiry, handshake or write out of its queue."""
         expired_id = self._sessions.expiry.pop_expired(self._now_ms)
         if expired_id is not None:
             timeout_ms = self._sessions[expired_id].timeout_ms
             self._host.note(f"expires session {expired_id:#x}: its client was silent for {timeout_ms} ms")
             self.expired += 1
-            return _Job(self._close_session(expired_id))
+            return self._close_session(expired_id)
         has_write = self._has_write()
         # Clients that reconnect without end must not stop all writes.
         is_write_overdue = has_write and self._handshakes_since_write >= self._limits.forward_requests
         if self._handshakes and not is_write_overdue:
             self._handshakes_since_write += 1
-            return _Job(self._answer_handshake(self._handshakes.popleft()))
+            return self._answer_handshake(self._handshakes.popleft())
         if not has_write:
             return None
         self._handshakes_since_write = 0
-        queued = self.intake.pop()
-        return _Job(self._write(queued), queued.work)
+        return self._write_queued()
 
     # ---- sessions ------------------------------------------------------------------------------------
 
@@ -375,31 +379,47 @@ class Leader:
 
     # ---- writes --------------------------------------------------------------------------------------
 
-    def _write(self, queued: Queued) -> Steps[None]:
-        """Makes the record of a client's write, or of its refusal."""
+    def _write_queued(self) -> Steps[None]:
+        """Takes writes until another job may be due. No session expires within a turn, whose time stands still."""
+        first_turn = self._turn_number
+        while True:
+            work = yield from self._write(self.intake.pop())
+            self._work_left -= work
+            if self._turn_number != first_turn or self._handshakes:
+                return
+            if not self._has_room_in_turn() or not self._has_write():
+                return
+
+    def _write(self, queued: Queued) -> Steps[int]:
+        """Makes the record of a client's write, or of its refusal. Returns its work."""
         session_id = queued.writes.session
         attachment = queued.writes.attachment
+        work = queued.work
         session = self._sessions.attached(session_id, attachment)
         if session is None:
-            return  # An earlier record ends this connection, so nobody waits for the write.
+            return work  # An earlier record ends this connection, so nobody waits for the write.
         pending = self._pending_client_write(session_id, queued.writes.identities)
+        changes: Sequence[Change] = ()  # A sync and the close of a session have none here.
         try:
-            request = yield from _decode(queued)
-            assert self._job is not None
-            self._job.work = decoded_work_of(request, queued.frame)
-            changes = yield from _validate(request, pending)
+            request = _decoded_at_once(queued) or (yield from read_request(queued.frame))
+            if isinstance(request.body, Write):
+                changes = (pending.add(request.body),)
+            elif isinstance(request.body, Multi):
+                work = decoded_work_of(request, queued.frame)
+                changes = yield from pending.add_all(request.body.ops)
             if len(queued.frame) > JUTE_MAXBUFFER:
                 yield from self._require_readable_by_all(changes, pending)
         except Exception as error:  # noqa: BLE001  the write would be sent to each next leader, and end it too
             yield from self._refuse_write(queued, error)
-            return
-        if request.kind is Kind.CLOSE:
+            return work
+        if not changes and request.kind is Kind.CLOSE:
             yield from self._close_session(session_id, attachment, queued.number)
-            return
+            return work
         for change in changes:
-            if isinstance(change, Created) and change.owner:
+            if type(change) is Created and change.owner:
                 session.add_ephemeral(change.path, self._next_zxid(), self._state.last_zxid)
         yield from self._propose(session_id, changes, pending, origin=attachment, number=queued.number)
+        return work
 
     def _pending_client_write(self, session_id: int, identities: tuple[Identity, ...]) -> PendingWrite:
         tree = self._state.tree
@@ -529,31 +549,17 @@ class Leader:
         data = yield from write_entry(entry)
         self.overlay.add(entry, data, {} if pending is None else pending.pending)
         self._encoded_zxid = zxid
-        self._records.append(OpaqueRecord(data=data))
+        self._records.append(data)
         self._record_bytes += len(data)
 
 
-def _decode(queued: Queued) -> Steps[Request]:
+def _decoded_at_once(queued: Queued) -> Request | None:
     """The leader's own member has decoded its clients' requests already, but has dropped the ops of a multi."""
     writes = queued.writes
-    if writes.requests:
-        request = writes.requests[queued.number - writes.first_number]
-        if request.kind is not Kind.MULTI:
-            return request
-    return (yield from read_request(queued.frame))
-
-
-def _validate(request: Request, pending: PendingWrite) -> Steps[Sequence[Change]]:
-    """Returns the changes that the request makes. A sync and the close of a session have none here.
-
-    Raises:
-        ZooKeeperError: the request is refused.
-    """
-    if isinstance(request.body, Write):
-        return [pending.add(request.body)]
-    if isinstance(request.body, Multi):
-        return (yield from pending.add_all(request.body.ops))
-    return ()
+    if not writes.requests:
+        return read_single_write(queued.frame)
+    request = writes.requests[queued.number - writes.first_number]
+    return None if isinstance(request.body, Multi) else request
 
 
 def _has_outlived(node: Node, wall_ms: int) -> bool:

@@ -30,9 +30,8 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.core.voters import VoterSet
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.raft.state_machine import SnapshotSource, StateMachine
-from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.records.codec import MalformedRecord, decode_opaque
 from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper.messages import Connect
 from quorate.metadata.zookeeper.state import ServerState
@@ -41,6 +40,8 @@ REPLICA_LIMITS: Final = ReplicaLimits(records_at_once=0, last_free_bytes=32 * 10
 """A member uses its disk almost to the end: equal disks fill together, and only a working ensemble can delete."""
 
 _RECORDS_PER_STEP: Final = 32
+_SHORT_RECORD_BYTES: Final = 2048
+"""Up to this size, neither the paths of a record nor the response to it need steps."""
 _REQUESTS_PER_SHARED_STEP: Final = 4
 """The clients' share has `turn_requests` / 4 steps. A replica's turn has `turn_requests` / 32, so a share is eight."""
 _ELECTION_MS: Final = 1000
@@ -380,13 +381,15 @@ class Member(StateMachine):
         if batch.is_control:
             return
         try:
-            for done, record in enumerate(batch.records(), 1):
-                if not isinstance(record, OpaqueRecord):
-                    raise MalformedRecord(f"{type(record).__name__} is not a record of an ensemble")
-                entry = None if self.leader is None else self.leader.overlay.entry_of(record.data)
+            for done, data in enumerate(_records_of(batch), 1):
+                entry = None if self.leader is None else self.leader.overlay.entry_of(data)
                 if entry is None:
-                    entry = yield from read_entry(record.data)
-                yield from self._apply(entry)
+                    entry = yield from read_entry(data)
+                is_applied = len(data) <= _SHORT_RECORD_BYTES and self._apply_at_once(entry)
+                if not is_applied:
+                    yield from self._apply(entry)
+                elif self.leader is not None:
+                    yield from self.leader.overlay.remove_applied(entry.transaction.zxid)
                 if done % _RECORDS_PER_STEP == 0:
                     yield
         except (MalformedRecord, RemoteProtocolError, KeyError) as error:
@@ -395,6 +398,26 @@ class Member(StateMachine):
                 why=f"{error!r}. A newer release wrote it, or this member's disk is damaged",
                 remedy="Upgrade the member, or run `quorate storage set-aside`, so that it fetches the log again.",
             ) from error
+
+    def _apply_at_once(self, entry: Entry) -> bool:
+        """Applies a client's successful write that waits for nothing and fires no watch. False: it needs `_apply`.
+
+        Only the member of its client builds results. This saves a quarter of a write, and a test holds it to `_apply`.
+        """
+        connections = self.connections
+        transaction = entry.transaction
+        if not entry.number or not transaction.changes:
+            return False
+        if connections.serving.is_in_turn or not self.state.is_quiet(transaction.changes):
+            return False
+        client = connections.client_of(entry)
+        if client is not None and client.requests.passed_count:
+            return False
+        results = self.state.apply_quiet(transaction, with_results=client is not None)
+        self._note_number(entry)
+        if client is not None:
+            connections.answer_short_write(client, entry, results)
+        return True
 
     def _apply(self, entry: Entry) -> Steps[None]:
         """Applies one record, queues its watch events, and then answers its client.
@@ -420,15 +443,19 @@ class Member(StateMachine):
             was_long = True
             serving.remove_some_watches()
             yield
-        session = self.state.sessions.get(transaction.session)
-        if entry.number and session is not None:
-            session.number = entry.number  # The next leader learns from it which write comes next.
+        self._note_number(entry)
         yield from self.connections.on_applied(entry, results)
         if self.leader is not None:
             yield from self.leader.overlay.remove_applied(transaction.zxid)
         if was_long:
             yield from serving.serve_round()
         serving.resume()
+
+    def _note_number(self, entry: Entry) -> None:
+        """The next leader learns from the session's number which write comes next."""
+        session = self.state.sessions.get(entry.transaction.session)
+        if entry.number and session is not None:
+            session.number = entry.number
 
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
         for batch in batches:
@@ -461,3 +488,11 @@ class Member(StateMachine):
         encoder = SnapshotEncoder(self.state)
         append_time_ms = self._append_time_ms or self._host.wall_ms()
         return SnapshotSource(self.end, append_time_ms, encoder.records(), encoder.close)
+
+
+def _records_of(batch: RecordBatch) -> list[bytes]:
+    """Raises: MalformedRecord: no leader of an ensemble would have sealed the batch."""
+    records = decode_opaque(batch.payload)
+    if len(records) != batch.record_count:
+        raise MalformedRecord(f"it holds {len(records)} records, and its header says {batch.record_count}")
+    return records

@@ -18,13 +18,13 @@ One multi can have so many changes that coding them at once would stall the memb
 return `Steps`: they are generators that pause after every `_STEP_BYTES`.
 """
 
-import enum
 from collections.abc import Iterator
 from struct import Struct
-from typing import Final, NamedTuple
+from typing import Final
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.steps import STEP_ITEMS, Steps
+from quorate.metadata.values import value_class
 from quorate.metadata.zookeeper.jute import Reader, Writer
 from quorate.metadata.zookeeper.transactions import (
     AclSet,
@@ -53,13 +53,15 @@ FORMAT_1_BYTES: Final = 7 * 1024 * 1024
 """The size limit of a record or a znode in format 1. Release 0.2 reads batches of 8 MiB, and a record or a znode
 shares its batch with up to 512 KiB of others."""
 _STEP_BYTES: Final = 32 * STEP_ITEMS
-_ENTRY: Final = Struct("!Bqqii")
+_HEAD: Final = Struct("!Bqqii qqqi")
+"""It has all fields of a record before its changes."""
 _TRANSACTION: Final = Struct("!qqqi")
 _NODE_NUMBERS: Final = Struct("!qqqqqqiii")
 _ERRORS: Final = {code.value: code for code in ErrorCode}
 
 
-class Entry(NamedTuple):
+@value_class
+class Entry:
     """One record of the log: a transaction, and what a member needs to find the request that it answers.
 
     A refused write and a `sync` are records too, without changes. So every response leaves in the order of the log.
@@ -78,19 +80,19 @@ class Entry(NamedTuple):
     """The index of the operation for which a multi was refused, or -1."""
 
 
-class _ChangeType(enum.IntEnum):
-    """The type of a change. Values must not change: logs contain them."""
+class _ChangeType:
+    """The type of a change. Values must not change: logs contain them. An enum would be slow to compare."""
 
-    CREATED = 1
-    DELETED = 2
-    DATA_SET = 3
-    ACL_SET = 4
-    CHECKED = 5
-    SESSION_OPENED = 6
-    SESSION_CLOSED = 7
-    CREATED_WITH_LIFETIME = 8
-    SESSION_RESUMED = 9
-    ENSEMBLE_FOUNDED = 10
+    CREATED: Final = 1
+    DELETED: Final = 2
+    DATA_SET: Final = 3
+    ACL_SET: Final = 4
+    CHECKED: Final = 5
+    SESSION_OPENED: Final = 6
+    SESSION_CLOSED: Final = 7
+    CREATED_WITH_LIFETIME: Final = 8
+    SESSION_RESUMED: Final = 9
+    ENSEMBLE_FOUNDED: Final = 10
 
 
 def why_incompatible(oldest: int, newest: int) -> str | None:
@@ -108,16 +110,32 @@ def write_entry(entry: Entry) -> Steps[bytes]:
     """Encodes a record, in steps."""
     transaction = entry.transaction
     changes = transaction.changes
-    writer = Writer()
-    writer.raw(_ENTRY.pack(FORMAT, entry.origin, entry.number, entry.error, entry.failed_op))
-    writer.raw(_TRANSACTION.pack(transaction.zxid, transaction.time_ms, transaction.session, len(changes)))
+    head = _HEAD.pack(
+        FORMAT,
+        entry.origin,
+        entry.number,
+        entry.error,
+        entry.failed_op,
+        transaction.zxid,
+        transaction.time_ms,
+        transaction.session,
+        len(changes),
+    )
+    writer = Writer(head)
+    if len(changes) == 1:
+        _write_change(writer, changes[0])
+    else:
+        yield from _write_changes(writer, changes)
+    return writer.done()
+
+
+def _write_changes(writer: Writer, changes: tuple[Change, ...]) -> Steps[None]:
     step_end = _STEP_BYTES
     for change in changes:
         if len(writer) >= step_end:
             step_end = len(writer) + _STEP_BYTES
             yield
         _write_change(writer, change)
-    return writer.done()
 
 
 def read_entry(data: bytes) -> Steps[Entry]:
@@ -127,20 +145,25 @@ def read_entry(data: bytes) -> Steps[Entry]:
         RemoteProtocolError, InvariantViolated: the data is invalid, or a later release wrote it.
     """
     reader = Reader(data)
-    record_format, origin, number, error, failed_op = reader.fields(_ENTRY)
+    record_format, origin, number, error, failed_op, zxid, time_ms, session, count = reader.fields(_HEAD)
     if record_format != FORMAT or error not in _ERRORS:
         raise InvariantViolated(
             f"a record has the format {record_format} and the error {error}: a later release wrote it"
         )
-    transaction = yield from read_transaction(reader)
+    changes = (_read_change(reader),) if count == 1 else (yield from _read_changes(reader, count))
     if not reader.at_end():
         raise InvariantViolated("a record has bytes after its last change")
-    return Entry(transaction, origin, number, _ERRORS[error], failed_op)
+    return Entry(Transaction(zxid, time_ms, session, changes), origin, number, _ERRORS[error], failed_op)
 
 
 def read_transaction(reader: Reader) -> Steps[Transaction]:
     """Decodes the transaction at the reader's position, in steps. It raises the errors of `read_entry`."""
     zxid, time_ms, session, count = reader.fields(_TRANSACTION)
+    changes = yield from _read_changes(reader, count)
+    return Transaction(zxid, time_ms, session, changes)
+
+
+def _read_changes(reader: Reader, count: int) -> Steps[tuple[Change, ...]]:
     changes = []
     step_end = reader.position + _STEP_BYTES
     for _ in range(count):
@@ -148,31 +171,31 @@ def read_transaction(reader: Reader) -> Steps[Transaction]:
             step_end = reader.position + _STEP_BYTES
             yield
         changes.append(_read_change(reader))
-    return Transaction(zxid, time_ms, session, tuple(changes))
+    return tuple(changes)
 
 
 def _write_change(writer: Writer, change: Change) -> None:
-    match change:
-        case DataSet(path, data, version):
-            writer.byte(_ChangeType.DATA_SET).text(path).buffer(data).i32(version)
-        case Created(path, data, acl, owner, lifetime=0):
-            writer.byte(_ChangeType.CREATED).text(path).buffer(data).acl(acl).i64(owner)
-        case Created(path, data, acl, lifetime=lifetime):  # a container or a TTL node, which has no owner
-            writer.byte(_ChangeType.CREATED_WITH_LIFETIME).text(path).buffer(data).acl(acl).i64(lifetime)
-        case Deleted(path):
-            writer.byte(_ChangeType.DELETED).text(path)
-        case AclSet(path, acl, version):
-            writer.byte(_ChangeType.ACL_SET).text(path).acl(acl).i32(version)
-        case Checked(path):
-            writer.byte(_ChangeType.CHECKED).text(path)
-        case SessionOpened(session, timeout_ms, password):
-            writer.byte(_ChangeType.SESSION_OPENED).i64(session).i32(timeout_ms).buffer(password)
-        case SessionResumed(session, timeout_ms):
-            writer.byte(_ChangeType.SESSION_RESUMED).i64(session).i32(timeout_ms)
-        case SessionClosed(session):
-            writer.byte(_ChangeType.SESSION_CLOSED).i64(session)
-        case EnsembleFounded():
-            writer.byte(_ChangeType.ENSEMBLE_FOUNDED)
+    if type(change) is DataSet:
+        writer.byte(_ChangeType.DATA_SET).text(change.path).buffer(change.data).i32(change.version)
+    elif type(change) is Created:
+        writer.byte(_ChangeType.CREATED_WITH_LIFETIME if change.lifetime else _ChangeType.CREATED)
+        writer.text(change.path).buffer(change.data).acl(change.acl)
+        writer.i64(change.lifetime or change.owner)  # A container or a TTL node has no owner.
+    elif type(change) is Deleted:
+        writer.byte(_ChangeType.DELETED).text(change.path)
+    elif type(change) is Checked:
+        writer.byte(_ChangeType.CHECKED).text(change.path)
+    elif type(change) is AclSet:
+        writer.byte(_ChangeType.ACL_SET).text(change.path).acl(change.acl).i32(change.version)
+    elif type(change) is SessionOpened:
+        writer.byte(_ChangeType.SESSION_OPENED).i64(change.session).i32(change.timeout_ms)
+        writer.buffer(change.password)
+    elif type(change) is SessionResumed:
+        writer.byte(_ChangeType.SESSION_RESUMED).i64(change.session).i32(change.timeout_ms)
+    elif type(change) is SessionClosed:
+        writer.byte(_ChangeType.SESSION_CLOSED).i64(change.session)
+    elif type(change) is EnsembleFounded:
+        writer.byte(_ChangeType.ENSEMBLE_FOUNDED)
 
 
 def _read_change(reader: Reader) -> Change:

@@ -99,6 +99,11 @@ class Serving:
             return True
         return bool(self._ready) and not self._is_paused and not self.share.is_used()
 
+    @property
+    def is_in_turn(self) -> bool:
+        """Tells whether a turn is under way, during which the tree must not change."""
+        return self._turn is not None
+
     def work(self) -> bool:
         """Serves requests for a bounded time. Returns True if it has stopped only because that time is over."""
         for _ in range(max(1, self._limits.turn_requests // _TURN_REQUESTS)):
@@ -201,6 +206,8 @@ class Serving:
                         return  # The reads wait for the writes before them.
                 else:
                     work = self._answer_short_reads(connection, room)
+            elif queue.next is None and queue.waiting:
+                work = self._forward_single_writes(connection, room)
             if not work:
                 work = yield from self._serve_next(connection)
             if not work:
@@ -231,6 +238,26 @@ class Serving:
             return 0
         yield from self._answer(connection, decoded)
         return 1
+
+    def _forward_single_writes(self, connection: Connection, room: int) -> int:
+        """Forwards the writes of one znode at the head of the queue. Returns their work, or 0 for `_serve_next`.
+
+        They need no steps, and share one look at the clock and the login. That saves a tenth of a pipelined write.
+        """
+        if not self._reads.logins.admits(connection):
+            return 0
+        queue = connection.requests
+        now_ms = self._now_ms()
+        work = 0
+        while work < room and queue.waiting and not self._must_hold_write(connection):
+            request = messages.read_single_write(queue.waiting[0])
+            if request is None:
+                break
+            write = queue.forward_first_waiting(request, now_ms)
+            if not work:
+                self._forwarder.add_write(connection)  # The others share its place in the lane.
+            work += write.work
+        return work
 
     def _answer_short_reads(self, connection: Connection, room: int) -> int:
         """Answers the short reads at the head of the queue. Returns their work, or 0 if `_serve_next` must decide."""

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 import attrs
 
 from quorate.ensemble.forward import decoded_work_of
+from quorate.metadata.values import value_class
 from quorate.metadata.zookeeper.messages import InvalidRequest, Multi, Request
 
 
@@ -36,7 +37,8 @@ class PassedReads(NamedTuple):
 NO_READS: Final = PassedReads((), 0)
 
 
-class Forwarded(NamedTuple):
+@value_class
+class Forwarded:
     """A write that waits for its record."""
 
     number: int
@@ -90,6 +92,10 @@ class RequestQueue:
         self.next = None
         return self._forward(request, frame, now_ms, NO_READS)
 
+    def forward_first_waiting(self, request: Request, now_ms: int) -> Forwarded:
+        """Moves the first waiting request, which is this write, to `forwarded`."""
+        return self._forward(request, self.waiting.popleft(), now_ms, NO_READS)
+
     def forward_past(self, reads: PassedReads, request: Request, now_ms: int) -> Forwarded:
         """Moves the first waiting requests to `forwarded`: these reads, and the write that follows them."""
         for _ in reads.frames:
@@ -102,7 +108,7 @@ class RequestQueue:
         work = decoded_work_of(request, frame)
         if isinstance(request.body, Multi):
             # Decoded ops take many times the memory of the frame, and the response needs only their kinds.
-            request = attrs.evolve(request, body=Multi([], request.body.kinds))
+            request = Request(request.xid, request.kind, Multi([], request.body.kinds))
         if not self.forwarded or len(frame) > self.largest_write_bytes:
             self.largest_write_bytes = len(frame)
         self.last_number += 1
@@ -117,7 +123,7 @@ class RequestQueue:
     def remove_passed_reads(self) -> None:
         """Forgets the reads that the oldest forwarded write has passed, which are answered."""
         write = self.forwarded[0]
-        self.forwarded[0] = write._replace(passed=NO_READS)
+        self.forwarded[0] = attrs.evolve(write, passed=NO_READS)
         self.passed_count -= len(write.passed.frames)
         self.owed_bytes -= write.passed.response_bytes
         self.size_bytes -= sum(map(len, write.passed.frames))

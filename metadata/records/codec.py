@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple, NoReturn, cast
 from cbor2 import CBORDecodeError, dumps, loads
 
 from quorate.metadata.errors import UnreadableLog
-from quorate.metadata.records import AnyRecord, Record
+from quorate.metadata.records import AnyRecord, OpaqueRecord, Record
 from quorate.metadata.records.cbor_rows import FORMS, InvalidValue
 
 _MAX_DEPTH: Final = 8
@@ -87,6 +87,36 @@ def decode_payload(buffer: bytes | memoryview) -> tuple[AnyRecord, ...]:
         MalformedRecord: an unknown type or version, or bytes that `encode_payload` would not have written.
     """
     data = bytes(buffer)
+    rows = _load_rows(data)
+    records = tuple([_unpack(row) for row in rows])
+    # Once for the whole payload: the types were checked above, so this compares lengths, number sizes and the
+    # tail.
+    if dumps(rows, canonical=True) != data:
+        raise MalformedRecord("a payload that is not canonical: a longer form than needed, or trailing bytes")
+    return records
+
+
+def encode_opaque(contents: Iterable[bytes]) -> bytes:
+    """Returns what `encode_payload` makes of OpaqueRecords with this data, without an object for each."""
+    type_number = OpaqueRecord.type_number
+    return dumps([(type_number, 0, data) for data in contents])
+
+
+def decode_opaque(buffer: bytes | memoryview) -> list[bytes]:
+    """Returns the data of a payload of OpaqueRecords. It is as strict as `decode_payload`, and twice as fast.
+
+    Raises:
+        MalformedRecord: another record, or bytes that `encode_payload` would not have written.
+    """
+    data = bytes(buffer)
+    contents = [row[-1] for row in _load_rows(data) if type(row) is tuple and row and type(row[-1]) is bytes]
+    if encode_opaque(contents) != data:
+        names = sorted({type(record).__name__ for record in decode_payload(data)})
+        raise MalformedRecord(f"only OpaqueRecords belong here, and the payload has {', '.join(names)}")
+    return contents
+
+
+def _load_rows(data: bytes) -> tuple[Any, ...]:
     try:
         rows = loads(
             data,
@@ -102,12 +132,7 @@ def decode_payload(buffer: bytes | memoryview) -> tuple[AnyRecord, ...]:
         raise MalformedRecord(f"a payload that is not CBOR: {e}") from e
     if type(rows) is not tuple:
         raise MalformedRecord(f"a payload is an array of records, not {rows!r:.50}")
-    records = tuple([_unpack(row) for row in rows])
-    # Once for the whole payload: the types were checked above, so this compares lengths, number sizes and the
-    # tail.
-    if dumps(rows, canonical=True) != data:
-        raise MalformedRecord("a payload that is not canonical: a longer form than needed, or trailing bytes")
-    return records
+    return rows
 
 
 def _reject_tag(*_: object) -> NoReturn:

@@ -19,58 +19,71 @@ _OPEN_ACL: Final = _INT.pack(1) + _INT.pack(31) + _INT.pack(5) + b"world" + _INT
 
 
 class Reader:
-    """Over one message.
+    """Over one message. Every member reads every field of every write, so the common methods share no helper.
 
     Raises:
         RemoteProtocolError: the message is too short, or a string is invalid UTF-8.
     """
 
-    __slots__ = ("_data", "_position")
+    __slots__ = ("_data", "position")
 
     def __init__(self, data: bytes, position: int = 0) -> None:
         self._data = data
-        self._position = position
+        self.position = position
 
-    def _take(self, size: int) -> int:
-        at = self._position
-        if size < 0 or at + size > len(self._data):
-            raise RemoteProtocolError(
-                f"a message of {len(self._data)} bytes ends before its byte {at + size}"
-            )
-        self._position = at + size
-        return at
-
-    @property
-    def position(self) -> int:
-        return self._position
+    def _too_short(self) -> RemoteProtocolError:
+        return RemoteProtocolError(
+            f"a message of {len(self._data)} bytes ends before the end of its field at byte {self.position}"
+        )
 
     def at_end(self) -> bool:
-        return self._position == len(self._data)
+        return self.position == len(self._data)
 
     def byte(self) -> int:
-        return self._data[self._take(1)]
+        try:
+            number = self._data[self.position]
+        except IndexError:
+            raise self._too_short() from None
+        self.position += 1
+        return number
 
     def flag(self) -> bool:
         return self.byte() != 0
 
     def i32(self) -> int:
-        number: int = _INT.unpack_from(self._data, self._take(4))[0]
+        try:
+            number: int = _INT.unpack_from(self._data, self.position)[0]
+        except struct.error:
+            raise self._too_short() from None
+        self.position += 4
         return number
 
     def i64(self) -> int:
-        number: int = _LONG.unpack_from(self._data, self._take(8))[0]
-        return number
+        return self.fields(_LONG)[0]
 
     def fields(self, layout: struct.Struct) -> tuple[int, ...]:
         """Several numbers at once."""
-        return layout.unpack_from(self._data, self._take(layout.size))
+        try:
+            numbers = layout.unpack_from(self._data, self.position)
+        except struct.error:
+            raise self._too_short() from None
+        self.position += layout.size
+        return numbers
 
     def buffer(self) -> bytes | None:
-        size = self.i32()
+        try:
+            (size,) = _INT.unpack_from(self._data, self.position)
+        except struct.error:
+            raise self._too_short() from None
+        start = self.position + 4
         if size == -1:
+            self.position = start
             return None
-        at = self._take(size)
-        return self._data[at : at + size]
+        end = start + size
+        if size < 0 or end > len(self._data):
+            raise self._too_short()
+        self.position = end
+        return self._data[start:end]
 
     def text(self) -> str:
         """Null is read as the empty string: kazoo sends null for it."""
@@ -85,16 +98,16 @@ class Reader:
 
     def acl(self, max_entries: int | None = None) -> tuple[Acl, ...]:
         """Raises INVALID_ACL if it has more entries."""
+        if self._data.startswith(_OPEN_ACL, self.position):
+            self.position += len(_OPEN_ACL)
+            return OPEN
         count = self.count()
         if max_entries is not None and count > max_entries:
             raise ZooKeeperError(ErrorCode.INVALID_ACL)
-        if count == 1 and self._data.startswith(_OPEN_ACL, self._position - 4):
-            self._position += len(_OPEN_ACL) - 4
-            return OPEN
         return tuple(Acl(self.i32(), self.text(), self.text()) for _ in range(count))
 
     def stat(self) -> Stat:
-        return Stat(*STAT.unpack_from(self._data, self._take(STAT.size)))
+        return Stat(*self.fields(STAT))
 
     def count(self) -> int:
         """The length of the list that follows."""
@@ -125,8 +138,8 @@ class Writer:
 
     __slots__ = ("_parts",)
 
-    def __init__(self) -> None:
-        self._parts = bytearray()
+    def __init__(self, head: bytes = b"") -> None:
+        self._parts = bytearray(head)
 
     def __len__(self) -> int:
         return len(self._parts)
@@ -174,17 +187,25 @@ class Writer:
         return self
 
     def stat(self, s: Stat) -> "Writer":
-        self._parts += STAT.pack(
-            s.czxid,
-            s.mzxid,
-            s.ctime,
-            s.mtime,
-            s.version,
-            s.cversion,
-            s.aversion,
-            s.ephemeral_owner,
-            s.data_length,
-            s.num_children,
-            s.pzxid,
-        )
+        self._parts += encoded_stat(s)
         return self
+
+
+def encoded_buffer(data: bytes) -> bytes:
+    return _INT.pack(len(data)) + data
+
+
+def encoded_stat(s: Stat) -> bytes:
+    return STAT.pack(
+        s.czxid,
+        s.mzxid,
+        s.ctime,
+        s.mtime,
+        s.version,
+        s.cversion,
+        s.aversion,
+        s.ephemeral_owner,
+        s.data_length,
+        s.num_children,
+        s.pzxid,
+    )

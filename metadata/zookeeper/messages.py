@@ -16,7 +16,7 @@ from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.values import value_class
 from quorate.metadata.zookeeper import java_text
 from quorate.metadata.zookeeper.acls import MAX_ACL_ENTRIES, Acl, Identity, shown_name, without_aliases
-from quorate.metadata.zookeeper.jute import Reader, RequestReader, Writer
+from quorate.metadata.zookeeper.jute import Reader, RequestReader, Writer, encoded_buffer, encoded_stat
 from quorate.metadata.zookeeper.pending_write import InvalidCreate, SetAcl, Write
 from quorate.metadata.zookeeper.tree import Applied, Node
 from quorate.metadata.zookeeper.watches import WatchKind
@@ -87,19 +87,30 @@ _KINDS: Final = {kind.value: kind for kind in Kind if kind is not Kind.CHECK}
 """Of requests. A check is only an op of a multi."""
 _CREATES_WITH_STAT: Final = frozenset({Kind.CREATE_2, Kind.CREATE_CONTAINER, Kind.CREATE_TTL})
 _CREATES: Final = _CREATES_WITH_STAT | {Kind.CREATE}
-_IN_MULTI: Final = _CREATES | {Kind.DELETE, Kind.SET_DATA, Kind.CHECK}
-_WRITES: Final = _CREATES | {Kind.DELETE, Kind.SET_DATA, Kind.SET_ACL}
+_IN_MULTI: Final = {kind.value: kind for kind in (*_CREATES, Kind.DELETE, Kind.SET_DATA, Kind.CHECK)}
+SINGLE_WRITES: Final = _CREATES | {Kind.DELETE, Kind.SET_DATA, Kind.SET_ACL}
+"""Each of these requests changes one znode."""
 LOGINS: Final = frozenset({Kind.AUTH, Kind.SASL})
-THROUGH_LOG: Final = _WRITES | {Kind.MULTI, Kind.SYNC, Kind.CLOSE}
+THROUGH_LOG: Final = SINGLE_WRITES | {Kind.MULTI, Kind.SYNC, Kind.CLOSE}
 """The requests that an ensemble's leader turns into records."""
 _ERROR: Final = -1
 """The type of results in a failed multi, and of the end marker."""
 _HEADER: Final = struct.Struct("!iqi")
+"""A response begins with the xid, the zxid and the error code."""
+_REQUEST_HEADER: Final = struct.Struct("!ii")
+_OP_HEADER: Final = struct.Struct("!i?i")
+"""Each op of a multi, and each result, begins with its type, whether it is the end marker, and an error code."""
 _PING: Final = Writer().i32(PING_XID).i32(Kind.PING).done()
 _STEP_BYTES: Final = 8 * 1024
 """Of a multi that is decoded, and of a response that is encoded."""
 _SHORT_BYTES: Final = 1024
 _WITH_LISTS: Final = frozenset({Kind.MULTI_READ, Kind.SET_WATCHES, Kind.SET_WATCHES_2})
+
+# Looking up a member of an enum takes as long as reading a field.
+_SET_DATA: Final = Kind.SET_DATA
+_DELETE: Final = Kind.DELETE
+_CREATE_TTL: Final = Kind.CREATE_TTL
+_CREATE_CONTAINER: Final = Kind.CREATE_CONTAINER
 
 
 @attrs.frozen
@@ -202,6 +213,19 @@ def is_ping(data: bytes) -> bool:
     return data == _PING
 
 
+def read_single_write(data: bytes) -> Request | None:
+    """Decodes a well-formed write of one znode, which needs no steps. None: it is a case for `read_request`."""
+    reader = RequestReader(data)
+    try:
+        xid, number = reader.fields(_REQUEST_HEADER)
+        if number not in SINGLE_WRITES:
+            return None
+        kind = _KINDS[number]
+        return Request(xid, kind, _write(kind, reader))
+    except (RemoteProtocolError, ZooKeeperError):
+        return None
+
+
 def read_request(data: bytes) -> Steps[Request]:
     """
     Raises:
@@ -209,7 +233,7 @@ def read_request(data: bytes) -> Steps[Request]:
         InvalidRequest: its body is invalid; the code goes into the response.
     """
     reader = RequestReader(data)
-    xid, number = reader.i32(), reader.i32()
+    xid, number = reader.fields(_REQUEST_HEADER)
     kind = _KINDS.get(number)
     if kind is None:
         raise InvalidRequest(xid, ErrorCode.UNIMPLEMENTED, f"requests of type {number} are not supported")
@@ -233,17 +257,17 @@ def read_request(data: bytes) -> Steps[Request]:
 
 
 def _body(kind: Kind, reader: RequestReader) -> Steps[Body]:
-    if kind in _WRITES:
+    if kind in SINGLE_WRITES:
         return _write(kind, reader)
     match kind:
+        case Kind.MULTI:
+            return (yield from _multi(reader))
         case Kind.EXISTS | Kind.GET_DATA | Kind.GET_CHILDREN | Kind.GET_CHILDREN_2:
             return Read(reader.path(), reader.flag())
         case Kind.GET_ACL | Kind.GET_ALL_CHILDREN_NUMBER:
             return reader.path()
         case Kind.SYNC | Kind.GET_EPHEMERALS:
             return reader.text()
-        case Kind.MULTI:
-            return (yield from _multi(reader))
         case Kind.MULTI_READ:
             return (yield from _multi_read(reader))
         case Kind.AUTH:
@@ -273,17 +297,17 @@ def _watches(kind: Kind, path: str, number: int) -> Watches:
 def _create(kind: Kind, reader: RequestReader, *, in_multi: bool) -> tuple[Kind, Write]:
     """With the type that it counts as. That type makes a container or a TTL node; in a multi the flags choose it."""
     path, data, acl, mode = reader.path(), reader.buffer(), reader.acl(MAX_ACL_ENTRIES), reader.i32()
-    lifetime = reader.i64() if kind is Kind.CREATE_TTL else 0
+    lifetime = reader.i64() if kind is _CREATE_TTL else 0
     if in_multi and mode == _CONTAINER:
         kind = Kind.CREATE_CONTAINER
-    elif in_multi and kind is Kind.CREATE_TTL:
+    elif in_multi and kind is _CREATE_TTL:
         kind = kind if mode in _WITH_TTL else Kind.CREATE
     elif in_multi and mode not in _MODES_WITHOUT_TTL:
         raise RemoteProtocolError(f"{mode} are no flags of {kind.name}")
-    if kind is Kind.CREATE_TTL:
+    if kind is _CREATE_TTL:
         is_valid = mode in _WITH_TTL and 0 < lifetime <= MAX_TTL_MS
     else:
-        is_valid, lifetime = mode in _MODES_WITHOUT_TTL, CONTAINER if kind is Kind.CREATE_CONTAINER else 0
+        is_valid, lifetime = mode in _MODES_WITHOUT_TTL, CONTAINER if kind is _CREATE_CONTAINER else 0
     if not is_valid:
         return kind, InvalidCreate(path)
     is_ephemeral = not lifetime and bool(mode & _EPHEMERAL)
@@ -291,17 +315,15 @@ def _create(kind: Kind, reader: RequestReader, *, in_multi: bool) -> tuple[Kind,
 
 
 def _write(kind: Kind, reader: RequestReader) -> Write:
-    match kind:
-        case Kind.DELETE:
-            return Delete(reader.path(), reader.i32())
-        case Kind.SET_DATA:
-            return SetData(reader.text(), reader.buffer(), reader.i32())
-        case Kind.CHECK:
-            return Check(reader.path(), reader.i32())
-        case Kind.SET_ACL:
-            return SetAcl(reader.text(), reader.acl(MAX_ACL_ENTRIES), reader.i32())
-        case _:
-            return _create(kind, reader, in_multi=False)[1]
+    if kind is _SET_DATA:
+        return SetData(reader.text(), reader.buffer(), reader.i32())
+    if kind is _DELETE:
+        return Delete(reader.path(), reader.i32())
+    if kind in _CREATES:
+        return _create(kind, reader, in_multi=False)[1]
+    if kind is Kind.CHECK:
+        return Check(reader.path(), reader.i32())
+    return SetAcl(reader.text(), reader.acl(MAX_ACL_ENTRIES), reader.i32())
 
 
 def _paths(reader: Reader) -> Steps[list[str]]:
@@ -321,12 +343,12 @@ def _multi(reader: RequestReader) -> Steps[Multi]:
         if reader.position - step_start > _STEP_BYTES:  # not by count: an op may have a long ACL
             step_start = reader.position
             yield
-        number, done, _ = reader.i32(), reader.flag(), reader.i32()
+        number, done, _ = reader.fields(_OP_HEADER)
         if done:
             return Multi(ops, kinds)
-        if number not in _IN_MULTI:
+        kind = _IN_MULTI.get(number)
+        if kind is None:
             raise RemoteProtocolError(f"it cannot have an op of type {number}")
-        kind = Kind(number)
         kind, op = _create(kind, reader, in_multi=True) if kind in _CREATES else (kind, _write(kind, reader))
         kinds.append(kind)
         ops.append(op)
@@ -335,7 +357,7 @@ def _multi(reader: RequestReader) -> Steps[Multi]:
 def _multi_read(reader: RequestReader) -> Steps[MultiRead]:
     reads: list[tuple[Kind, str]] = []
     while True:
-        number, done, _ = reader.i32(), reader.flag(), reader.i32()
+        number, done, _ = reader.fields(_OP_HEADER)
         if done:
             return MultiRead(reads)
         if number not in (Kind.GET_DATA, Kind.GET_CHILDREN):
@@ -350,12 +372,11 @@ def _multi_read(reader: RequestReader) -> Steps[MultiRead]:
 
 
 def framed(body: Writer) -> bytes:
-    data = body.done()
-    return len(data).to_bytes(4, "big") + data
+    return encoded_buffer(body.done())
 
 
 def _header(xid: int, zxid: int, code: int = 0) -> Writer:
-    return Writer().raw(_HEADER.pack(xid, zxid, code))
+    return Writer(_HEADER.pack(xid, zxid, code))
 
 
 def write_ok(xid: int, zxid: int) -> bytes:
@@ -367,7 +388,7 @@ def write_error(xid: int, zxid: int, code: ErrorCode) -> bytes:
 
 
 def write_written(xid: int, zxid: int, kind: Kind, result: Applied) -> bytes:
-    return framed(_result(_header(xid, zxid), kind, result))
+    return encoded_buffer(_HEADER.pack(xid, zxid, 0) + _result(kind, result))
 
 
 class ResponseTooLarge(Exception):
@@ -397,7 +418,7 @@ class _LongResponse:
         return self._pieces
 
     def multi_pieces(self) -> list[bytes]:
-        self.writer.i32(_ERROR).flag(True).i32(_ERROR)
+        self.writer.raw(_OP_HEADER.pack(_ERROR, True, _ERROR))
         return self.pieces()
 
     def _cut(self) -> None:
@@ -412,7 +433,7 @@ def write_multi(xid: int, zxid: int, kinds: Sequence[Kind], results: Iterable[Ap
     response = _LongResponse(xid, zxid)
     for kind, result in zip(kinds, results, strict=True):
         number = Kind.CREATE_2 if kind in _CREATES_WITH_STAT else kind
-        _result(response.writer.i32(number).flag(False).i32(0), kind, result)
+        response.writer.raw(_OP_HEADER.pack(number, False, 0) + _result(kind, result))
         if response.cut_if_full():
             yield
     return response.multi_pieces()
@@ -430,15 +451,14 @@ def write_multi_failed(xid: int, zxid: int, count: int, failed: MultiFailed) -> 
     return response.multi_pieces()
 
 
-def _result(writer: Writer, kind: Kind, result: Applied) -> Writer:
-    match result:
-        case (str(path), Stat() as stat):
-            writer.text(path)
-            return writer.stat(stat) if kind in _CREATES_WITH_STAT else writer
-        case Stat():
-            return writer.stat(result)
-        case _:
-            return writer
+def _result(kind: Kind, result: Applied) -> bytes:
+    if isinstance(result, Stat):
+        return encoded_stat(result)
+    if isinstance(result, tuple):
+        path, stat = result
+        created = encoded_buffer(path.encode())
+        return created + encoded_stat(stat) if kind in _CREATES_WITH_STAT else created
+    return b""
 
 
 def write_data(xid: int, zxid: int, znode: Znode) -> bytes:

@@ -41,11 +41,11 @@ def why_invalid(path: str) -> str | None:
 
 def parent_of(path: str) -> str:
     """`path` must contain a /; the root's parent is the root."""
-    return path[: path.rfind("/")] or ROOT
+    return path.rpartition("/")[0] or ROOT
 
 
 def name_of(path: str) -> str:
-    return path[path.rfind("/") + 1 :]
+    return path.rpartition("/")[2]
 
 
 def child_of(parent: str, name: str) -> str:

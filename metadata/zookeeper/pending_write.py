@@ -48,6 +48,12 @@ from quorate.metadata.zookeeper.znodes import (
 MAX_WRITE_ACL_BYTES: Final = 4 * 1024 * 1024
 """All ACLs of one write. With `auth` expanded, they may be far larger than the request."""
 
+# Looking up and combining the members of an enum is slow.
+_READ: Final = int(Permission.READ)
+_WRITE: Final = int(Permission.WRITE)
+_CREATE: Final = int(Permission.CREATE)
+_DELETE: Final = int(Permission.DELETE)
+
 
 @attrs.frozen
 class SetAcl:
@@ -116,33 +122,42 @@ class PendingWrite:
         Raises:
             ZooKeeperError: the op is invalid. This object cannot be used any more.
         """
-        match op:
-            case Create():
-                return self._create(op)
-            case Delete(path, version):
-                return self._delete(path, version)
-            case SetData(path, data, version):
-                node = self._valid_node(path)
-                self._check_permission(node, Permission.WRITE, path)
-                node.version = _next_version(node.version, version, path)
-                self._check_growth(len(data or b"") > node.data_bytes, path)
-                node.data_bytes = len(data or b"")
-                return DataSet(path, data, node.version)
-            case Check(path, version):
-                node = self._valid_node(path)
-                self._check_permission(node, Permission.READ, path)
-                _next_version(node.version, version, path)
-                return Checked(path)
-            case SetAcl(path, acl, version):
-                _check_path(path)
-                stored = self._expanded(acl, path)
-                node = self._node(path)
-                self._check_permission(node, Permission.ADMIN, path)
-                self._check_growth(self._is_full and acl_bytes(stored) > acl_bytes(node.acl), path)
-                node.aversion, node.acl = _next_version(node.aversion, version, path), stored
-                return AclSet(path, stored, node.aversion)
-            case InvalidCreate(path):
-                raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
+        if type(op) is SetData:
+            return self._set_data(op)
+        if type(op) is Create:
+            return self._create(op)
+        if type(op) is Delete:
+            return self._delete(op.path, op.version)
+        if type(op) is Check:
+            return self._check(op.path, op.version)
+        if type(op) is SetAcl:
+            return self._set_acl(op.path, op.acl, op.version)
+        raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, op.path)  # It is an InvalidCreate.
+
+    def _set_data(self, op: SetData) -> DataSet:
+        path = op.path
+        data_bytes = len(op.data or b"")
+        node = self._valid_node(path)
+        self._check_permission(node, _WRITE, path)
+        node.version = _next_version(node.version, op.version, path)
+        self._check_growth(data_bytes > node.data_bytes, path)
+        node.data_bytes = data_bytes
+        return DataSet(path, op.data, node.version)
+
+    def _check(self, path: str, version: int) -> Checked:
+        node = self._valid_node(path)
+        self._check_permission(node, _READ, path)
+        _next_version(node.version, version, path)
+        return Checked(path)
+
+    def _set_acl(self, path: str, acl: tuple[Acl, ...], version: int) -> AclSet:
+        _check_path(path)
+        stored = self._expanded(acl, path)
+        node = self._node(path)
+        self._check_permission(node, Permission.ADMIN, path)
+        self._check_growth(self._is_full and acl_bytes(stored) > acl_bytes(node.acl), path)
+        node.aversion, node.acl = _next_version(node.aversion, version, path), stored
+        return AclSet(path, stored, node.aversion)
 
     def _create(self, op: Create) -> Created:
         path = op.path
@@ -152,7 +167,7 @@ class PendingWrite:
             raise ZooKeeperError(ErrorCode.UNIMPLEMENTED, path)
         acl = self._expanded(op.acl, path)
         parent = self._node(parent_of(path))
-        self._check_permission(parent, Permission.CREATE, path)
+        self._check_permission(parent, _CREATE, path)
         if op.sequential:
             path += f"{parent.creates:010d}"
         _check_path(path)
@@ -171,12 +186,14 @@ class PendingWrite:
         if "/" not in path or "\0" in path or path in UNDELETABLE:
             raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
         parent = self._node(parent_of(path))
-        self._check_permission(parent, Permission.DELETE, path)
+        self._check_permission(parent, _DELETE, path)
         node = self._node(path)
         _next_version(node.version, version, path)
         if node.children:
             raise ZooKeeperError(ErrorCode.NOT_EMPTY, path)
-        return self.remove(path)
+        parent.children -= 1
+        node.exists = False
+        return Deleted(path)
 
     def remove(self, path: str) -> Deleted:
         """Deletes an existing, childless znode for the server itself, whatever the ACLs say."""
@@ -240,7 +257,7 @@ class PendingWrite:
         _check_path(path)
         return self._node(path)
 
-    def _check_permission(self, node: PendingNode, permission: Permission, path: str) -> None:
+    def _check_permission(self, node: PendingNode, permission: int, path: str) -> None:
         self._acl_entries += len(node.acl)
         if not permits(node.acl, permission, self._identities):
             raise ZooKeeperError(ErrorCode.NO_AUTH, path)

@@ -16,7 +16,9 @@ from quorate.metadata.zookeeper.paths import ROOT, parent_of
 from quorate.metadata.zookeeper.pending_write import PendingWrite, Write
 from quorate.metadata.zookeeper.sessions import Session
 from quorate.metadata.zookeeper.transactions import (
+    AclSet,
     Change,
+    Checked,
     Created,
     DataSet,
     Deleted,
@@ -37,6 +39,7 @@ Notify = Callable[[Iterable[W], WatchEvent, tuple[Acl, ...]], None]
 
 _PATH_ITEM_CHARACTERS: Final = 32
 """A long path counts as several items of a step: recursive watches look up each of its ancestors."""
+_OF_ZNODES: Final = (DataSet, Created, Deleted, Checked, AclSet)
 _EVENT_TYPES: Final = {
     Created: EventType.CREATED,
     DataSet: EventType.DATA_CHANGED,
@@ -117,7 +120,7 @@ class ServerState(Generic[W]):
     def apply(self, transaction: Transaction, notify: Notify[W]) -> Steps[list[Applied]]:
         """Returns the result of each change."""
         if transaction.zxid <= self.last_zxid:
-            raise InvariantViolated(f"transaction {transaction.zxid:#x} does not follow {self.last_zxid:#x}")
+            raise self._out_of_order(transaction)
         results: list[Applied] = []
         work = 0
         for change in transaction.changes:
@@ -126,20 +129,47 @@ class ServerState(Generic[W]):
                     work = 0
                     yield
                 if self.watches.total_bytes and isinstance(one, Created | DataSet | Deleted):
-                    result, work = yield from self._apply_watched(one, transaction, notify, work)
+                    work = yield from self._apply_watched(one, transaction, notify, work)
                 else:
-                    result, work = self._apply_change(one, transaction), work + 1
-                if one is change:
-                    results.append(result)
+                    self._apply_change(one, transaction)
+                    work += 1
+            results.append(self.tree.result_of(change))
         self.last_zxid = transaction.zxid
         return results
+
+    def is_quiet(self, changes: Sequence[Change]) -> bool:
+        """Tells whether these changes fit into one step, concern only znodes, and fire no watch."""
+        if len(changes) > STEP_ITEMS:
+            return False
+        watches = self.watches
+        for change in changes:
+            if not isinstance(change, _OF_ZNODES):
+                return False
+            if watches.total_bytes and watches.may_fire(change.path, with_parent=type(change) is not DataSet):
+                return False
+        return True
+
+    def apply_quiet(self, transaction: Transaction, *, with_results: bool) -> list[Applied]:
+        """Does at once what `apply` does, for changes that are `is_quiet`."""
+        if transaction.zxid <= self.last_zxid:
+            raise self._out_of_order(transaction)
+        results: list[Applied] = []
+        for change in transaction.changes:
+            self.tree.apply(change, transaction)
+            if with_results:
+                results.append(self.tree.result_of(change))
+        self.last_zxid = transaction.zxid
+        return results
+
+    def _out_of_order(self, transaction: Transaction) -> InvariantViolated:
+        return InvariantViolated(f"transaction {transaction.zxid:#x} does not follow {self.last_zxid:#x}")
 
     def _with_ephemerals(self, closed: SessionClosed) -> Iterable[Change]:
         """The oldest ephemeral is deleted first."""
         yield from map(Deleted, [*self.tree.owned.get(closed.session, ())])
         yield closed
 
-    def _apply_change(self, change: Change, by: Transaction) -> Applied:
+    def _apply_change(self, change: Change, by: Transaction) -> None:
         match change:
             case SessionOpened(session, timeout_ms, password):
                 self.sessions[session] = Session(timeout_ms, password, by.zxid)
@@ -150,12 +180,11 @@ class ServerState(Generic[W]):
             case EnsembleFounded():
                 self.is_founded = True
             case _:
-                return self.tree.apply(change, by)
-        return None
+                self.tree.apply(change, by)
 
     def _apply_watched(
         self, change: Created | DataSet | Deleted, by: Transaction, notify: Notify[W], work: int
-    ) -> Steps[tuple[Applied, int]]:
+    ) -> Steps[int]:
         """`work`, also returned: that of the present step. An event counts once for each entry of its ACL."""
         path, nodes = change.path, self.tree.nodes
         acl = change.acl if isinstance(change, Created) else nodes[path].stored_acl
@@ -163,7 +192,7 @@ class ServerState(Generic[W]):
         if not isinstance(change, DataSet):
             parent = parent_of(path)
             events.append((EventType.CHILDREN_CHANGED, parent, nodes[parent].stored_acl))
-        result = self.tree.apply(change, by)
+        self.tree.apply(change, by)
         work += 1 + len(path) // _PATH_ITEM_CHARACTERS
         for what, where, acl in events:
             watchers, cost = self.watches.watchers_of(what, where), len(acl) or 1
@@ -176,7 +205,7 @@ class ServerState(Generic[W]):
                 self.watches.remove_fired(what, where, some)
                 notify(some, WatchEvent(what, where, by.zxid), acl)
                 work += cost * len(some)
-        return result, work
+        return work
 
     # -- reads
 

@@ -42,7 +42,7 @@ class AclSet:
     """The new one."""
 
 
-@attrs.frozen
+@value_class
 class Checked:
     """A successful version check; changes nothing."""
 

@@ -99,6 +99,17 @@ class WatchTable(Generic[W]):
                 for watcher in watchers:
                     yield path, watcher
 
+    def may_fire(self, path: str, *, with_parent: bool) -> bool:
+        """False: a change of this znode has no event. `with_parent`: it also changes its parent's children."""
+        children, data, persistent, recursive = self._tables.values()
+        if path in data or path in children or path in persistent:
+            return True
+        if with_parent:
+            parent = parent_of(path)
+            if parent in children or parent in persistent:
+                return True
+        return bool(recursive) and not recursive.keys().isdisjoint(_with_ancestors(path))
+
     def watchers_of(self, what: EventType, path: str) -> list[W]:
         """Those to be told of this event."""
         told: dict[W, None] = {}
