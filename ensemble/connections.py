@@ -193,9 +193,9 @@ class Connections:
             self.leases.on_heard(connection, self._now_ms())
         self.serving.wake(connection)
 
-    def on_answered(self, connection: Connection, frame: bytes) -> None:
+    def on_answered(self, connection: Connection, frame: bytes, now_ms: int) -> None:
         """Draws the consequences of a shorter queue."""
-        connection.traffic.add_answer(frame[:HEADER_BYTES], self._state.last_zxid, self._now_ms())
+        connection.traffic.add_answer(frame[:HEADER_BYTES], self._state.last_zxid, now_ms)
         if connection.is_gone and connection.requests.count == 0:
             self.close(connection)
         elif connection.is_full and not self._has_too_many_requests(connection):
@@ -291,10 +291,11 @@ class Connections:
 
     def _on_write_answered(self, connection: Connection, write: Forwarded) -> None:
         connection.requests.remove_first_write()
-        duration_ms = self._now_ms() - write.since_ms
+        now_ms = self._now_ms()
+        duration_ms = now_ms - write.since_ms
         self._traffic.add_write(duration_ms)
         connection.traffic.add_write(duration_ms)
-        self.on_answered(connection, write.frame)
+        self.on_answered(connection, write.frame, now_ms)
         self.serving.wake(connection)
 
     def _answer_handshake(self, connection: Connection, entry: Entry) -> None:

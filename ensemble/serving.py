@@ -43,7 +43,7 @@ _UNEXPECTED_ERROR: Final = "a connection was closed after an unexpected error"
 class Owner(Output, Protocol):
     """The part of `Connections` that the turns need."""
 
-    def on_answered(self, connection: Connection, frame: bytes) -> None:
+    def on_answered(self, connection: Connection, frame: bytes, now_ms: int) -> None:
         """Is called after a request has been answered, and removed from its queue."""
         ...
 
@@ -280,7 +280,7 @@ class Serving:
             if connection.outbox.is_large or not queue.waiting or not is_short_read(queue.waiting[0]):
                 break
         if count:
-            self._owner.on_answered(connection, answered)
+            self._owner.on_answered(connection, answered, self._now_ms())
         return math.ceil(count / _SHORT_READS_PER_REQUEST)
 
     def _pass_reads(self, connection: Connection) -> int:
@@ -330,7 +330,7 @@ class Serving:
             if connection.is_closed:
                 return
         connection.requests.remove_passed_reads()
-        self._owner.on_answered(connection, frames[-1])
+        self._owner.on_answered(connection, frames[-1], self._now_ms())
 
     def _decode_next(self, connection: Connection) -> Steps[None]:
         arrived_by_ms = connection.lease.heard_ms
@@ -356,7 +356,7 @@ class Serving:
         yield from self._reads.answer(connection, decoded.request)
         if not connection.is_closed:
             connection.requests.remove_next()
-            self._owner.on_answered(connection, decoded.frame)
+            self._owner.on_answered(connection, decoded.frame, self._now_ms())
 
     def _goes_to_leader(self, connection: Connection, request: Request) -> bool:
         """The write of a client that has not logged in as required is refused here, like a read."""

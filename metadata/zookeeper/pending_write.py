@@ -47,6 +47,7 @@ from quorate.metadata.zookeeper.znodes import (
 
 MAX_WRITE_ACL_BYTES: Final = 4 * 1024 * 1024
 """All ACLs of one write. With `auth` expanded, they may be far larger than the request."""
+_BELOW_QUOTA: Final = f"{QUOTA}/"
 
 # Looking up and combining the members of an enum is slow.
 _READ: Final = int(Permission.READ)
@@ -163,9 +164,9 @@ class PendingWrite:
         path = op.path
         if "/" not in path or "\0" in path or (len(path) > MAX_PATH_NAMES and _is_too_long(path)):
             raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
-        if path.startswith(f"{QUOTA}/"):  # the znodes would set a quota that nothing enforces
+        if path.startswith(_BELOW_QUOTA):  # the znodes would set a quota that nothing enforces
             raise ZooKeeperError(ErrorCode.UNIMPLEMENTED, path)
-        acl = self._expanded(op.acl, path)
+        acl = OPEN if op.acl is OPEN else self._expanded(op.acl, path)
         parent = self._node(parent_of(path))
         self._check_permission(parent, _CREATE, path)
         if op.sequential:
@@ -259,7 +260,7 @@ class PendingWrite:
 
     def _check_permission(self, node: PendingNode, permission: int, path: str) -> None:
         self._acl_entries += len(node.acl)
-        if not permits(node.acl, permission, self._identities):
+        if node.acl is not OPEN and not permits(node.acl, permission, self._identities):
             raise ZooKeeperError(ErrorCode.NO_AUTH, path)
 
     def _expanded(self, acl: tuple[Acl, ...], path: str) -> tuple[Acl, ...]:
