@@ -46,6 +46,9 @@ UNASSIGNED_DIRECTORY: Final = uuid.UUID(int=1)
 LOST_DIRECTORY: Final = uuid.UUID(int=2)
 """The replica's directory went offline before its broker reported it (KIP-858)."""
 
+_BASE64_DIGIT_BITS: Final = 6
+_BASE64_DASH: Final = 62
+"""The value of "-" in url-safe base64 (RFC 4648, 5)."""
 _UUIDS_KEPT: Final = 1_024
 """Few, because the ids of deleted topics stay, and keep the allocator from releasing the memory around them."""
 _UUID_TEXT: Final = re.compile(r"[A-Za-z0-9_-]{22}")
@@ -180,6 +183,7 @@ def uuid_from_bytes(raw: bytes) -> uuid.UUID:
 def random_uuid(rng: random.Random) -> uuid.UUID:
     """A new id that Kafka accepts everywhere: not a reserved one, and no leading "-" in its text form."""
     while True:
-        value = uuid.UUID(int=rng.getrandbits(128))
-        if value.int >= FIRST_FREE_UUID and not uuid_to_text(value).startswith("-"):
-            return value
+        number = rng.getrandbits(128)
+        first_digit = number >> (128 - _BASE64_DIGIT_BITS)
+        if number >= FIRST_FREE_UUID and first_digit != _BASE64_DASH:
+            return uuid.UUID(int=number)

@@ -171,9 +171,11 @@ class UncommittedState:
         image, end = self.image, self.next_offset
         if type(records) is not Records and (atomic or len(records) == 1):
             return [self._replay(records, records, encode_records(records), image, end, wall_ms)]
-        limit = None if atomic else self._limits.record_group
+        if atomic:
+            parts = [*parts_of(records)]
+            return [self._replay(records, parts, b"".join(map(_encode, parts)), image, end, wall_ms)]
         groups: list[RecordGroup] = []
-        for group, encoded in _in_groups(records, limit):
+        for group, encoded in _in_groups(records, self._limits.record_group):
             groups.append(self._replay(group, group.parts, encoded, image, end, wall_ms))
             image, end = groups[-1].image, Offset(end + len(group))
         return groups
@@ -207,12 +209,16 @@ class UncommittedState:
         return RecordGroup(count, parts, encoded, size, delta, delta.apply(provenance), transactional)
 
 
-def _in_groups(records: Sequence[AnyDataRecord], limit: BatchLimit | None) -> Iterator[tuple[Records, bytes]]:
+def _encode(part: Part) -> bytes:
+    return encode_run(part).data if isinstance(part, Run) else encode_records((part,))
+
+
+def _in_groups(records: Sequence[AnyDataRecord], limit: BatchLimit) -> Iterator[tuple[Records, bytes]]:
     """The records and their bytes, in groups within the limit. A record above the limit is a group of its own."""
     group, size = Records(), 0
     pieces: list[bytes] = []
     for part, count, data in _encoded(parts_of(records), limit):
-        if pieces and limit is not None and not limit.admits(len(group) + count, size + len(data)):
+        if pieces and not limit.admits(len(group) + count, size + len(data)):
             yield group, b"".join(pieces)
             group, size, pieces = Records(), 0, []
         group.append(part)
@@ -221,13 +227,13 @@ def _in_groups(records: Sequence[AnyDataRecord], limit: BatchLimit | None) -> It
     yield group, b"".join(pieces)
 
 
-def _encoded(parts: Iterable[Part], limit: BatchLimit | None) -> Iterator[tuple[Part, int, bytes]]:
+def _encoded(parts: Iterable[Part], limit: BatchLimit) -> Iterator[tuple[Part, int, bytes]]:
     for part in parts:
         if not isinstance(part, Run):
             yield part, 1, encode_records((part,))
             continue
         count, data = encode_run(part)
-        if limit is None or count == 1 or limit.admits(count, len(data)):
+        if count == 1 or limit.admits(count, len(data)):
             yield part, count, data
         else:
             yield from _encoded([Run(part.flats[: count // 2]), Run(part.flats[count // 2 :])], limit)

@@ -109,7 +109,11 @@ class NewPartitions:
                 (),  # eligible
                 (),  # last known
             ))  # fmt: skip
-        return in_version(flats, self._context.version_of(PartitionRecord))
+        return in_version(flats, self._version)
+
+    @cached_property
+    def _version(self) -> int:
+        return self._context.version_of(PartitionRecord)
 
     @cached_property
     def _active(self) -> set[int]:

@@ -62,6 +62,8 @@ class PartitionBudget:
         Raises:
             RequestRejected: THROTTLING_QUOTA_EXCEEDED.
         """
+        if self.bucket.permits == math.inf:  # the client has no quota
+            return
         if self.strict and self.bucket.permits < 0:
             self.throttle_ms = self._debt_ms()
             reject(

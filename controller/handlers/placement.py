@@ -17,7 +17,7 @@ import random
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import chain
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 import attrs
 
@@ -36,6 +36,13 @@ class Candidate:
     fenced: bool
 
 
+class _RackMembers(NamedTuple):
+    """The ids of a rack's candidates, ascending."""
+
+    unfenced: list[int]
+    fenced: list[int]
+
+
 class Placer:
     """Places partitions on these candidates."""
 
@@ -43,11 +50,18 @@ class Placer:
         """`left_out` has the sentences with which an error explains why other brokers are no candidates."""
         self._left_out = left_out
         self._brokers = sorted(candidates, key=lambda broker: broker.id)
-        by_rack: dict[str, list[int]] = {}
+        by_rack: dict[str, _RackMembers] = {}
         for broker in self._brokers:
-            by_rack.setdefault(broker.rack or "", []).extend(() if broker.fenced else (broker.id,))
-        self._racks = [*by_rack.values()]
+            # "" is the rack of brokers without one; rack names are never empty.
+            members = by_rack.setdefault(broker.rack or "", _RackMembers([], []))
+            ids = members.fenced if broker.fenced else members.unfenced
+            ids.append(broker.id)
+        self._members = [by_rack[name] for name in sorted(by_rack)]
+        self._racks = [members.unfenced for members in by_rack.values()]
         """The unfenced brokers of each rack."""
+        self._sizes = [*map(len, self._racks)]
+        self._unfenced_count = sum(self._sizes)
+        self._are_racks_equal = len(set(self._sizes)) == 1
         self._stripes: _Stripes | None = None
         self._turns_left = 0
         """The turns that are left of the last topic's round, while every rack still has a leader for it."""
@@ -60,13 +74,14 @@ class Placer:
         Raises:
             RequestRejected: INVALID_REPLICATION_FACTOR; too few brokers, or all of them fenced.
         """
-        _require_enough(self._brokers, replication_factor, self._left_out)
-        sizes = [*map(len, self._racks)]
-        if min(sizes) == max(sizes) and replication_factor <= sum(sizes):
+        if replication_factor > len(self._brokers) or not self._unfenced_count:
+            raise _too_few(self._brokers, replication_factor, self._left_out)
+        if self._are_racks_equal and replication_factor <= self._unfenced_count:
             return _on_rings(self._racks, partition_count, replication_factor, rng)
         if self._stripes is None or partition_count > self._turns_left:
-            self._stripes = _Stripes(self._brokers, rng)
-            self._turns_left = min(filter(None, sizes)) * (len(sizes) - sizes.count(0))
+            self._stripes = _Stripes(self._members, rng)
+            sizes = [*filter(None, self._sizes)]
+            self._turns_left = min(sizes) * len(sizes)
         self._turns_left -= partition_count
         return [self._stripes.next_partition(replication_factor) for _ in range(partition_count)]
 
@@ -106,9 +121,7 @@ def _starts(leaders: int, size: int, racks: int, factor: int) -> tuple[int, ...]
     return tuple(starts)
 
 
-def _require_enough(brokers: list[Candidate], replication_factor: int, left_out: Sequence[str]) -> None:
-    if replication_factor <= len(brokers) and not all(broker.fenced for broker in brokers):
-        return
+def _too_few(brokers: list[Candidate], replication_factor: int, left_out: Sequence[str]) -> RequestRejected:
     ids = listed([broker.id for broker in brokers]) if brokers else "none"
     if replication_factor > len(brokers):
         why = (
@@ -123,15 +136,15 @@ def _require_enough(brokers: list[Candidate], replication_factor: int, left_out:
             f"`quorate brokers unregister --id {ids if len(brokers) == 1 else 'ID'}`."
         )
     sentences = [f"Unable to replicate the partition {replication_factor} time(s):", why, *left_out, remedy]
-    raise RequestRejected(ErrorCode.invalid_replication_factor, " ".join(sentences))
+    return RequestRejected(ErrorCode.invalid_replication_factor, " ".join(sentences))
 
 
 class _Rack:
     """The brokers of one rack, in a shuffled order with the least used first. A taken broker goes to the end."""
 
-    def __init__(self, brokers: list[Candidate], uses: dict[int, int], rng: random.Random) -> None:
-        self.leaders = [broker.id for broker in brokers if not broker.fenced]
-        fenced = [broker.id for broker in brokers if broker.fenced]
+    def __init__(self, members: _RackMembers, uses: dict[int, int], rng: random.Random) -> None:
+        self.leaders = members.unfenced[:]
+        fenced = members.fenced[:]
         rng.shuffle(self.leaders)
         rng.shuffle(fenced)
         self._queues = [sorted(ids, key=uses.__getitem__) for ids in (self.leaders, fenced)]
@@ -152,21 +165,18 @@ class _Rack:
 class _Stripes:
     """Places the replicas of one partition after the other."""
 
-    def __init__(self, brokers: list[Candidate], rng: random.Random) -> None:
+    def __init__(self, members: list[_RackMembers], rng: random.Random) -> None:
         self._rng = rng
-        self._uses = {broker.id: 0 for broker in brokers}
+        self._members = members
+        self._uses = dict.fromkeys(chain(*[rack.unfenced + rack.fenced for rack in members]), 0)
         """How often each broker was taken as a follower."""
-        self._by_rack: dict[str, list[Candidate]] = {}
-        # "" is the rack of brokers without one; rack names are never empty.
-        for broker in sorted(brokers, key=lambda broker: broker.rack or ""):
-            self._by_rack.setdefault(broker.rack or "", []).append(broker)
         self._racks: list[_Rack] = []
         self._turns: Iterator[tuple[int, int]] = iter(())
 
     def next_partition(self, replication_factor: int) -> tuple[int, ...]:
         turn = next(self._turns, None)
         if turn is None:
-            self._racks = [_Rack(brokers, self._uses, self._rng) for brokers in self._by_rack.values()]
+            self._racks = [_Rack(members, self._uses, self._rng) for members in self._members]
             self._rng.shuffle(self._racks)
             self._turns = _leader_turns(self._racks)
             turn = next(self._turns)

@@ -11,7 +11,6 @@ replayed.
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import Final
 from uuid import UUID
 
@@ -156,12 +155,15 @@ def _result(
     assignments: list[tuple[int, ...]],
 ) -> CreatableTopicResult:
     """The result for a created topic. It has counts and configs if the client may see them."""
-    result = partial(CreatableTopicResult, name=name, topic_id=topic_id)
     if creation.context.api_version < FIRST_VERSION_WITH_CONFIGS:
-        return result()
+        return CreatableTopicResult(name=name, topic_id=topic_id)
     if not creation.context.permits(Operation.DESCRIBE_CONFIGS, Resource.TOPIC, name, log_if_denied=False):
-        return result(topic_config_error_code=ErrorCode.topic_authorization_failed)
-    return result(
+        return CreatableTopicResult(
+            name=name, topic_id=topic_id, topic_config_error_code=ErrorCode.topic_authorization_failed
+        )
+    return CreatableTopicResult(
+        name=name,
+        topic_id=topic_id,
         num_partitions=len(assignments),
         replication_factor=len(assignments[0]),
         configs=_shown_configs(creation, overrides),
@@ -243,12 +245,14 @@ def _collision_form(name: str) -> str:
 def colliding_topic(topics: TopicsImage, name: str) -> str | None:
     """An existing topic whose name differs from this one only in "." and "_"."""
     first, *parts = _collision_form(name).split("_")
+    if not parts or not topics.has_name_with_prefix(first):
+        return None
     beginnings = [first]
     for part in parts:  # only beginnings of existing names are continued
-        beginnings = [start for start in beginnings if next(topics.names_from(start), "").startswith(start)]
+        longer = [beginning + separator + part for beginning in beginnings for separator in "._"]
+        beginnings = [*filter(topics.has_name_with_prefix, longer)]
         if not beginnings:
             return None
-        beginnings = [beginning + separator + part for beginning in beginnings for separator in "._"]
     return next((start for start in beginnings if start != name and topics.by_name(start) is not None), None)
 
 

@@ -16,7 +16,7 @@ from quorate.metadata.ids import Offset
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.runs import Run, read_in_steps, records_and_runs
+from quorate.metadata.image.runs import Run, in_groups, read_in_steps, records_and_runs
 from quorate.metadata.image.transactions import TransactionReader, is_marker
 from quorate.metadata.records import AnyRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -102,8 +102,8 @@ class CommittedImage:
             if batch.is_control or any(map(is_marker, records)):
                 return
             delta = MetadataDelta(self.image if self._transaction is None else self._transaction.image)
-            for record in records:
-                delta.replay(record)
+            for group in in_groups(records):
+                delta.replay_all(group)
                 yield
             image = delta.apply(_provenance(batch, batch.end_offset - 1))
             self._prepared = PendingBatch(batch, image, (delta,))

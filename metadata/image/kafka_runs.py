@@ -43,8 +43,8 @@ from quorate.metadata.image.layout import (
     FlatChange,
     FlatPartition,
 )
-from quorate.metadata.image.runs import Run, as_record
-from quorate.metadata.records import RECOVERED, AnyRecord
+from quorate.metadata.image.runs import Run, as_record, in_groups
+from quorate.metadata.records import RECOVERED, AnyRecord, ControlRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.kafka_format import seal_entries
 from quorate.metadata.records.kafka_records import FRAME_VERSION, encode_entries, encode_entry, encode_record
@@ -99,16 +99,21 @@ class RecentBatches:
 
 
 def encode_in_steps(batch: RecordBatch, records: Iterable[AnyRecord | Run]) -> Steps[bytes]:
-    """Makes one batch of these records, with the offset, epoch and time of `batch`. A step takes a record or a run."""
+    """Makes one batch of these records, with the offset, epoch and time of `batch`. A step takes one of `in_groups`."""
     count = 0
     pieces = []
-    for record in records:
-        if isinstance(record, Run):
-            pieces.append(encode_entries(count, kafka_values(record)))
-            count += len(record.flats)
-        else:
-            pieces.append(encode_entry(count, record))
-            count += 1
+    for group in in_groups(records):
+        values: list[bytes] = []
+        for record in group:
+            if isinstance(record, Run):
+                values += kafka_values(record)
+            elif isinstance(record, ControlRecord):  # its entry has a key, and it is alone in its group
+                pieces.append(encode_entry(count, record))
+                count += 1
+            else:
+                values.append(encode_record(record))
+        pieces.append(encode_entries(count, values))
+        count += len(values)
         yield
     return seal_entries(batch, count, b"".join(pieces))
 

@@ -11,7 +11,7 @@ and replay reads them back as runs, so that no object is ever made for a single 
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cache
 from typing import Any, Final, cast
@@ -45,7 +45,15 @@ from quorate.metadata.image.layout import (
 )
 from quorate.metadata.image.partition import PartitionRegistration, directories_for, partition_record
 from quorate.metadata.memo import Memo, small_entry
-from quorate.metadata.records import RECOVERED, RECOVERING, AnyRecord, PartitionChangeRecord, PartitionRecord
+from quorate.metadata.records import (
+    RECOVERED,
+    RECOVERING,
+    AnyRecord,
+    ConfigRecord,
+    PartitionChangeRecord,
+    PartitionRecord,
+    TopicRecord,
+)
 from quorate.metadata.records.batch import WRAPPED_ENTRIES_AT, RecordBatch
 from quorate.metadata.records.cbor_rows import FORMS
 from quorate.metadata.records.codec import (
@@ -61,9 +69,13 @@ from quorate.metadata.values import value_class
 RUN_RECORDS: Final = 250
 """Decoding, replaying or converting so many records is a short step."""
 
+_OBJECT_WORK: Final = 4
+"""A Topic or Config record takes about as long as so many records of a run."""
 _FEW_RECORDS: Final = 4
 """Smaller batches go to the codec, so that most commands never compile the regular expressions."""
 _KAFKAS_RECORDS_IN_A_STEP: Final = 50
+_STEP_BYTES: Final = 4_096
+"""Reading pauses after so many bytes: after each full run, or after several small topics."""
 _LONGEST_LIST: Final = 5
 """The regular expressions spell out each length of a list, up to this one."""
 
@@ -103,6 +115,31 @@ class Run:
 def in_runs(flats: Sequence[Flat]) -> list[Run]:
     """Cuts records of one type and version into runs that each take a short step."""
     return [Run(flats[begin : begin + RUN_RECORDS]) for begin in range(0, len(flats), RUN_RECORDS)]
+
+
+def in_groups(records: Iterable[AnyRecord | Run]) -> Iterator[list[AnyRecord | Run]]:
+    """Groups the records of small topics, so that each group takes as long as one full run at most.
+
+    A pause costs about as much as such a record, so groups are converted to Kafka's form about 1.25 times as fast.
+    Records of other types may be large, and stay alone.
+    """
+    group: list[AnyRecord | Run] = []
+    group_work = 0
+    for record in records:
+        if type(record) is Run:
+            work = len(record.flats)
+        elif type(record) in (TopicRecord, ConfigRecord):
+            work = _OBJECT_WORK
+        else:
+            work = RUN_RECORDS
+        if group and group_work + work > RUN_RECORDS:
+            yield group
+            group = []
+            group_work = 0
+        group.append(record)
+        group_work += work
+    if group:
+        yield group
 
 
 # --- between objects and flat records -----------------------------------------------------------------------
@@ -228,7 +265,7 @@ def records_and_runs(batch: RecordBatch) -> Sequence[AnyRecord | Run]:
 
 
 def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | Run]]:
-    """Does the work of `records_and_runs`, a run in each step."""
+    """Does the work of `records_and_runs` in short steps."""
     if batch.wraps_kafka_batch and not batch.is_control:
         return (yield from _read_kafkas(batch))
     if not batch.is_control and any(head in batch.data for head in _TAILS):
@@ -292,6 +329,7 @@ def _read(payload: bytes, record_count: int) -> Steps[list[AnyRecord | Run]]:
     parts: list[Run | None] = []  # None keeps the place of one of `others`
     others: list[bytes] = []
     records_in_runs = 0
+    step_begin = 0
     position = len(array_head(record_count))
     while position < len(payload):
         head = payload[position : position + _HEAD_BYTES]
@@ -306,6 +344,8 @@ def _read(payload: bytes, record_count: int) -> Steps[list[AnyRecord | Run]]:
             parts.append(Run(flats))
             records_in_runs += len(flats)
             position = match.end()
+        if position - step_begin >= _STEP_BYTES:
+            step_begin = position
             yield
     if records_in_runs + len(others) != record_count:
         raise ValueError("another number of records")

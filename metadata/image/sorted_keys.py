@@ -13,6 +13,7 @@ import attrs
 
 K = TypeVar("K", bound=tuple[str, bytes] | tuple[int, str])
 
+_FIRST_KEY: Final = itemgetter(0)
 _PAGE_KEYS: Final = 128
 """A page is split when it has twice as many."""
 _FEW_KEYS: Final = 16
@@ -97,7 +98,7 @@ def _merged(page: tuple[K, ...], keys: list[K]) -> tuple[K, ...]:
 
 def _page_of(pages: Sequence[tuple[K, ...]], key: K) -> int:
     """Returns the number of the last page whose first key is not above this one, or 0 if there is none."""
-    return max(bisect_right(pages, key, key=itemgetter(0)) - 1, 0)
+    return bisect_right(pages, key, 1, key=_FIRST_KEY) - 1
 
 
 def _in_pages(keys: tuple[K, ...]) -> list[tuple[K, ...]]:

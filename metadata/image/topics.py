@@ -62,6 +62,8 @@ MAX_PARTITIONS_PER_TOPIC: Final = 1_000_000
 """Replay rejects a partition number at or above this, because a topic's rows are listed by number."""
 
 _HIGHEST_KEY: Final = b"\xff" * 16
+_HIGHEST_CHARACTER: Final = "\U0010ffff"
+"""No legal name has it."""
 _T = TypeVar("_T")
 
 
@@ -236,6 +238,11 @@ class TopicsImage:
             return None
         found_name, key = found
         return key if found_name == name else None
+
+    def has_name_with_prefix(self, prefix: str) -> bool:
+        """Tells whether the name of any topic begins with this text."""
+        found = self._names.floor((prefix + _HIGHEST_CHARACTER, b""))
+        return found is not None and found[0].startswith(prefix)
 
     def names(self) -> list[str]:
         """Returns all names, sorted."""

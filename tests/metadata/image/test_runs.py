@@ -1,20 +1,33 @@
 """Runs agree with the general codec, also on corrupt bytes."""
 
+import random
+import uuid
 from collections.abc import Callable, Sequence
 from typing import Any
 
+import attrs
 import pytest
 from hypothesis import given, settings
 
 from quorate.controller.handlers.result import Records
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY, Epoch, Offset
+from quorate.metadata.image.committed import CommittedImage
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.kafka_runs import encode_in_steps
 from quorate.metadata.image.partition import merge
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.image.runs import Run, encode_run, flat_partition, in_version, records_and_runs
+from quorate.metadata.image.runs import (
+    RUN_RECORDS,
+    Run,
+    encode_run,
+    flat_partition,
+    in_groups,
+    in_version,
+    read_in_steps,
+    records_and_runs,
+)
 from quorate.metadata.image.writer import image_records, snapshot_records
 from quorate.metadata.records import (
     UNCHANGED,
@@ -23,6 +36,7 @@ from quorate.metadata.records import (
     FeatureLevelRecord,
     PartitionChangeRecord,
     PartitionRecord,
+    TopicRecord,
     UserScramCredentialRecord,
 )
 from quorate.metadata.records.batch import RecordBatch
@@ -126,6 +140,48 @@ def test_runs_agree_with_the_codec_on_wide_rows_and_gaps(replicas: int) -> None:
             change(200, ()),
         ]
     )
+
+
+def small_topics(seed: int) -> list[AnyDataRecord]:
+    """Draws small topics and a few large ones, with configs and other records between them."""
+    rng = random.Random(seed)
+    records: list[AnyDataRecord] = []
+    for number in range(60):
+        topic = TopicRecord(name=f"t{number}", topic_id=uuid.UUID(int=rng.getrandbits(128)))
+        config = ConfigRecord(resource_type=2, resource_name=topic.name, name="k", value="v")
+        records += [topic, *[config] * rng.randrange(3)]
+        count = rng.randrange(13) if number % 50 else RUN_RECORDS + rng.randint(-1, 1)
+        records += [attrs.evolve(varied(index), topic_id=topic.topic_id) for index in range(count)]
+        if number % 25 == 0:
+            records.append(FeatureLevelRecord(name="a.feature", feature_level=1 + number))
+    return records
+
+
+@pytest.mark.parametrize("seed", range(size(2, full=30)))
+def test_groups_of_small_topics_give_the_bytes_and_the_image_of_single_records(seed: int) -> None:
+    records = small_topics(seed)
+    batch = sealed(encode_payload(records), len(records))
+    in_steps, plain = CommittedImage(), CommittedImage()
+
+    list(in_steps.prepare(batch))
+    list(in_steps.take([batch]))
+    list(plain.replay(batch, records))
+    list(plain.flush())
+
+    assert in_steps.image == plain.image
+    check_runs(records_and_runs(batch), records)
+
+
+def test_a_step_takes_several_small_topics_and_no_more_than_a_full_run() -> None:
+    records = small_topics(0)
+    batch = sealed(encode_payload(records), len(records))
+
+    groups = [*in_groups(records_and_runs(batch))]
+
+    assert len(groups) < 20
+    assert max(len(Records(group)) for group in groups) <= RUN_RECORDS
+    assert {len(group) for group in groups if FeatureLevelRecord in map(type, group)} == {1}
+    assert len(records) // RUN_RECORDS <= len([*read_in_steps(batch)]) < 20
 
 
 def test_partitions_become_runs_of_one_type_and_version() -> None:
