@@ -40,7 +40,7 @@ def odd_cluster(seed, metadata_version=25):
     rng = random.Random(seed)
     version = record_version(PartitionRecord, metadata_version)
     records = [FeatureLevelRecord(name="metadata.version", feature_level=metadata_version)]
-    records += [_broker(one, version) for one in (*_HEALTHY, _FENCED, _ELSEWHERE)]
+    records += [_broker(one, version) for one in (*_HEALTHY, _FENCED, _ELSEWHERE, _STRANGER)]
     shapes = [_shape(rng, version) for _ in range(rng.choice((1, 4, 12)))]
     sizes = [0, 126, 127, 129, *rng.choices(range(1, 20), k=len(_NAMES) - 4)]
     doomed = []
@@ -81,7 +81,7 @@ def _shape(rng, version):
     )
     lists = {name: rng.sample(pool, rng.randint(0, len(pool))) * (rng.random() < 0.3) for name in rare}
     lists["isr"] = rng.sample(pool, rng.randint(0, len(pool)))
-    return version, size, lists, rng.choice([*pool, -1]), int(rng.random() < 0.2)
+    return version, size, lists, rng.choice([*pool, size, -1]), int(rng.random() < 0.2)
 
 
 def _topic(rng, name, size, shapes):
