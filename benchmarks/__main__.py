@@ -70,7 +70,7 @@ BENCHMARKS: Final = {
         lambda results: controller_report.tables(results["medians"]),
     ),
     "mixed": Benchmark(
-        "a standby beside a new controller of Kafka, and commits with and without one of Quorate's voters",
+        "a standby, a new broker, a feed and a listing in a large cluster, and commits in a mixed quorum",
         mixed_options.add_to,
         mixed_options.run,
         mixed_report.tables,

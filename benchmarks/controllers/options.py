@@ -45,6 +45,9 @@ def add_to(parser: argparse.ArgumentParser) -> None:
         help="create always runs, rack only in a mixed cluster, metadata not for kafka (all)",
     )
     parser.add_argument(
+        "--kafka-until", choices=list(PHASES), metavar="PHASE", help="kafka skips the phases after this one"
+    )
+    parser.add_argument(
         "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of all sides"
     )
     add_kafkas_controllers(parser)
@@ -59,13 +62,14 @@ def plan(arguments: argparse.Namespace) -> Plan:
     clusters = _clusters(arguments)
     phases = _phases(arguments.phases, clusters)
     return Plan(
-        sides=_sides(arguments),
+        sides=chosen_sides(arguments),
         phases=phases,
         settings=dict(text.split("=", 1) for text in arguments.set),
         partitions=arguments.partitions,
         warm_up_partitions=min(arguments.partitions, _WARM_UP_PARTITIONS),
         clusters=clusters,
         times=arguments.times,
+        kafka_until=arguments.kafka_until,
     )
 
 
@@ -89,7 +93,8 @@ def _phases(wanted: Sequence[str] | None, clusters: Sequence[Cluster]) -> list[s
     return [phase for phase in PHASES if phase == "create" or phase in wanted]
 
 
-def _sides(arguments: argparse.Namespace) -> dict[str, Side]:
+def chosen_sides(arguments: argparse.Namespace) -> dict[str, Side]:
+    """Returns the sides of `--sides` by their names, or raises InvalidOptions."""
     sides: dict[str, Side] = {}
     for name, command in side_commands(arguments.sides, peer="kafka").items():
         if command is None:

@@ -76,6 +76,10 @@ class Partitions:
         """The number of all partitions."""
         return self._sizes.total()
 
+    def sizes(self) -> dict[str, int]:
+        """Returns the number of partitions of each topic, by its name."""
+        return {name: self._sizes[id] for id, name in self.names.items()}
+
     def __iter__(self) -> Iterator[Partition]:
         return (Partition(key[2:], int.from_bytes(key[:2]), *value) for key, value in self._kept.items())
 

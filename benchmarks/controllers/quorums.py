@@ -114,7 +114,7 @@ class Kafka:
     async def format(self, quorum: Quorum, ids: Sequence[int]) -> Sequence[ServerProcess]:
         settings = dict(quorum.settings)
         if self.is_dynamic or NEW_CONTROLLER in ids:
-            settings["controller.quorum.voters"] = ""
+            settings.setdefault("controller.quorum.voters", "")
             settings["controller.quorum.bootstrap.servers"] = quorum.bootstrap_servers
         ports = {id: quorum.ports[id] for id in ids}
         flags = (f"-Xmx{self.heap}", "-XX:+ExitOnOutOfMemoryError")

@@ -73,18 +73,18 @@ def tables(rows: Sequence[Row]) -> str:
         for phase, title in _TITLES.items():
             cells = [found.get((brokers, phase, side), {}) for side in sides]
             if any(cells):
-                times.append([title, brokers, *_with_ratios([cell.get("seconds") for cell in cells])])
-                cpu_times.append([title, brokers, *_with_ratios([cell.get("cpu_s") for cell in cells])])
+                times.append([title, brokers, *with_ratios([cell.get("seconds") for cell in cells])])
+                cpu_times.append([title, brokers, *with_ratios([cell.get("cpu_s") for cell in cells])])
                 costs.append([title, brokers, *map(_costs, cells)])
             for key, subtitle in _SUBTITLES.items():
                 if any(seconds := [cell.get(key) for cell in cells]):
-                    times.append([subtitle, brokers, *_with_ratios(seconds)])
+                    times.append([subtitle, brokers, *with_ratios(seconds)])
     ratios = [f"{sides[0]} / {side}" for side in sides[1:]]
     return "\n\n".join(
         (
-            _table(["seconds", "brokers", *sides, *ratios], times),
-            _table(["CPU seconds", "brokers", *sides, *ratios], cpu_times),
-            _table(["peak MB / longest wait s", "brokers", *sides], costs),
+            table(["seconds", "brokers", *sides, *ratios], times),
+            table(["CPU seconds", "brokers", *sides, *ratios], cpu_times),
+            table(["peak MB / longest wait s", "brokers", *sides], costs),
         )
     )
 
@@ -93,7 +93,7 @@ def _brokers(row: Row) -> str:
     return f"{row['brokers']}, {MIXED}" if row["cluster"] == MIXED else str(row["brokers"])
 
 
-def _with_ratios(values: Sequence[float | None]) -> list[str]:
+def with_ratios(values: Sequence[float | None]) -> list[str]:
     first, *others = values
     ratios = [f"{first / other:.2f}" if first and other else "" for other in others]
     return ["" if value is None else _number(value) for value in values] + ratios
@@ -109,6 +109,6 @@ def _number(value: float) -> str:
     return f"{value:.1f}" if value >= 1 else f"{value:.2f}"
 
 
-def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [f"| {' | '.join(cells)} |" for cells in (head, *rows)]
     return "\n".join([lines[0], "|---" * len(head) + "|", *lines[1:]])

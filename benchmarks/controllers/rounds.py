@@ -15,7 +15,7 @@ import attrs
 from benchmarks import machine
 from benchmarks.controllers import report
 from benchmarks.controllers.clusters import Cluster
-from benchmarks.controllers.phases import possible, started
+from benchmarks.controllers.phases import PHASES, possible, started
 from benchmarks.controllers.quorums import Kafka, Side
 
 _INTERRUPTED: Final = "interrupted"
@@ -30,6 +30,16 @@ class Plan:
     warm_up_partitions: int
     clusters: Sequence[Cluster]
     times: int
+    kafka_until: str | None = None
+
+    def phases_of(self, side: Side) -> Sequence[str]:
+        """Returns the phases that a side runs. Kafka's controllers do not serve Metadata."""
+        if not isinstance(side, Kafka):
+            return self.phases
+        order = list(PHASES)
+        if self.kafka_until is not None:
+            order = order[: order.index(self.kafka_until) + 1]
+        return [phase for phase in self.phases if phase in order and phase != "metadata"]
 
 
 async def run(directory: pathlib.Path, *, plan: Plan) -> dict[str, Any]:
@@ -77,9 +87,7 @@ async def run_side(
             leader_pid = clients.quorum.pids()[clients.controllers.leader]
             _print(f"{label}: ready after {time.perf_counter() - began:.0f} s; leader's pid {leader_pid}")
             clients.plan_topics("topic", plan.partitions)
-            for phase in possible(plan.phases, cluster):
-                if phase == "metadata" and isinstance(side, Kafka):
-                    continue  # Kafka's controllers do not serve Metadata.
+            for phase in possible(plan.phases_of(side), cluster):
                 if cluster.is_mixed and list(found["phases"]) == ["create"]:
                     await clients.mix_epochs()
                 found["phases"][phase] = await clients.measure(phase)

@@ -1,1 +1,1 @@
-"""Quorate's controllers in a quorum of Kafka's. `catching_up` and `commits` have the methods."""
+"""Quorate where it meets Kafka's nodes and formats. `catching_up`, `reading` and `commits` have the methods."""

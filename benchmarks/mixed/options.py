@@ -2,31 +2,46 @@
 
 import argparse
 import pathlib
+from collections.abc import Mapping
 from typing import Any, Final
 
 import attrs
 
 from benchmarks import machine
-from benchmarks.controllers.clusters import PARTITIONS_PER_TOPIC
-from benchmarks.controllers.quorums import Kafka
-from benchmarks.mixed import catching_up, commits
-from benchmarks.options import InvalidOptions, add_kafkas_controllers, add_times, count
+from benchmarks.controllers.clusters import MIXED, PARTITIONS_PER_TOPIC, UNIFORM, Cluster
+from benchmarks.controllers.options import chosen_sides
+from benchmarks.controllers.quorums import Kafka, Quorate, Side
+from benchmarks.mixed import commits, leaders, parts, report
+from benchmarks.options import THIS_TREE, InvalidOptions, add_kafkas_controllers, add_sides, add_times, count
 from quorate.admin.clusters.kafka_distribution import from_maven
 
-CATCH_UP: Final = "catch-up"
-COMMITS: Final = "commits"
+_COMMITS: Final = "commits"
+_PARTS: Final = (*parts.PARTS, _COMMITS)
+_CLUSTERS: Final = {UNIFORM: Cluster(UNIFORM, brokers=12), MIXED: Cluster(MIXED, brokers=100)}
 
 
 def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--parts", nargs="+", choices=(CATCH_UP, COMMITS), default=[CATCH_UP, COMMITS], help="(both)"
+        "--parts",
+        nargs="+",
+        choices=_PARTS,
+        default=_PARTS,
+        help="commits ignores --sides and --clusters (all)",
+    )
+    add_sides(parser, peer="kafka")
+    parser.add_argument(
+        "--clusters",
+        nargs="+",
+        choices=list(_CLUSTERS),
+        default=list(_CLUSTERS),
+        help="uniform: 12 brokers, topics of 50 partitions; mixed: 100 brokers, racks, small topics (both)",
     )
     add_times(parser, default=3, what="the number of rounds")
     parser.add_argument(
         "--partitions",
         type=count,
         default=1_000_000,
-        help="the partitions to catch up with; --directory keeps them for the next run (%(default)s)",
+        help="the partitions of each cluster; --directory keeps them for the next run (%(default)s)",
     )
     parser.add_argument(
         "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of both kinds"
@@ -42,16 +57,47 @@ async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[st
         raise InvalidOptions("--set: give each setting as KEY=VALUE")
     settings = dict(text.split("=", 1) for text in arguments.set)
     kafka = Kafka(from_maven(arguments.kafka), arguments.kafka_heap)
-    results: dict[str, Any] = {"machine": machine.describe(directory)}
-    if CATCH_UP in arguments.parts:
-        filled = (arguments.directory or directory) / f"kafka-{arguments.kafka}-{arguments.partitions}"
-        if not filled.exists():
-            await catching_up.fill(kafka, arguments.partitions, directory / "filling", filled)
-        results["partitions"] = arguments.partitions
-        results[CATCH_UP] = await catching_up.run(
-            kafka, filled, directory / CATCH_UP, settings, arguments.times
-        )
-    if COMMITS in arguments.parts:
+    described = machine.describe(directory)
+    measured: dict[str, report.Rounds] = {}
+    if any(name in parts.PARTS for name in arguments.parts):
+        for kind in arguments.clusters:
+            measured |= await _run_cluster(_CLUSTERS[kind], kafka, directory, settings, arguments)
+    if _COMMITS in arguments.parts:
+        report.say(_COMMITS)
         dynamic = attrs.evolve(kafka, is_dynamic=True)
-        results[COMMITS] = await commits.run(dynamic, directory / COMMITS, settings, arguments.times)
-    return results
+        measured[_COMMITS] = await commits.run(dynamic, directory / _COMMITS, settings, arguments.times)
+    return {"machine": described, "partitions": arguments.partitions, "parts": measured}
+
+
+async def _run_cluster(
+    cluster: Cluster,
+    kafka: Kafka,
+    directory: pathlib.Path,
+    settings: Mapping[str, str],
+    arguments: argparse.Namespace,
+) -> dict[str, report.Rounds]:
+    async def filled(name: str, side: Side) -> pathlib.Path:
+        path = (arguments.directory or directory) / f"{name}-{cluster.kind}-{arguments.partitions}"
+        if not path.exists():
+            report.say(f"filling {path}")
+            await leaders.fill(side, cluster, arguments.partitions, path)
+        return path
+
+    sides = chosen_sides(arguments)
+    quorate_filled = await filled("quorate", Quorate(THIS_TREE))
+    kafka_filled = await filled(f"kafka-{arguments.kafka}", kafka)
+    measured = {}
+    async with leaders.started(kafka, kafka_filled, directory, settings) as leader:
+        setup = leaders.Setup(
+            topics=cluster.topics(leaders.TOPIC_LABEL, arguments.partitions),
+            kafka=leader,
+            quorate_filled=quorate_filled,
+            scratch=directory,
+            settings=settings,
+        )
+        for name, part in parts.PARTS.items():
+            if name in arguments.parts:
+                title = f"{name}, {cluster.kind}"
+                report.say(title)
+                measured[title] = await parts.run(part, setup, sides, arguments.times)
+    return measured

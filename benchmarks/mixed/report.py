@@ -6,29 +6,27 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from benchmarks.controllers.clock import Figures
-from benchmarks.controllers.report import line
+from benchmarks.controllers.report import line, table, with_ratios
 
 QUORATE: Final = "quorate"
 KAFKA: Final = "kafka"
 Rounds = dict[str, list[Figures]]
 """It has the figures of each round, by side."""
 
-_HEADS: Final = {
-    "catch-up": ("catching up", "Quorate's standby", "Kafka's new controller"),
-    "commits": ("commits", "one voter is Quorate's", "all are Kafka's"),
-}
 _TITLES: Final = {
     "seconds": "seconds",
     "cpu_s": "CPU seconds",
     "peak_mb": "peak memory, MB",
+    "writing_cpu_s": "CPU seconds to write a snapshot",
+    "received_mb": "received, MB",
     "alone_ms": "a write of one client, ms",
     "concurrent_ms": "a write of one of 64 clients, ms",
 }
 
 
-def turns(times: int) -> Iterator[str]:
+def turns(times: int, names: Sequence[str] = (QUORATE, KAFKA)) -> Iterator[str]:
     """Yields the sides. Every second round has them in reverse, so that a drift cancels out."""
-    sides = [QUORATE, KAFKA]
+    sides = list(names)
     for _ in range(times):
         yield from sides
         sides.reverse()
@@ -44,14 +42,14 @@ def say(text: str) -> None:
 
 
 def tables(results: Mapping[str, Any]) -> str:
-    """Returns a table in Markdown for each part that has run."""
-    return "\n\n".join(_table(head, results[part]) for part, head in _HEADS.items() if part in results)
+    """Returns a table in Markdown for each part that has run, with the first side's ratio to each other side."""
+    return "\n\n".join(_table(title, rounds) for title, rounds in results["parts"].items() if rounds)
 
 
-def _table(head: Sequence[str], rounds: Rounds) -> str:
-    lines = [f"| {' | '.join(head)} | ratio |", "|---|---|---|---|"]
-    for key in rounds[QUORATE][0]:
-        ours = statistics.median(figures[key] for figures in rounds[QUORATE])
-        kafkas = statistics.median(figures[key] for figures in rounds[KAFKA])
-        lines.append(f"| {_TITLES[key]} | {ours:,.1f} | {kafkas:,.1f} | {ours / kafkas:.2f} |")
-    return "\n".join(lines)
+def _table(title: str, rounds: Rounds) -> str:
+    first, *others = rounds
+    rows = []
+    for key in rounds[first][0]:
+        medians = [statistics.median(figures[key] for figures in of_side) for of_side in rounds.values()]
+        rows.append([_TITLES[key], *with_ratios(medians)])
+    return table([title, *rounds, *(f"{first} / {side}" for side in others)], rows)

@@ -19,7 +19,7 @@ from benchmarks.controllers.partitions import (
     State,
     topic_name,
 )
-from benchmarks.controllers.quorums import Quorate
+from benchmarks.controllers.quorums import Kafka, Quorate
 from benchmarks.load import LoadFailed
 from benchmarks.options import THIS_TREE, InvalidOptions
 from quorate.metadata.records import PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord
@@ -222,6 +222,13 @@ def test_options_select_the_clusters(words, clusters):
 
 def test_chosen_phases_follow_the_creation_in_their_fixed_order():
     assert _plan_of("--sides quorate --phases delete fence").phases == ["create", "fence", "delete"]
+
+
+def test_only_kafka_skips_metadata_and_the_phases_after_its_last_one():
+    plan = _plan_of("--sides quorate --phases metadata failover delete --kafka-until failover")
+
+    assert plan.phases_of(Kafka("", "1g")) == ["create", "failover"]
+    assert plan.phases_of(plan.sides["quorate"]) == ["create", "metadata", "failover", "delete"]
 
 
 async def test_every_second_round_has_the_sides_in_reverse(tmp_path, monkeypatch):
