@@ -100,7 +100,7 @@ class RowStencils(Generic[_Kind]):
             self._stencils.clear()
         lessons = count(1)
         for kind, pattern in zip(kinds, page.patterns, strict=True):
-            if kind in self._stencils or not _fits_a_source(pattern):
+            if kind in self._stencils or not fits_a_source(pattern):
                 continue
             seen = self._rows_seen[kind] = self._rows_seen.get(kind, 0) + 1
             if seen >= ROWS_BEFORE_A_STENCIL and next(lessons) <= MAX_LESSONS_FOR_A_PAGE:
@@ -120,7 +120,7 @@ def by_row(page: Page, column: bytes, width: int) -> Iterable[bytes]:
     return [column[width * begin : width * end] for begin, end in pairwise(page.starts)]
 
 
-def _fits_a_source(pattern: Pattern) -> bool:
+def fits_a_source(pattern: Pattern) -> bool:
     """Tells whether a row names only its few replicas. With short lists, it also has few different constants."""
     if pattern.size > MAX_REPLICAS or pattern.others != NOBODY:
         return False

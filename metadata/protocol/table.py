@@ -453,7 +453,10 @@ def unsupported_api_versions() -> cluster.ApiVersionsResponse:
 
 
 def has_error(value: Any, code: ErrorCode) -> bool:
-    """Whether a response carries this code, at the top or in any item."""
+    """Whether a response carries this code, at the top or in any item.
+
+    It skips an `Encoded` list, which only the sender has, and whose errors are those of topics and partitions.
+    """
     value_class: type = type(value)
     return _error_finder(value_class)(value, code)
 
@@ -486,9 +489,7 @@ def _error_finder(value_class: type) -> Callable[[Any, ErrorCode], bool]:
             return True
         for name, find_in in parts:
             items = getattr(value, name)
-            if (
-                items is None or type(items) is Encoded
-            ):  # such a list has only errors of topics and partitions
+            if items is None or type(items) is Encoded:
                 continue
             if any(find_in(item, code) for item in (items if type(items) is tuple else (items,))):
                 return True

@@ -71,7 +71,7 @@ def write_message(
 
     Raises:
         UnencodableValue: the version cannot express the value, or a field is not of its type.
-        TooLongToWrite: `out` has more than `max_bytes`, and another element of a list follows.
+        TooLongToWrite: `out` has more than `max_bytes` before an element of a list, or after a piece of an `Encoded`.
     """
     value_class: type = type(value)
     write_whole(message_writer(value_class, version, is_request), out, version, value, max_bytes)

@@ -1,7 +1,7 @@
 """An estimate of the work of a read, before it runs (pure).
 
-The unit is the work of one partition in Metadata, about ten microseconds. The estimate counts the request's elements
-and the parts of the image that the response visits. Computing it takes little time for any request.
+The unit is the work of one partition in Metadata that has no stencil, about ten microseconds. The estimate counts the
+request's elements and the parts of the image that the response visits. Computing it takes little time for any request.
 """
 
 from typing import Any, Final

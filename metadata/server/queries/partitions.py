@@ -77,9 +77,8 @@ class PartitionView:
         try:
             return bytes(map(self._statuses.__getitem__, zip(brokers, page.directories, strict=True)))
         except KeyError:
-            for broker, directory in set(zip(brokers, page.directories, strict=True)).difference(
-                self._statuses
-            ):
+            places = set(zip(brokers, page.directories, strict=True))
+            for broker, directory in places.difference(self._statuses):
                 status = self.leader_error(broker), self._is_online(broker, uuid_from_bytes(directory))
                 self._statuses[broker, directory] = _STATUSES.index(status)
             return self.statuses(page)

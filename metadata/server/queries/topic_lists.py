@@ -14,7 +14,7 @@ from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image.gathering import gathered
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patterns import Pattern
-from quorate.metadata.image.stencils import RowStencils, TopicStencil, by_row, topic_stencil
+from quorate.metadata.image.stencils import RowStencils, TopicStencil, by_row, fits_a_source, topic_stencil
 from quorate.metadata.image.table import NO_ROW, PAGE_ROWS, Page, Table
 from quorate.metadata.image.topics import Topic
 from quorate.metadata.memo import Memo, small_entry
@@ -119,8 +119,11 @@ class TopicListFormat(Generic[_T]):
             _, statuses = kind
             return self._encode_row(view.assuming(made_up.partition(0), statuses), made_up, 0)
 
+        encode = partial(self._encode_row, view)
+        if not any(map(fits_a_source, page.patterns)):  # the statuses of wide rows would only cost time
+            return map(partial(encode, page), range(len(page.patterns)))
         kinds = [*zip(page.patterns, by_row(page, view.statuses(page), 1), strict=True)]
-        return self._row_stencils.write(page, kinds, partial(self._encode_row, view), teach)
+        return self._row_stencils.write(page, kinds, encode, teach)
 
     def _encode_row(self, view: PartitionView, page: Page, slot: int) -> bytes:
         return _encode(self._partition_plan, self._partition(view, page, slot))

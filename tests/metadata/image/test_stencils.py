@@ -15,6 +15,7 @@ from quorate.metadata.records.batching import SNAPSHOT_BATCH
 from quorate.metadata.records.kafka_format import seal_entries
 from quorate.metadata.records.kafka_records import encode_entries, encode_record
 from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from tests.metadata.image.format_2 import in_format_2
 from tests.metadata.image.odd_clusters import odd_cluster
 from tests.metadata.image.snapshots import LEVEL, snapshot, topic
 from tests.metadata.records.building import image_of
@@ -37,7 +38,8 @@ def plainly_in_kafkas_form(image):
 @pytest.mark.parametrize("seed", range(8))
 def test_a_converted_snapshot_has_the_bytes_of_the_general_encoder(seed, metadata_version):
     image = odd_cluster(seed, metadata_version)
-    packed = snapshot(packed_snapshot_records(image, 4_000 if seed % 2 else 100_000))
+    write = in_format_2 if seed < 2 else packed_snapshot_records
+    packed = snapshot(write(image, 4_000 if seed % 2 else 100_000))
 
     assert [*snapshot_in_kafkas_form(packed)][1:-1] == [*plainly_in_kafkas_form(image)]
 

@@ -14,6 +14,7 @@ from quorate.metadata.protocol.topics import DescribeTopicPartitionsRequest
 from quorate.metadata.protocol.writing import Encoded, TooLongToWrite
 from quorate.metadata.server.queries import topic_lists
 from quorate.metadata.server.queries.metadata import metadata_response
+from quorate.metadata.server.queries.partitions import PartitionView
 from quorate.metadata.server.queries.topic_partitions import topic_partitions_response
 from quorate.metadata.server.queries.viewpoint import AtBroker, AtController
 from tests.metadata.image.odd_clusters import LISTENER, odd_cluster
@@ -82,6 +83,15 @@ def test_pages_are_the_same_and_have_every_partition_once(check_twins, seed, ver
     assert shown == [
         (one.name, index) for one in image.topics if one.name != "c" for index, _ in one.partitions()
     ]
+
+
+def test_rows_too_wide_for_a_stencil_are_not_sorted_into_kinds(check_twins, monkeypatch):
+    replicas = tuple(range(stencils.MAX_REPLICAS + 1))
+    partitions = (Partition(replicas=replicas, isr=replicas, leader=1),) * 3
+    image = Cluster(brokers={}, topics={"wide": partitions}).image()
+    monkeypatch.delattr(PartitionView, "statuses")
+
+    check_twins(METADATA, 12, partial(metadata_response, image, ALL, VIEWPOINTS[0], 12))
 
 
 @pytest.fixture(scope="module")
