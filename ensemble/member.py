@@ -402,7 +402,7 @@ class Member(StateMachine):
     def _apply_at_once(self, entry: Entry) -> bool:
         """Applies a client's successful write that waits for nothing and fires no watch. False: it needs `_apply`.
 
-        Only the member of its client builds results. This saves a quarter of a write, and a test holds it to `_apply`.
+        Only the member of its client builds results. This saves a fifth of a write, and a test holds it to `_apply`.
         """
         connections = self.connections
         transaction = entry.transaction
