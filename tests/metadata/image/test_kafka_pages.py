@@ -194,3 +194,9 @@ def test_a_reader_that_may_learn_no_more_gives_the_same_image(bound, monkeypatch
     monkeypatch.setattr(kafka_pages, bound, 1)
 
     assert check_agreement(in_batches(drawn_cluster(random.Random(9), 2))) is not None
+
+
+def test_a_broker_of_four_equal_bytes_is_not_taken_for_no_leader():
+    records = [TOPIC, *partitions(40, leader=-1), partitions(41, leader=0x7F7F7F7F)[-1]]
+
+    assert check_agreement(in_batches(records)) is not None
