@@ -135,6 +135,8 @@ def main() -> None:
     # SIGTERM acts like Ctrl-C, so that no server stays behind. A shell's background job ignores SIGINT by default.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
+    if arguments.directory is not None:
+        arguments.directory.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=arguments.directory, prefix="quorate-benchmark-") as directory:
         try:
             results = trio.run(benchmark.run, pathlib.Path(directory), arguments)

@@ -10,6 +10,8 @@ import quorate
 
 
 def main() -> None:
+    # kio imports Hypothesis where the test extras are installed, which would add 16 MB to one side.
+    sys.modules["hypothesis"] = None  # type: ignore[assignment]
     with quorate.Feed(sys.argv[1]) as feed:
         update = next(feed)
         print(flush=True)
