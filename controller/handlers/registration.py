@@ -33,7 +33,7 @@ from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import FIRST_FREE_UUID, ZERO_UUID, NodeId, uuid_to_text
-from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
+from quorate.metadata.image.cluster import BrokerRegistration, ControllerRegistration, RegistrationState
 from quorate.metadata.image.patterns import Trait
 from quorate.metadata.protocol.brokers import (
     BrokerRegistrationRequest,
@@ -59,7 +59,6 @@ from quorate.metadata.records.features import (
     ELR_SINCE,
     LIGHTWEIGHT,
     METADATA_VERSION,
-    SNAPSHOT_FORMAT,
     SUPPORTED,
     UNREGISTERED,
     UNREGISTERED_CONTROLLERS_SINCE,
@@ -432,17 +431,6 @@ def register_controller(
             INVALID_REGISTRATION; its id is negative.
     """
     _check_id(request.controller_id)
-    broker = context.broker(request.controller_id)
-    if (
-        broker is not None
-        and not _may_be_one_process(request, broker)
-        and request.controller_id not in context.voters.last.voters
-        and context.sessions.is_alive(broker.id, broker.epoch, context.now_ms)
-    ):
-        reject(
-            ErrorCode.duplicate_broker_registration,
-            describe_id_taken_by_broker(request.controller_id, broker),
-        )
     record = RegisterControllerRecord(
         version=context.version_of(RegisterControllerRecord),
         controller_id=NodeId(request.controller_id),
@@ -451,13 +439,23 @@ def register_controller(
         end_points=_end_points(request.listeners),
         features=_features(request.features),
     )
+    broker = context.broker(request.controller_id)
+    if (
+        broker is not None
+        and not _may_be_one_process(ControllerRegistration.of(record), broker)
+        and request.controller_id not in context.voters.last.voters
+        and context.sessions.is_alive(broker.id, broker.epoch, context.now_ms)
+    ):
+        reject(
+            ErrorCode.duplicate_broker_registration,
+            describe_id_taken_by_broker(request.controller_id, broker),
+        )
     return ControllerResult([record], ControllerRegistrationResponse())
 
 
-def _may_be_one_process(controller: ControllerRegistrationRequest, broker: BrokerRegistration) -> bool:
+def _may_be_one_process(controller: ControllerRegistration, broker: BrokerRegistration) -> bool:
     """Tells whether both are Kafka's, as in its combined mode."""
-    is_quorates = any(feature.name == SNAPSHOT_FORMAT for feature in controller.features)
-    return not is_quorates and not broker.is_lightweight
+    return not controller.is_quorate and not broker.is_lightweight
 
 
 def unregister_controller(

@@ -130,6 +130,16 @@ class ControllerRegistration:
     listeners: tuple[BrokerEndpoint, ...]
     features: Map[str, VersionRange] = _NO_FEATURES
 
+    @classmethod
+    def of(cls, record: RegisterControllerRecord) -> "ControllerRegistration":
+        return cls(
+            id=record.controller_id,
+            incarnation_id=record.incarnation_id,
+            zk_migration_ready=record.zk_migration_ready,
+            listeners=record.end_points,
+            features=_ranges(record.features),
+        )
+
     @property
     def is_quorate(self) -> bool:
         """Tells whether a controller of Quorate has registered, and not one of Apache Kafka.
@@ -234,13 +244,7 @@ class ClusterDelta:
         )
 
     def replay_register_controller(self, record: RegisterControllerRecord) -> None:
-        self.controllers[record.controller_id] = ControllerRegistration(
-            id=record.controller_id,
-            incarnation_id=record.incarnation_id,
-            zk_migration_ready=record.zk_migration_ready,
-            listeners=record.end_points,
-            features=_ranges(record.features),
-        )
+        self.controllers[record.controller_id] = ControllerRegistration.of(record)
 
     def replay_unregister_controller(self, record: UnregisterControllerRecord) -> None:
         controller_id = record.controller_id

@@ -36,7 +36,7 @@ from quorate.metadata.records import (
     VersionRange,
     Voter,
 )
-from quorate.metadata.records.features import SNAPSHOT_FORMAT, format_records
+from quorate.metadata.records.features import METADATA_VERSION, SNAPSHOT_FORMAT, format_records
 from tests.controller.cluster_state import (
     CLUSTER_ID,
     SESSION_MS,
@@ -158,6 +158,15 @@ def test_the_broker_of_a_voter_in_combined_mode_registers_without_a_warning(clus
     cluster.voters = VOTERS
 
     assert cluster.decide(register_broker, registration()).warning is None
+
+
+def test_a_controller_of_release_0_1_cannot_take_the_id_of_kafkas_broker(cluster: ClusterState) -> None:
+    cluster.add_broker(1)
+    cluster.voters = NO_VOTERS
+    levels = Feature(name=METADATA_VERSION, min_supported_version=21, max_supported_version=33)
+    request = attrs.evolve(controller(1), features=(levels,))
+
+    assert rejection_code(cluster, register_controller, request) is ErrorCode.duplicate_broker_registration
 
 
 def test_the_controller_of_a_node_in_combined_mode_registers_without_a_vote(cluster: ClusterState) -> None:
