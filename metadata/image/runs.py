@@ -70,7 +70,8 @@ RUN_RECORDS: Final = 250
 """Decoding, replaying or converting so many records is a short step."""
 
 _OBJECT_WORK: Final = 4
-"""A Topic or Config record takes about as long as so many records of a run."""
+"""A Topic or short Config record takes about as long as so many records of a run."""
+_SHORT_VALUE_CHARACTERS: Final = 1_000
 _FEW_RECORDS: Final = 4
 """Smaller batches go to the codec, so that most commands never compile the regular expressions."""
 _KAFKAS_RECORDS_IN_A_STEP: Final = 50
@@ -121,14 +122,14 @@ def in_groups(records: Iterable[AnyRecord | Run]) -> Iterator[list[AnyRecord | R
     """Groups the records of small topics, so that each group takes as long as one full run at most.
 
     A pause costs about as much as such a record, so groups are converted to Kafka's form about 1.25 times as fast.
-    Records of other types may be large, and stay alone.
+    All other records may be large, and stay alone.
     """
     group: list[AnyRecord | Run] = []
     group_work = 0
     for record in records:
         if type(record) is Run:
             work = len(record.flats)
-        elif type(record) in (TopicRecord, ConfigRecord):
+        elif type(record) is TopicRecord or _is_short_config(record):
             work = _OBJECT_WORK
         else:
             work = RUN_RECORDS
@@ -140,6 +141,10 @@ def in_groups(records: Iterable[AnyRecord | Run]) -> Iterator[list[AnyRecord | R
         group_work += work
     if group:
         yield group
+
+
+def _is_short_config(record: AnyRecord | Run) -> bool:
+    return type(record) is ConfigRecord and len(record.value or "") <= _SHORT_VALUE_CHARACTERS
 
 
 # --- between objects and flat records -----------------------------------------------------------------------

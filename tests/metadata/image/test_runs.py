@@ -184,6 +184,13 @@ def test_a_step_takes_several_small_topics_and_no_more_than_a_full_run() -> None
     assert len(records) // RUN_RECORDS <= len([*read_in_steps(batch)]) < 20
 
 
+def test_a_config_with_a_long_value_has_a_step_of_its_own() -> None:
+    values = ["v", None, "v" * 32_767, "v" * 32_767, "v"]
+    records = [ConfigRecord(resource_type=2, resource_name="t", name="k", value=value) for value in values]
+
+    assert [*map(len, in_groups(records))] == [2, 1, 1, 1]
+
+
 def test_partitions_become_runs_of_one_type_and_version() -> None:
     records = [TOPIC, varied(0), varied(1, (1,)), varied(1), change(0, (1,)), change(0, (), 1, leader=-1)]
     first, *runs = records_and_runs(sealed(encode_payload(records), len(records)))
