@@ -14,8 +14,13 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import ClusterClient, open_client
 from quorate.metadata.protocol import acls, cluster, configs, log_dirs
-from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
+from quorate.metadata.protocol.topics import (
+    CreatableTopic,
+    CreateTopicsRequest,
+    DescribeTopicPartitionsRequest,
+)
 from quorate.metadata.server.config.settings import RawSettings
+from quorate.metadata.server.queries import topic_lists
 from quorate.metadata.server.startup import Running
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import run_zookeeper_broker
@@ -24,6 +29,10 @@ from tests.metadata.server.access import authorizers
 from tests.metadata.zookeeper.faulty import FaultyServer
 
 TIMEOUT_MS = 20_000
+GUARDED = {
+    "authorizer.class.name": f"{authorizers.__name__}:NoSecrets",
+    "quorate.authorizer.timeout.ms": str(TIMEOUT_MS),
+}
 
 
 @attrs.define
@@ -200,13 +209,9 @@ async def test_acls_created_at_another_broker_are_stored_by_the_controller(
 async def test_a_python_authorizer_decides_envelopes_their_requests_and_log_dirs(
     nursery: trio.Nursery,
 ) -> None:
-    guarded = {
-        "authorizer.class.name": f"{authorizers.__name__}:NoSecrets",
-        "quorate.authorizer.timeout.ms": str(TIMEOUT_MS),
-    }
     brokers = Brokers(FaultyServer(), nursery)
     for broker_id in (1, 2):
-        await brokers.start(broker_id, **guarded)
+        await brokers.start(broker_id, **GUARDED)
     await both_are_known(brokers)
     wanted = tuple(
         CreatableTopic(name=name, num_partitions=1, replication_factor=1) for name in ("a", "secret")
@@ -217,3 +222,35 @@ async def test_a_python_authorizer_decides_envelopes_their_requests_and_log_dirs
 
     assert [one.error_code for one in made.topics] == [ErrorCode.none, ErrorCode.topic_authorization_failed]
     assert directories.error_code is ErrorCode.none
+
+
+@pytest.mark.parametrize("partitions", [300, pytest.param(2_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("has_authorizer", [False, True])
+async def test_a_long_list_of_topics_arrives_in_an_envelope_like_a_short_one(
+    nursery: trio.Nursery, monkeypatch: pytest.MonkeyPatch, partitions: int, has_authorizer: bool
+) -> None:
+    brokers = Brokers(FaultyServer(), nursery)
+    for broker_id in (1, 2):
+        await brokers.start(broker_id, **(GUARDED if has_authorizer else {}))
+    await both_are_known(brokers)
+    topic = CreatableTopic(name="long", num_partitions=partitions, replication_factor=2)
+    metadata = cluster.MetadataRequest(
+        topics=tuple(cluster.MetadataRequestTopic(name=name) for name in ("long", "secret")),
+        allow_auto_topic_creation=False,
+        include_topic_authorized_operations=True,
+    )
+    requests = metadata, DescribeTopicPartitionsRequest(topics=(), response_partition_limit=partitions)
+    assert partitions > topic_lists.LONG_LIST_PARTITIONS
+
+    # Two brokers are asked, because the controller may keep its response to one.
+    async with brokers.client(2) as client:
+        await client.call_any(CreateTopicsRequest(topics=(topic,), timeout_ms=TIMEOUT_MS), TIMEOUT_MS)
+        by_stencils = [(await client.call_any(request, TIMEOUT_MS)).topics for request in requests]
+    monkeypatch.setattr(topic_lists, "LONG_LIST_PARTITIONS", partitions)
+    async with brokers.client(1) as client:
+        plain = [(await client.call_any(request, TIMEOUT_MS)).topics for request in requests]
+
+    assert by_stencils == plain
+    (listed, secret), (described,) = by_stencils
+    assert len(listed.partitions) == len(described.partitions) == partitions
+    assert (secret.error_code is ErrorCode.topic_authorization_failed) == has_authorizer
