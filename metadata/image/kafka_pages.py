@@ -285,7 +285,7 @@ def _short_config(value: bytes) -> ConfigRecord | None:
     """Decodes a Config record that is all ASCII, so that each length takes one byte. Many topics have several."""
     if not (value.startswith(_CONFIG_KIND) and value.isascii()):
         return None
-    texts = []
+    texts: list[str] = []
     position = len(_CONFIG_KIND) + 1
     while len(texts) < _CONFIG_TEXTS and position < len(value) and value[position]:
         end = position + value[position]
