@@ -380,7 +380,10 @@ class Leader:
     # ---- writes --------------------------------------------------------------------------------------
 
     def _write_queued(self) -> Steps[None]:
-        """Takes writes until another job may be due. No session expires within a turn, whose time stands still."""
+        """Takes writes until another job may be due. No session expires within a turn, whose time stands still.
+
+        A job for each write would make a pipelined write 8% slower.
+        """
         first_turn = self._turn_number
         while True:
             work = yield from self._write(self.intake.pop())
@@ -412,11 +415,11 @@ class Leader:
         except Exception as error:  # noqa: BLE001  the write would be sent to each next leader, and end it too
             yield from self._refuse_write(queued, error)
             return work
-        if not changes and request.kind is Kind.CLOSE:
+        if request.kind is Kind.CLOSE:
             yield from self._close_session(session_id, attachment, queued.number)
             return work
         for change in changes:
-            if type(change) is Created and change.owner:
+            if isinstance(change, Created) and change.owner:
                 session.add_ephemeral(change.path, self._next_zxid(), self._state.last_zxid)
         yield from self._propose(session_id, changes, pending, origin=attachment, number=queued.number)
         return work

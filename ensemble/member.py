@@ -385,11 +385,12 @@ class Member(StateMachine):
                 entry = None if self.leader is None else self.leader.overlay.entry_of(data)
                 if entry is None:
                     entry = yield from read_entry(data)
-                is_applied = len(data) <= _SHORT_RECORD_BYTES and self._apply_at_once(entry)
-                if not is_applied:
+                if len(data) <= _SHORT_RECORD_BYTES and self._may_apply_at_once(entry):
+                    self._apply_at_once(entry)
+                    if self.leader is not None:
+                        yield from self.leader.overlay.remove_applied(entry.transaction.zxid)
+                else:
                     yield from self._apply(entry)
-                elif self.leader is not None:
-                    yield from self.leader.overlay.remove_applied(entry.transaction.zxid)
                 if done % _RECORDS_PER_STEP == 0:
                     yield
         except (MalformedRecord, RemoteProtocolError, KeyError) as error:
@@ -399,25 +400,26 @@ class Member(StateMachine):
                 remedy="Upgrade the member, or run `quorate storage set-aside`, so that it fetches the log again.",
             ) from error
 
-    def _apply_at_once(self, entry: Entry) -> bool:
-        """Applies a client's successful write that waits for nothing and fires no watch. False: it needs `_apply`.
-
-        Only the member of its client builds results. This saves a fifth of a write, and a test holds it to `_apply`.
-        """
-        connections = self.connections
-        transaction = entry.transaction
-        if not entry.number or not transaction.changes:
+    def _may_apply_at_once(self, entry: Entry) -> bool:
+        """Tells whether this is a client's successful write that waits for no read, and fires no watch."""
+        changes = entry.transaction.changes
+        if not entry.number or not changes or self.connections.serving.is_in_turn:
             return False
-        if connections.serving.is_in_turn or not self.state.is_quiet(transaction.changes):
-            return False
-        client = connections.client_of(entry)
+        client = self.connections.client_of(entry)
         if client is not None and client.requests.passed_count:
             return False
-        results = self.state.apply_quiet(transaction, with_results=client is not None)
+        return self.state.is_quiet(changes)
+
+    def _apply_at_once(self, entry: Entry) -> None:
+        """Does what `_apply` does, without steps. Only the member of the write's client builds results.
+
+        This saves a fifth of a write, and a test holds it to `_apply`.
+        """
+        client = self.connections.client_of(entry)
+        results = self.state.apply_quiet(entry.transaction, with_results=client is not None)
         self._note_number(entry)
         if client is not None:
-            connections.answer_short_write(client, entry, results)
-        return True
+            self.connections.answer_short_write(client, entry, results)
 
     def _apply(self, entry: Entry) -> Steps[None]:
         """Applies one record, queues its watch events, and then answers its client.

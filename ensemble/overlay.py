@@ -10,7 +10,7 @@ from typing import Final
 
 from quorate.ensemble.limits import MESSAGE_OVERHEAD
 from quorate.ensemble.records import Entry
-from quorate.metadata.steps import STEP_ITEMS, Steps
+from quorate.metadata.steps import Steps, is_step_end
 from quorate.metadata.values import value_class
 from quorate.metadata.zookeeper.pending_write import PendingNode
 from quorate.metadata.zookeeper.znodes import ErrorCode
@@ -42,7 +42,7 @@ class Overlay:
         """Takes the newest record. `data` is its encoded form."""
         size_bytes = len(data) + MESSAGE_OVERHEAD * (1 + len(nodes))
         # The end of a session is one change in the record, but removes all of its ephemeral znodes.
-        changes = max(len(entry.transaction.changes), len(nodes)) or 1
+        changes = max(1, len(entry.transaction.changes), len(nodes))
         self.nodes.update(nodes)
         self.size_bytes += size_bytes
         self.changes += changes
@@ -60,17 +60,15 @@ class Overlay:
 
     def remove_applied(self, zxid: int) -> Steps[None]:
         """Drops the records up to this zxid, which the tree has now."""
-        done = 0
         while self._proposals and self._proposals[0].entry.transaction.zxid <= zxid:
             proposal = self._proposals.popleft()
             self.size_bytes -= proposal.size_bytes
             self.changes -= proposal.changes
-            for path, node in proposal.nodes.items():
+            for done, (path, node) in enumerate(proposal.nodes.items(), 1):
                 # If a later record changes the znode again, later writes must still see that state.
                 if self.nodes.get(path) is node:
                     del self.nodes[path]
-                done += 1
-                if done % STEP_ITEMS == 0:
+                if is_step_end(done):
                     yield
 
 

@@ -20,7 +20,7 @@ return `Steps`: they are generators that pause after every `_STEP_BYTES`.
 
 from collections.abc import Iterator
 from struct import Struct
-from typing import Final
+from typing import Final, assert_never
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.steps import STEP_ITEMS, Steps
@@ -122,20 +122,13 @@ def write_entry(entry: Entry) -> Steps[bytes]:
         len(changes),
     )
     writer = Writer(head)
-    if len(changes) == 1:
-        _write_change(writer, changes[0])
-    else:
-        yield from _write_changes(writer, changes)
-    return writer.done()
-
-
-def _write_changes(writer: Writer, changes: tuple[Change, ...]) -> Steps[None]:
     step_end = _STEP_BYTES
     for change in changes:
         if len(writer) >= step_end:
             step_end = len(writer) + _STEP_BYTES
             yield
         _write_change(writer, change)
+    return writer.done()
 
 
 def read_entry(data: bytes) -> Steps[Entry]:
@@ -150,7 +143,7 @@ def read_entry(data: bytes) -> Steps[Entry]:
         raise InvariantViolated(
             f"a record has the format {record_format} and the error {error}: a later release wrote it"
         )
-    changes = (_read_change(reader),) if count == 1 else (yield from _read_changes(reader, count))
+    changes = yield from _read_changes(reader, count)
     if not reader.at_end():
         raise InvariantViolated("a record has bytes after its last change")
     return Entry(Transaction(zxid, time_ms, session, changes), origin, number, _ERRORS[error], failed_op)
@@ -175,27 +168,30 @@ def _read_changes(reader: Reader, count: int) -> Steps[tuple[Change, ...]]:
 
 
 def _write_change(writer: Writer, change: Change) -> None:
-    if type(change) is DataSet:
-        writer.byte(_ChangeType.DATA_SET).text(change.path).buffer(change.data).i32(change.version)
-    elif type(change) is Created:
-        writer.byte(_ChangeType.CREATED_WITH_LIFETIME if change.lifetime else _ChangeType.CREATED)
-        writer.text(change.path).buffer(change.data).acl(change.acl)
-        writer.i64(change.lifetime or change.owner)  # A container or a TTL node has no owner.
-    elif type(change) is Deleted:
-        writer.byte(_ChangeType.DELETED).text(change.path)
-    elif type(change) is Checked:
-        writer.byte(_ChangeType.CHECKED).text(change.path)
-    elif type(change) is AclSet:
-        writer.byte(_ChangeType.ACL_SET).text(change.path).acl(change.acl).i32(change.version)
-    elif type(change) is SessionOpened:
-        writer.byte(_ChangeType.SESSION_OPENED).i64(change.session).i32(change.timeout_ms)
-        writer.buffer(change.password)
-    elif type(change) is SessionResumed:
-        writer.byte(_ChangeType.SESSION_RESUMED).i64(change.session).i32(change.timeout_ms)
-    elif type(change) is SessionClosed:
-        writer.byte(_ChangeType.SESSION_CLOSED).i64(change.session)
-    elif type(change) is EnsembleFounded:
-        writer.byte(_ChangeType.ENSEMBLE_FOUNDED)
+    match change:
+        case DataSet():
+            writer.byte(_ChangeType.DATA_SET).text(change.path).buffer(change.data).i32(change.version)
+        case Created():
+            writer.byte(_ChangeType.CREATED_WITH_LIFETIME if change.lifetime else _ChangeType.CREATED)
+            writer.text(change.path).buffer(change.data).acl(change.acl)
+            writer.i64(change.lifetime or change.owner)  # A container or a TTL node has no owner.
+        case Deleted():
+            writer.byte(_ChangeType.DELETED).text(change.path)
+        case Checked():
+            writer.byte(_ChangeType.CHECKED).text(change.path)
+        case AclSet():
+            writer.byte(_ChangeType.ACL_SET).text(change.path).acl(change.acl).i32(change.version)
+        case SessionOpened():
+            writer.byte(_ChangeType.SESSION_OPENED).i64(change.session).i32(change.timeout_ms)
+            writer.buffer(change.password)
+        case SessionResumed():
+            writer.byte(_ChangeType.SESSION_RESUMED).i64(change.session).i32(change.timeout_ms)
+        case SessionClosed():
+            writer.byte(_ChangeType.SESSION_CLOSED).i64(change.session)
+        case EnsembleFounded():
+            writer.byte(_ChangeType.ENSEMBLE_FOUNDED)
+        case _:
+            assert_never(change)
 
 
 def _read_change(reader: Reader) -> Change:

@@ -242,7 +242,7 @@ class Serving:
     def _forward_single_writes(self, connection: Connection, room: int) -> int:
         """Forwards the writes of one znode at the head of the queue. Returns their work, or 0 for `_serve_next`.
 
-        They need no steps, and share one look at the clock and the login. That saves a tenth of a pipelined write.
+        They need no steps, and share one look at the clock and the login. That saves 5% of a pipelined write.
         """
         if not self._reads.logins.admits(connection):
             return 0

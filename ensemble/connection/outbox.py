@@ -35,9 +35,7 @@ class Outbox:
     def add(self, pieces: tuple[bytes, ...]) -> None:
         """Appends one message."""
         self.pieces += pieces
-        self.size_bytes += MESSAGE_OVERHEAD
-        for piece in pieces:
-            self.size_bytes += len(piece)
+        self.size_bytes += MESSAGE_OVERHEAD + sum(map(len, pieces))
 
     def take(self) -> list[bytes]:
         """Empties the outbox, and returns the data for each write to the socket."""

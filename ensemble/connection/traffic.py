@@ -41,8 +41,7 @@ class Traffic:
     def add_write(self, duration_ms: int) -> None:
         if self.writes == 0 or duration_ms < self.lowest_write_ms:
             self.lowest_write_ms = duration_ms
-        if duration_ms > self.highest_write_ms:
-            self.highest_write_ms = duration_ms
+        self.highest_write_ms = max(self.highest_write_ms, duration_ms)
         self.last_write_ms = duration_ms
         self.all_writes_ms += duration_ms
         self.writes += 1

@@ -13,7 +13,6 @@
 """
 
 from collections.abc import Iterable, Sequence
-from struct import pack
 from typing import Any, Final, NamedTuple, NoReturn, cast
 
 from cbor2 import CBORDecodeError, dumps, loads
@@ -22,10 +21,6 @@ from quorate.metadata.errors import UnreadableLog
 from quorate.metadata.records import AnyRecord, OpaqueRecord, Record
 from quorate.metadata.records.cbor_rows import FORMS, InvalidValue
 
-_BYTES: Final = 2 << 5
-_ARRAY: Final = 4 << 5
-_OPAQUE_HEAD: Final = dumps([OpaqueRecord.type_number, 0, b""])[:-1]
-"""An OpaqueRecord has these bytes before the length of its data."""
 _MAX_DEPTH: Final = 8
 """Payload, record, voters, voter, endpoints, endpoint: the deepest record needs six."""
 # Every tag that cbor2 6 decodes by itself; all others reach the tag hook.
@@ -75,18 +70,14 @@ def join_payload(count: int, pieces: Iterable[bytes]) -> bytes:
 
 
 def array_head(count: int) -> bytes:
-    return _head(_ARRAY, count)
-
-
-def _head(major_type: int, length: int) -> bytes:
-    """RFC 8949, 3: the major type, then the length in the shortest form."""
-    if length < 24:
-        return pack("!B", major_type | length)
-    if length < 2**8:
-        return pack("!BB", major_type | 24, length)
-    if length < 2**16:
-        return pack("!BH", major_type | 25, length)
-    return pack("!BI", major_type | 26, length)
+    """RFC 8949, 3: major type 4, then the length in the shortest form."""
+    if count < 24:
+        return bytes((0x80 | count,))
+    if count < 2**8:
+        return b"\x98" + count.to_bytes(1, "big")
+    if count < 2**16:
+        return b"\x99" + count.to_bytes(2, "big")
+    return b"\x9a" + count.to_bytes(4, "big")  # only Kafka's batches have so many records
 
 
 def decode_payload(buffer: bytes | memoryview) -> tuple[AnyRecord, ...]:
@@ -106,15 +97,12 @@ def decode_payload(buffer: bytes | memoryview) -> tuple[AnyRecord, ...]:
 
 
 def encode_opaque(contents: Sequence[bytes]) -> bytes:
-    """Returns what `encode_payload` makes of OpaqueRecords with this data, in less than half the time."""
-    pieces = [array_head(len(contents))]
-    for data in contents:
-        pieces += (_OPAQUE_HEAD, _head(_BYTES, len(data)), data)
-    return b"".join(pieces)
+    """Returns what `encode_payload` makes of OpaqueRecords with this data, without building them."""
+    return dumps([(OpaqueRecord.type_number, 0, data) for data in contents], canonical=True)
 
 
 def decode_opaque(buffer: bytes | memoryview) -> list[bytes]:
-    """Returns the data of a payload of OpaqueRecords. It is as strict as `decode_payload`, and twice as fast.
+    """Returns the data of a payload of OpaqueRecords. It is as strict as `decode_payload`, but builds no records.
 
     Raises:
         MalformedRecord: another record, or bytes that `encode_payload` would not have written.

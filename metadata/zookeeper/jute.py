@@ -11,6 +11,7 @@ from quorate.metadata.zookeeper.acls import OPEN, Acl
 from quorate.metadata.zookeeper.java_text import decoded
 from quorate.metadata.zookeeper.znodes import ErrorCode, Stat, ZooKeeperError
 
+_BYTE: Final = struct.Struct("!B")
 _INT: Final = struct.Struct("!i")
 _LONG: Final = struct.Struct("!q")
 STAT: Final = struct.Struct("!qqqqiiiqiiq")
@@ -19,7 +20,7 @@ _OPEN_ACL: Final = _INT.pack(1) + _INT.pack(31) + _INT.pack(5) + b"world" + _INT
 
 
 class Reader:
-    """Over one message. Every member reads every field of every write, so the common methods share no helper.
+    """Over one message.
 
     Raises:
         RemoteProtocolError: the message is too short, or a string is invalid UTF-8.
@@ -40,23 +41,13 @@ class Reader:
         return self.position == len(self._data)
 
     def byte(self) -> int:
-        try:
-            number = self._data[self.position]
-        except IndexError:
-            raise self._too_short() from None
-        self.position += 1
-        return number
+        return self.fields(_BYTE)[0]
 
     def flag(self) -> bool:
         return self.byte() != 0
 
     def i32(self) -> int:
-        try:
-            number: int = _INT.unpack_from(self._data, self.position)[0]
-        except struct.error:
-            raise self._too_short() from None
-        self.position += 4
-        return number
+        return self.fields(_INT)[0]
 
     def i64(self) -> int:
         return self.fields(_LONG)[0]
@@ -71,14 +62,10 @@ class Reader:
         return numbers
 
     def buffer(self) -> bytes | None:
-        try:
-            (size,) = _INT.unpack_from(self._data, self.position)
-        except struct.error:
-            raise self._too_short() from None
-        start = self.position + 4
+        (size,) = self.fields(_INT)
         if size == -1:
-            self.position = start
             return None
+        start = self.position
         end = start + size
         if size < 0 or end > len(self._data):
             raise self._too_short()

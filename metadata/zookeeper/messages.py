@@ -106,12 +106,6 @@ _STEP_BYTES: Final = 8 * 1024
 _SHORT_BYTES: Final = 1024
 _WITH_LISTS: Final = frozenset({Kind.MULTI_READ, Kind.SET_WATCHES, Kind.SET_WATCHES_2})
 
-# Looking up a member of an enum takes as long as reading a field.
-_SET_DATA: Final = Kind.SET_DATA
-_DELETE: Final = Kind.DELETE
-_CREATE_TTL: Final = Kind.CREATE_TTL
-_CREATE_CONTAINER: Final = Kind.CREATE_CONTAINER
-
 
 @attrs.frozen
 class Connect:
@@ -297,17 +291,17 @@ def _watches(kind: Kind, path: str, number: int) -> Watches:
 def _create(kind: Kind, reader: RequestReader, *, in_multi: bool) -> tuple[Kind, Write]:
     """With the type that it counts as. That type makes a container or a TTL node; in a multi the flags choose it."""
     path, data, acl, mode = reader.path(), reader.buffer(), reader.acl(MAX_ACL_ENTRIES), reader.i32()
-    lifetime = reader.i64() if kind is _CREATE_TTL else 0
+    lifetime = reader.i64() if kind is Kind.CREATE_TTL else 0
     if in_multi and mode == _CONTAINER:
         kind = Kind.CREATE_CONTAINER
-    elif in_multi and kind is _CREATE_TTL:
+    elif in_multi and kind is Kind.CREATE_TTL:
         kind = kind if mode in _WITH_TTL else Kind.CREATE
     elif in_multi and mode not in _MODES_WITHOUT_TTL:
         raise RemoteProtocolError(f"{mode} are no flags of {kind.name}")
-    if kind is _CREATE_TTL:
+    if kind is Kind.CREATE_TTL:
         is_valid = mode in _WITH_TTL and 0 < lifetime <= MAX_TTL_MS
     else:
-        is_valid, lifetime = mode in _MODES_WITHOUT_TTL, CONTAINER if kind is _CREATE_CONTAINER else 0
+        is_valid, lifetime = mode in _MODES_WITHOUT_TTL, CONTAINER if kind is Kind.CREATE_CONTAINER else 0
     if not is_valid:
         return kind, InvalidCreate(path)
     is_ephemeral = not lifetime and bool(mode & _EPHEMERAL)
@@ -315,15 +309,17 @@ def _create(kind: Kind, reader: RequestReader, *, in_multi: bool) -> tuple[Kind,
 
 
 def _write(kind: Kind, reader: RequestReader) -> Write:
-    if kind is _SET_DATA:
-        return SetData(reader.text(), reader.buffer(), reader.i32())
-    if kind is _DELETE:
-        return Delete(reader.path(), reader.i32())
-    if kind in _CREATES:
-        return _create(kind, reader, in_multi=False)[1]
-    if kind is Kind.CHECK:
-        return Check(reader.path(), reader.i32())
-    return SetAcl(reader.text(), reader.acl(MAX_ACL_ENTRIES), reader.i32())
+    match kind:
+        case Kind.SET_DATA:
+            return SetData(reader.text(), reader.buffer(), reader.i32())
+        case Kind.DELETE:
+            return Delete(reader.path(), reader.i32())
+        case Kind.CHECK:
+            return Check(reader.path(), reader.i32())
+        case Kind.SET_ACL:
+            return SetAcl(reader.text(), reader.acl(MAX_ACL_ENTRIES), reader.i32())
+        case _:
+            return _create(kind, reader, in_multi=False)[1]
 
 
 def _paths(reader: Reader) -> Steps[list[str]]:

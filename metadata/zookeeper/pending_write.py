@@ -47,13 +47,6 @@ from quorate.metadata.zookeeper.znodes import (
 
 MAX_WRITE_ACL_BYTES: Final = 4 * 1024 * 1024
 """All ACLs of one write. With `auth` expanded, they may be far larger than the request."""
-_BELOW_QUOTA: Final = f"{QUOTA}/"
-
-# Looking up and combining the members of an enum is slow.
-_READ: Final = int(Permission.READ)
-_WRITE: Final = int(Permission.WRITE)
-_CREATE: Final = int(Permission.CREATE)
-_DELETE: Final = int(Permission.DELETE)
 
 
 @attrs.frozen
@@ -123,23 +116,25 @@ class PendingWrite:
         Raises:
             ZooKeeperError: the op is invalid. This object cannot be used any more.
         """
-        if type(op) is SetData:
-            return self._set_data(op)
-        if type(op) is Create:
-            return self._create(op)
-        if type(op) is Delete:
-            return self._delete(op.path, op.version)
-        if type(op) is Check:
-            return self._check(op.path, op.version)
-        if type(op) is SetAcl:
-            return self._set_acl(op.path, op.acl, op.version)
-        raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, op.path)  # It is an InvalidCreate.
+        match op:
+            case SetData():
+                return self._set_data(op)
+            case Create():
+                return self._create(op)
+            case Delete():
+                return self._delete(op.path, op.version)
+            case Check():
+                return self._check(op.path, op.version)
+            case SetAcl():
+                return self._set_acl(op.path, op.acl, op.version)
+            case InvalidCreate():
+                raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, op.path)
 
     def _set_data(self, op: SetData) -> DataSet:
         path = op.path
         data_bytes = len(op.data or b"")
         node = self._valid_node(path)
-        self._check_permission(node, _WRITE, path)
+        self._check_permission(node, Permission.WRITE, path)
         node.version = _next_version(node.version, op.version, path)
         self._check_growth(data_bytes > node.data_bytes, path)
         node.data_bytes = data_bytes
@@ -147,7 +142,7 @@ class PendingWrite:
 
     def _check(self, path: str, version: int) -> Checked:
         node = self._valid_node(path)
-        self._check_permission(node, _READ, path)
+        self._check_permission(node, Permission.READ, path)
         _next_version(node.version, version, path)
         return Checked(path)
 
@@ -164,11 +159,11 @@ class PendingWrite:
         path = op.path
         if "/" not in path or "\0" in path or (len(path) > MAX_PATH_NAMES and _is_too_long(path)):
             raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
-        if path.startswith(_BELOW_QUOTA):  # the znodes would set a quota that nothing enforces
+        if path.startswith(f"{QUOTA}/"):  # the znodes would set a quota that nothing enforces
             raise ZooKeeperError(ErrorCode.UNIMPLEMENTED, path)
-        acl = OPEN if op.acl is OPEN else self._expanded(op.acl, path)
+        acl = self._expanded(op.acl, path)
         parent = self._node(parent_of(path))
-        self._check_permission(parent, _CREATE, path)
+        self._check_permission(parent, Permission.CREATE, path)
         if op.sequential:
             path += f"{parent.creates:010d}"
         _check_path(path)
@@ -187,14 +182,12 @@ class PendingWrite:
         if "/" not in path or "\0" in path or path in UNDELETABLE:
             raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
         parent = self._node(parent_of(path))
-        self._check_permission(parent, _DELETE, path)
+        self._check_permission(parent, Permission.DELETE, path)
         node = self._node(path)
         _next_version(node.version, version, path)
         if node.children:
             raise ZooKeeperError(ErrorCode.NOT_EMPTY, path)
-        parent.children -= 1
-        node.exists = False
-        return Deleted(path)
+        return self.remove(path)
 
     def remove(self, path: str) -> Deleted:
         """Deletes an existing, childless znode for the server itself, whatever the ACLs say."""
@@ -258,7 +251,7 @@ class PendingWrite:
         _check_path(path)
         return self._node(path)
 
-    def _check_permission(self, node: PendingNode, permission: int, path: str) -> None:
+    def _check_permission(self, node: PendingNode, permission: Permission, path: str) -> None:
         self._acl_entries += len(node.acl)
         if node.acl is not OPEN and not permits(node.acl, permission, self._identities):
             raise ZooKeeperError(ErrorCode.NO_AUTH, path)

@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY, Acl
-from quorate.metadata.zookeeper.paths import CONFIG, QUOTA, RESERVED, ROOT, is_reserved, parent_of
+from quorate.metadata.zookeeper.paths import CONFIG, QUOTA, RESERVED, ROOT, is_reserved, name_of, parent_of
 from quorate.metadata.zookeeper.transactions import AclSet, Change, Created, DataSet, Deleted, Transaction
 from quorate.metadata.zookeeper.znodes import ErrorCode, Stat, Znode, ZooKeeperError
 
@@ -107,13 +107,12 @@ class ZnodeTree:
     def add(self, path: str, node: Node) -> None:
         """Inserts a znode without its children, and leaves the stats of its parent as they are."""
         if path != ROOT:
-            above, _, name = path.rpartition("/")
-            parent = self.nodes.get(above or ROOT)
+            parent = self.nodes.get(parent_of(path))
             if parent is None:
                 raise InvariantViolated(f"{path} has no parent: the tree is incomplete")
             if parent.children is None:
                 parent.children = {}
-            parent.children[name] = None
+            parent.children[name_of(path)] = None
         node.children = None
         self.nodes[path] = node
         self.size_bytes += _size_bytes(path, node)
@@ -145,19 +144,22 @@ class ZnodeTree:
         return list(self.node(path).children or ())
 
     def apply(self, change: Change, by: Transaction) -> None:
-        if type(change) is DataSet:
-            node = self._changing(change.path)
-            self.size_bytes += len(change.data or b"") - len(node.data or b"")
-            node.data, node.version = change.data, change.version
-            node.mzxid, node.mtime = by.zxid, by.time_ms
-        elif type(change) is Created:
-            self._create(change, by)
-        elif type(change) is Deleted:
-            self._delete(change.path, by.zxid)
-        elif type(change) is AclSet:
-            node = self._changing(change.path)
-            self.size_bytes += _acl_memory(change.acl) - _acl_memory(node.stored_acl)
-            node.stored_acl, node.aversion = change.acl, change.version
+        match change:
+            case DataSet():
+                node = self._changing(change.path)
+                self.size_bytes += len(change.data or b"") - len(node.data or b"")
+                node.data, node.version = change.data, change.version
+                node.mzxid, node.mtime = by.zxid, by.time_ms
+            case Created():
+                self._create(change, by)
+            case Deleted():
+                self._delete(change.path, by.zxid)
+            case AclSet():
+                node = self._changing(change.path)
+                self.size_bytes += _acl_memory(change.acl) - _acl_memory(node.stored_acl)
+                node.stored_acl, node.aversion = change.acl, change.version
+            case _:
+                pass
 
     def result_of(self, change: Change) -> Applied:
         """Returns what a client is told of the change that was applied last."""
@@ -182,15 +184,14 @@ class ZnodeTree:
         self.add(path, node)
 
     def _delete(self, path: str, zxid: int) -> None:
-        above, _, name = path.rpartition("/")
-        parent = self._changing(above or ROOT)
+        parent = self._changing(parent_of(path))
         node = self._changing(path)
         del self.nodes[path]
         self.size_bytes -= _size_bytes(path, node)
         self.with_lifetime.pop(path, None)
         parent.pzxid = zxid
         if parent.children is not None:
-            del parent.children[name]
+            parent.children.pop(name_of(path))
             parent.children = parent.children or None
         if node.owner:
             mine = self.owned[node.owner]
@@ -243,6 +244,4 @@ def all_znodes(tree: ZnodeTree) -> Iterator[Znode]:
 
 def signed_32(number: int) -> int:
     """Overflows like Java's int."""
-    if -0x8000_0000 <= number < 0x8000_0000:
-        return number
     return (number + 0x8000_0000) % 0x1_0000_0000 - 0x8000_0000

@@ -101,13 +101,14 @@ class WatchTable(Generic[W]):
 
     def may_fire(self, path: str, *, with_parent: bool) -> bool:
         """False: a change of this znode has no event. `with_parent`: it also changes its parent's children."""
-        children, data, persistent, recursive = self._tables.values()
-        if path in data or path in children or path in persistent:
-            return True
+        for table in self._tables.values():
+            if path in table:
+                return True
         if with_parent:
             parent = parent_of(path)
-            if parent in children or parent in persistent:
+            if parent in self._tables[WatchKind.CHILDREN] or parent in self._tables[WatchKind.PERSISTENT]:
                 return True
+        recursive = self._tables[WatchKind.RECURSIVE]
         return bool(recursive) and not recursive.keys().isdisjoint(_with_ancestors(path))
 
     def watchers_of(self, what: EventType, path: str) -> list[W]:

@@ -78,7 +78,7 @@ def _history(seed):
 @contextlib.contextmanager
 def _only_in_steps():
     with (
-        patch.object(Member, "_apply_at_once", lambda *_: False),
+        patch.object(Member, "_may_apply_at_once", lambda *_: False),
         patch.object(Serving, "_forward_single_writes", lambda *_: 0),
         patch.object(leader, "_decoded_at_once", lambda _: None),
     ):

@@ -59,7 +59,7 @@ class EnsembleLaws:
         self._marks = marks
 
     def on_entry(self, name: str, entry: Entry) -> None:
-        """A member applies it. No client has heard of it from that member yet."""
+        """A member is about to apply it."""
         transaction, reference = entry.transaction, self.reference
         self.on_apply(name, transaction.zxid)
         if transaction.zxid <= reference.last_zxid:

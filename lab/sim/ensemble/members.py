@@ -102,12 +102,10 @@ class SimMember(Member):
         work, self._paid_steps = changes + _STEP_WORK * max(0, steps - self._paid_steps), steps
         self._node.spend(work * self._node.options.work_ms)
 
-    def _apply_at_once(self, entry: Entry) -> bool:
-        is_applied = super()._apply_at_once(entry)
-        if is_applied:
-            self._laws.on_entry(self._node.name, entry)
-            self._spend(len(entry.transaction.changes))
-        return is_applied
+    def _apply_at_once(self, entry: Entry) -> None:
+        self._laws.on_entry(self._node.name, entry)
+        super()._apply_at_once(entry)
+        self._spend(len(entry.transaction.changes))
 
     def _apply(self, entry: Entry) -> Steps[None]:
         self._laws.on_entry(self._node.name, entry)
