@@ -145,7 +145,9 @@ class ServerState(Generic[W]):
         for change in changes:
             if not isinstance(change, _OF_ZNODES):
                 return False
-            if watches.total_bytes and watches.may_fire(change.path, with_parent=type(change) is not DataSet):
+            if not watches.total_bytes or type(change) not in _EVENT_TYPES:
+                continue
+            if watches.may_fire(change.path, with_parent=type(change) is not DataSet):
                 return False
         return True
 

@@ -19,6 +19,7 @@ from quorate.metadata.records import NoOpRecord, OpaqueRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import decode_opaque, encode_opaque, encode_payload
 from quorate.metadata.steps import finish
+from quorate.metadata.zookeeper.messages import Kind
 from quorate.metadata.zookeeper.transactions import Transaction
 from tests.ensemble.memory_rig import MemoryRig
 from tests.rigs import zookeeper_requests as requests
@@ -102,6 +103,35 @@ def test_ephemerals_acls_null_data_and_unrelated_watches_keep_a_write_short():
         replies = rig.client.ask(*writes, multi([delete("/a"), delete("/e")]))
 
     assert [reply.error for reply in replies] == [0] * 4
+
+
+def test_a_check_looks_up_no_watches():
+    rig = MemoryRig()
+    rig.client.ask(*[create("/a" * depth) for depth in range(1, 101)])
+    checks = [multi([kazoo.CheckVersion("/a" * 100, -1)] * 8)] * 32
+    unwatched = rig.most_calls_in_a_step(lambda: rig.client.send(*checks))
+
+    rig.client.ask(add_watch("/other", requests.RECURSIVE))
+
+    assert rig.most_calls_in_a_step(lambda: rig.client.send(*checks)) < 1.5 * unwatched
+
+
+def test_a_short_write_waits_for_the_end_of_a_long_read():
+    rig = MemoryRig(turn_requests=32)
+    reader = rig.connect()
+    rig.client.send(set_data("/", b"changed"))
+    (batch,) = rig.member.take_turn(rig.member.end.offset, 0)
+    reads = multi([kazoo.GetData("/", False)] * 2000)
+    reader.send(Raw(Kind.MULTI_READ, reads.serialize()))
+    rig.member.connections.serving.work()
+    assert rig.member.connections.serving.is_in_turn
+
+    rig.member.on_committed([batch], batch.end_offset)
+    rig.host.run()
+
+    (response,) = reader.link.take_messages()
+    assert len(response) > 2000
+    assert (response.count(b"changed"), rig.state.tree.get("/").data) == (0, b"changed")
 
 
 def test_many_short_writes_are_forwarded_validated_and_applied_in_bounded_steps():
