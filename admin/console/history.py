@@ -24,7 +24,7 @@ from quorate.metadata.image.transactions import TransactionReader
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.declare import REDACTED
 from quorate.metadata.records.redaction import without_secrets
-from quorate.metadata.server.snapshot_formats import in_format_1
+from quorate.metadata.server.snapshot_formats import in_small_batches
 
 _Run = Sequence[tuple[int, r.AnyRecord]]
 """Records with their offsets."""
@@ -116,7 +116,7 @@ class History:
     def load_snapshot(self, id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
         """Begins again at a snapshot."""
         image, quorum, time_ms = MetadataImage.EMPTY, Quorum(epoch=id.epoch), 0
-        for batch in in_format_1(batches):
+        for batch in in_small_batches(batches):
             delta = MetadataDelta(image)
             for record in batch.records():
                 if isinstance(record, r.SnapshotHeaderRecord):

@@ -20,7 +20,7 @@ from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
-from quorate.metadata.server.snapshot_formats import in_format_1
+from quorate.metadata.server.snapshot_formats import in_small_batches
 
 
 def exported(
@@ -44,7 +44,7 @@ def exported(
     files = LogFiles.at(directory)
     builder, count = TreeBuilder() if info.meta.format == ENSEMBLE_FORMAT else ImageBuilder(), 0
     if newest.offset:
-        for batch in in_format_1(files.snapshot_batches(newest)):
+        for batch in in_small_batches(files.snapshot_batches(newest)):
             for offset, record in enumerate(batch.records(), batch.base_offset):
                 count += 1
                 yield {

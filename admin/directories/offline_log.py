@@ -218,8 +218,8 @@ class LogFiles:
             read_meta(_FILES, self.directory, ENSEMBLE_FORMAT)
             raise belongs_to_ensemble("This file" if is_file else "This directory", self.path)
         if is_file and not self.is_kafka:
-            first = next((batch.records()[0] for batch in self.batches() if not batch.is_control), None)
-            if isinstance(first, OpaqueRecord):
+            first = next((batch for batch in self.batches() if not batch.is_control), None)
+            if first and not first.wraps_kafka_batch and isinstance(first.records()[0], OpaqueRecord):
                 raise belongs_to_ensemble("This file", self.path)
 
     def pieces(self, start: Offset = LOG_START.offset) -> Iterator[Piece | UnreadableTail]:

@@ -306,7 +306,9 @@ def _has_znodes(files: LogFiles, snapshot: OffsetAndEpoch) -> bool:
     for piece in itertools.chain(in_snapshot, _surviving_pieces(files, files.segments)):
         if isinstance(piece, Piece) and not piece.batch.is_control:
             with contextlib.suppress(MalformedRecord):
-                return isinstance(piece.batch.records()[0], OpaqueRecord)
+                return not piece.batch.wraps_kafka_batch and isinstance(
+                    piece.batch.records()[0], OpaqueRecord
+                )
     return False
 
 

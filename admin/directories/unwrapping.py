@@ -9,8 +9,7 @@ commits the first piece alone. Its peers have the whole batch, and can neither k
 
 import contextlib
 import pathlib
-from collections.abc import Iterable, Iterator
-from itertools import chain
+from collections.abc import Iterator
 
 import attrs
 
@@ -22,10 +21,10 @@ from quorate.metadata.raft.log.files import File, Files, failing_storage, write_
 from quorate.metadata.raft.log.layout import TEMPORARY_SUFFIX, pack_prefix, segment_base, snapshot_name
 from quorate.metadata.raft.log.recovery import RecoveryReport, recover, survey
 from quorate.metadata.raft.log.scan import Found, scan
-from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.batching import cut_if_too_large, sealed
 from quorate.metadata.records.codec import MalformedRecord
+from quorate.metadata.server.snapshot_formats import unwrapped
 
 
 @attrs.frozen(kw_only=True)
@@ -45,17 +44,18 @@ def find_wrapped(directory: pathlib.Path, log: RecoveryReport) -> Wrapped:
     files = LogFiles.at(directory)
     snapshots = []
     for snapshot_id in log.snapshots:
-        wrapped = [batch for batch in files.snapshot_batches(snapshot_id) if batch.wraps_kafka_batch]
-        for batch in wrapped:
-            _convert_or_refuse(batch, directory / snapshot_name(snapshot_id))
-        if wrapped:
+        if any(batch.wraps_kafka_batch for batch in files.snapshot_batches(snapshot_id)):
+            with _refusing_unknown_records(directory / snapshot_name(snapshot_id)):
+                for _ in unwrapped(files.snapshot_batches(snapshot_id)):
+                    pass
             snapshots.append(snapshot_id)
     covered = log.snapshots[-1].offset if log.snapshots else 0
     count = 0
     for batch in batches_between(files, log.start, log.end.offset):
         if batch.wraps_kafka_batch:
             count += 1
-            pieces = _convert_or_refuse(batch, directory)
+            with _refusing_unknown_records(directory):
+                pieces = _in_format_1(batch)
             if len(pieces) > 1 and batch.end_offset > covered:
                 raise _too_large(batch, directory)
     return Wrapped(log_batches=count, snapshots=tuple(snapshots))
@@ -77,16 +77,6 @@ def unwrap_log(files: Files, directory: pathlib.Path) -> None:
         if base is not None:
             with failing_storage("Converting the log", directory / name):
                 _unwrap_segment(files, directory / name, base)
-
-
-def unwrapped_snapshot(snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
-    """Yields a snapshot with the same header and records, all in batches of format 1."""
-    rest = iter(batches)
-    header = next(rest)
-    composer = SnapshotComposer(snapshot_id, wall_ms=header.append_time_ms)
-    yield composer.same_header(header)
-    yield from composer.data(chain.from_iterable(batch.records() for batch in rest if not batch.is_control))
-    yield composer.footer()
 
 
 def _unwrap_segment(files: Files, path: pathlib.Path, base: Offset) -> None:
@@ -123,9 +113,10 @@ def _in_format_1(batch: RecordBatch) -> list[RecordBatch]:
     )
 
 
-def _convert_or_refuse(batch: RecordBatch, where: pathlib.Path) -> list[RecordBatch]:
+@contextlib.contextmanager
+def _refusing_unknown_records(where: pathlib.Path) -> Iterator[None]:
     try:
-        return _in_format_1(batch)
+        yield
     except MalformedRecord as error:
         raise Refused(
             "Kafka's controllers have written a record that cannot be converted. Nothing was changed.",

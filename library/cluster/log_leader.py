@@ -15,7 +15,7 @@ from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.library.cluster.refusals import LeaderUnlisted, LogRefused, NotAuthorized
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import LOG_START, METADATA_TOPIC, METADATA_TOPIC_ID, Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.image.packed import PACKED_FORMAT, RECORDS_FORMAT
+from quorate.metadata.image.packed import RECORDS_FORMAT, WRAPPED_FORMAT
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.network.failures import CallFailed
@@ -141,7 +141,7 @@ class Leader:
             snapshot_id=id,
             position=position,
             max_bytes=MAX_BATCH_BYTES,
-            snapshot_format=RECORDS_FORMAT if self.is_kafka else PACKED_FORMAT,
+            snapshot_format=RECORDS_FORMAT if self.is_kafka else WRAPPED_FORMAT,
         )
         response = await self._send(request, kafka_topic={"name": METADATA_TOPIC})
         chunk = cast(raft.FetchSnapshotResponse, response_from_wire(response, ""))

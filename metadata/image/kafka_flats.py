@@ -156,7 +156,7 @@ def read_alike(model: FlatPartition, data: bytes, position: int, indexes: range)
     """Reads as many of these entries as have the shape of `model`, and returns them and the position after them.
 
     `model` is a result of `decode_flat`. The partitions of a topic mostly have one shape, and so their entries have one
-    size. Reading them together saves a third of a snapshot's conversion. An entry that is wrong is left unread, and so
+    size. Reading them together saves at least a tenth of replaying them. An entry that is wrong is left unread, and so
     may be those before it.
     """
     delta_bytes = indexes.start.bit_length() // 7 + 1  # seven bits in a byte, and one more for the sign

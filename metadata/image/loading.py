@@ -124,6 +124,7 @@ class SnapshotLoad:
                     self._take(batch)
                     yield
                 else:
+                    yield  # reading and hashing such a batch is a step of its own
                     yield from self._take_kafkas(batch, position)
             if self._packed is not None:
                 self._packed.finish()

@@ -47,6 +47,8 @@ from quorate.metadata.records.declare import MAX_STRING_BYTES
 
 RECORDS_FORMAT: Final = 1
 PACKED_FORMAT: Final = 3
+WRAPPED_FORMAT: Final = 4
+"""FetchSnapshot has this number for format 1 in Kafka's own batches, which is how a snapshot from Kafka is stored."""
 BLOCK_BYTES: Final = 120 * 1024
 """A block is larger only if it has a single row."""
 

@@ -17,7 +17,7 @@ import os
 import tempfile
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import IO, Any, Final, cast
 
@@ -27,7 +27,7 @@ import trio
 
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.image.packed import PACKED_FORMAT, RECORDS_FORMAT
+from quorate.metadata.image.packed import RECORDS_FORMAT, WRAPPED_FORMAT
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import raft
 from quorate.metadata.raft.core.holds import MAX_HELD
@@ -38,11 +38,13 @@ from quorate.metadata.raft.messages_codec import request_from_wire, response_to_
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
-from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
+from quorate.metadata.server.snapshot_formats import format_to_fetch, in_small_batches
 from quorate.metadata.slices import in_fair_slices
 
 _FILES: Final = MAX_HELD + 1
 """How many are cached, by last use: the newest one, and those that slow readers hold."""
+_WRITE_BYTES: Final = 1024 * 1024
+"""One step writes at most so much. A batch that Kafka has sealed has up to 8 MiB."""
 _RETRY_S: Final = 10.0
 """After a failure no conversion begins for this long: readers ask again without a backoff."""
 
@@ -187,8 +189,9 @@ class ConvertedSnapshots:
     def _write(self, snapshot_id: OffsetAndEpoch, file: IO[bytes]) -> Iterator[None]:
         for part in self._conversion(self._log.snapshot_records(snapshot_id)):
             self._space.require(len(part))
-            file.write(part)
-            yield
+            for position in range(0, len(part), _WRITE_BYTES):
+                file.write(part[position : position + _WRITE_BYTES])
+                yield
 
 
 class OlderReaderService:
@@ -199,6 +202,11 @@ class OlderReaderService:
         self._snapshots = ConvertedSnapshots(
             node.log, directory, node.space, _as_format_1, "an earlier release"
         )
+        self._format_of = lru_cache(_FILES)(self._read_format)
+        """Each chunk needs the format, and finding it may read 8 MiB."""
+
+    def _read_format(self, snapshot_id: OffsetAndEpoch) -> int:
+        return format_to_fetch(self._node.log.snapshot_records(snapshot_id))
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -206,10 +214,10 @@ class OlderReaderService:
 
     def handles(self, request: Any) -> bool:
         """Whether this class handles the request. `RaftService` handles all others, invalid ones included."""
-        if not isinstance(request, raft.FetchSnapshotRequest) or request.snapshot_format >= PACKED_FORMAT:
+        if not isinstance(request, raft.FetchSnapshotRequest) or request.snapshot_format >= WRAPPED_FORMAT:
             return False
         try:
-            stored = stored_format(self._node.log.snapshot_records(_asked(request).snapshot_id))
+            stored = self._format_of(_asked(request).snapshot_id)
         except (RequestRejected, SnapshotNotFound):
             return False
         return stored > max(request.snapshot_format, RECORDS_FORMAT)
@@ -226,7 +234,7 @@ def _asked(request: raft.FetchSnapshotRequest) -> FetchSnapshotRequest:
 
 
 def _as_format_1(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
-    return (batch.data for batch in in_format_1(batches))
+    return (batch.data for batch in in_small_batches(batches))
 
 
 def _deliver(request: _ChunkRequest, converted: _Converted) -> None:

@@ -1,4 +1,4 @@
-"""Converts a snapshot in format 2 or 3 to format 1, batch by batch and without an image (pure; see `image.packed`)."""
+"""Converts a snapshot to format 1, batch by batch and without an image (pure; see `image.packed`)."""
 
 from collections.abc import Iterable, Iterator
 from itertools import chain, groupby, islice
@@ -7,8 +7,8 @@ from typing import cast
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch, uuid_from_bytes
 from quorate.metadata.image.layout import FlatPartition
 from quorate.metadata.image.loading import PackedReader, format_of
-from quorate.metadata.image.packed import RECORDS_FORMAT, Block
-from quorate.metadata.image.runs import Run, encode_run
+from quorate.metadata.image.packed import RECORDS_FORMAT, WRAPPED_FORMAT, Block
+from quorate.metadata.image.runs import Run, encode_run, read_kafka_entries
 from quorate.metadata.image.writer import snapshot_runs
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import AnyRecord, FeatureLevelRecord, SnapshotHeaderRecord, TopicRecord
@@ -20,6 +20,49 @@ from quorate.metadata.records.features import LOWEST_METADATA_VERSION, METADATA_
 def stored_format(batches: Iterable[RecordBatch]) -> int:
     """The format of a snapshot. It reads the first two batches."""
     return next(map(format_of, islice(batches, 1, 2)), RECORDS_FORMAT)
+
+
+def format_to_fetch(batches: Iterable[RecordBatch]) -> int:
+    """The format that a reader must know to get this snapshot as it is. It reads the first two batches."""
+    first = [*islice(batches, 2)]
+    return WRAPPED_FORMAT if any(batch.wraps_kafka_batch for batch in first) else stored_format(first)
+
+
+def in_small_batches(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
+    """As `in_format_1`, but it also converts Kafka's batches, which have up to 8 MiB. Every release reads that."""
+    rest = iter(batches)
+    first = [*islice(rest, 2)]
+    convert = unwrapped if format_to_fetch(first) == WRAPPED_FORMAT else in_format_1
+    yield from convert(chain(first, rest))
+
+
+def unwrapped(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
+    """Yields a complete snapshot in format 1 without Kafka's batches. Each batch takes a short step.
+
+    Raises:
+        MalformedRecord: a record cannot be read.
+    """
+    rest = iter(batches)
+    header = next(rest)
+    composer = _composer_for(header)
+    yield composer.same_header(header)
+    records = chain.from_iterable(_read_lazily(batch) for batch in rest if not batch.is_control)
+    yield from composer.data(encode_run(one) if isinstance(one, Run) else one for one in records)
+    yield composer.footer()
+
+
+def _read_lazily(batch: RecordBatch) -> Iterable[AnyRecord | Run]:
+    if batch.kafka_entries_at is None:
+        return batch.records()
+    return read_kafka_entries(batch.data, batch.kafka_entries_at, range(batch.record_count))
+
+
+def _composer_for(first: RecordBatch) -> SnapshotComposer:
+    header = first.records()[0]
+    if not isinstance(header, SnapshotHeaderRecord):
+        raise MalformedRecord("the snapshot does not begin with a header")
+    end = OffsetAndEpoch(Offset(header.end_offset), Epoch(first.epoch))
+    return SnapshotComposer(end, wall_ms=first.append_time_ms)
 
 
 def in_format_1(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
@@ -35,14 +78,8 @@ def in_format_1(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
     if stored_format(first) == RECORDS_FORMAT:
         yield from chain(first, rest)
         return
-    header = first[0].records()[0]
-    if not isinstance(header, SnapshotHeaderRecord):
-        raise MalformedRecord("the snapshot does not begin with a header")
-    end = OffsetAndEpoch(Offset(header.end_offset), Epoch(first[0].epoch))
-    composer, content = (
-        SnapshotComposer(end, wall_ms=first[0].append_time_ms),
-        PackedContent(stored_format(first)),
-    )
+    composer = _composer_for(first[0])
+    content = PackedContent(stored_format(first))
     yield composer.same_header(first[0])
     records = content.read(chain(first[1:], rest))
     yield from composer.data(encode_run(one) if isinstance(one, Run) else one for one in records)

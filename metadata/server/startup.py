@@ -21,7 +21,7 @@ from quorate.metadata.errors import LogSetBack
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Endpoint, ReplicaKey, quorum_name, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
-from quorate.metadata.image.packed import PACKED_FORMAT
+from quorate.metadata.image.packed import WRAPPED_FORMAT
 from quorate.metadata.network.accepting import connection_budget
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.background import first_error
@@ -286,7 +286,7 @@ def _quorum_config(
         fetch_max_wait_ms=fetch_max_wait_ms(config.fetch_timeout_ms, config.request_timeout_ms),
         fetch_max_bytes=config.fetch_max_bytes,
         snapshot_max_bytes=config.fetch_snapshot_max_bytes,
-        snapshot_format=PACKED_FORMAT,
+        snapshot_format=WRAPPED_FORMAT,
     )
 
 

@@ -23,7 +23,7 @@ from quorate.admin.directories.offline_log import (
     described_either,
     refuse_kafka_directory,
 )
-from quorate.admin.directories.unwrapping import Wrapped, find_wrapped, unwrap_log, unwrapped_snapshot
+from quorate.admin.directories.unwrapping import Wrapped, find_wrapped, unwrap_log
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.wording import plural
 from quorate.metadata.ids import OffsetAndEpoch
@@ -33,7 +33,7 @@ from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter, SnapshotReader
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
+from quorate.metadata.server.snapshot_formats import in_format_1, stored_format, unwrapped
 from quorate.metadata.server.voter_kinds import registered_as_kafkas
 
 
@@ -128,7 +128,7 @@ def _convert(
     converted = []
     for snapshot_id in snapshots:
         if snapshot_id in wrapped.snapshots:
-            batches = unwrapped_snapshot(snapshot_id, reader.batches(snapshot_id))
+            batches = unwrapped(reader.batches(snapshot_id))
         elif stored_format(reader.batches(snapshot_id)) != RECORDS_FORMAT:
             batches = in_format_1(reader.batches(snapshot_id))
         else:

@@ -186,7 +186,7 @@ def test_few_partitions_of_a_large_topic_reach_the_general_decoder(monkeypatch):
     ids=["partitions", "out of order", "other records", "large records"],
 )
 def test_a_large_batch_takes_many_steps(records):
-    assert len([*SnapshotLoad(ID).steps(in_batches([TOPIC, *records()]))]) >= 5
+    assert len([*SnapshotLoad(ID).steps(in_batches([TOPIC, *records()]))]) >= 6
 
 
 @pytest.mark.parametrize("bound", ["_MAX_SHAPES", "_MAX_PATTERNS", "_MAX_LAYOUTS_OF_A_SIZE"])

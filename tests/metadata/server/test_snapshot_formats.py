@@ -26,9 +26,12 @@ from quorate.metadata.records import (
     RegisterBrokerRecord,
     RegisterControllerRecord,
 )
+from quorate.metadata.records.batch import decode_batches
 from quorate.metadata.records.features import LIGHTWEIGHT, UNREGISTERED
 from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS, nodes_without_packed_format
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_controllers.snapshots import SnapshotFromKafka
 from quorate.metadata.server.snapshot_formats import stored_format
 from tests.compatibility.releases import RELEASES, archive, since
 from tests.completeness.sample_log import ADDITIONS
@@ -173,12 +176,12 @@ def test_a_node_switches_the_format_in_both_directions_and_logs_it_once():
     assert notes == [old, "writes snapshots in format 3: no voter or registered node needs an older one", old]
 
 
-def service_with(records, directory):
+def service_with(batches, directory):
     node = Node(CoreRig())
     node.log = MemoryLog()
     node.space = FreeSpace(node.log.free_bytes, 0)
     writer = node.log.new_snapshot(ID)
-    for batch in snapshot(records):
+    for batch in batches:
         writer.append(batch)
     writer.finish()
     return node, OlderReaderService(node, directory)
@@ -204,12 +207,34 @@ def asking(**changes):
 def test_a_snapshot_is_converted_only_for_readers_of_an_earlier_format(
     tmp_path, records_of, changes, converted
 ):
-    _, service = service_with(records_of(SMALL), tmp_path)
+    _, service = service_with(snapshot(records_of(SMALL)), tmp_path)
     assert service.handles(asking(**changes).call.request) == converted
 
 
-async def test_an_older_reader_fetches_the_bytes_of_format_1(tmp_path):
-    node, service = service_with(packed_snapshot_records(SMALL), tmp_path)
+def fetched_from_kafka(records):
+    kafkas = b"".join(snapshot_in_kafkas_form(snapshot(records)))
+    return [*decode_batches(SnapshotFromKafka(ID).convert(kafkas))]
+
+
+@pytest.mark.parametrize("asked", [1, 2, 3, 4])
+def test_kafkas_batches_are_converted_for_every_earlier_release(tmp_path, asked):
+    _, service = service_with(fetched_from_kafka(snapshot_records(SMALL)), tmp_path)
+    assert service.handles(asking(snapshot_format=asked).call.request) == (asked < 4)
+
+
+async def test_an_older_reader_fetches_kafkas_records_without_kafkas_batches(tmp_path):
+    stored = fetched_from_kafka(snapshot_records(SMALL))
+    log = MemoryLog()
+
+    log.write_snapshot_chunk(ID, 0, await fetch_as_older_reader(stored, tmp_path))
+
+    log.install_snapshot(ID)
+    assert not any(batch.wraps_kafka_batch for batch in log.snapshot_records(ID))
+    assert in_kafkas_form(log.snapshot_records(ID)) == in_kafkas_form(stored)
+
+
+async def fetch_as_older_reader(batches, directory):
+    node, service = service_with(batches, directory)
     fetched, size = b"", 1
     async with trio.open_nursery() as nursery:
         nursery.start_soon(service.run)
@@ -223,5 +248,10 @@ async def test_an_older_reader_fetches_the_bytes_of_format_1(tmp_path):
             assert part.position == len(fetched)
             fetched, size = fetched + part.unaligned_records, part.size
         nursery.cancel_scope.cancel()
+    return fetched
+
+
+async def test_an_older_reader_fetches_the_bytes_of_format_1(tmp_path):
+    fetched = await fetch_as_older_reader(snapshot(packed_snapshot_records(SMALL)), tmp_path)
 
     assert fetched == b"".join(batch.data for batch in snapshot(snapshot_records(SMALL)))

@@ -11,8 +11,8 @@ from quorate.metadata.raft.fetched_snapshot import FetchedSnapshot
 from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records import kafka_records
-from quorate.metadata.records.batch import CorruptBatch, decode_batches
-from quorate.metadata.records.kafka_format import read_batches, seal_entries
+from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, decode_batches
+from quorate.metadata.records.kafka_format import HEADER_BYTES, read_batches, seal_entries
 from quorate.metadata.records.kafka_records import encode_entries
 from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
 from quorate.metadata.server.kafka_controllers.snapshots import choose_converter
@@ -115,3 +115,11 @@ def test_a_batch_with_another_count_than_its_entries_is_not_replayed(more):
 
     with pytest.raises(CannotReplay):
         image_of(log)
+
+
+def test_kafkas_largest_batch_is_stored_and_served():
+    largest = seal_entries(DATA, DATA.record_count, bytes(MAX_BATCH_BYTES - HEADER_BYTES))
+
+    log = installed(HEADER.data + largest + FOOTER.data, chunk_bytes=2**20)
+
+    assert largest in snapshot_in_kafkas_form(log.snapshot_records(ID))
