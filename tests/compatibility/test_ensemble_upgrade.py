@@ -1,7 +1,8 @@
-"""A rolling upgrade of an ensemble from release 7ec3180, with real processes of both. It needs the git history."""
+"""A rolling upgrade of an ensemble from an earlier release, with real processes of both. It needs the git history."""
 
 import contextlib
 import pathlib
+import subprocess
 from collections.abc import Iterator, Mapping
 
 import pytest
@@ -9,7 +10,7 @@ from kazoo.client import KazooClient, KazooState
 from kazoo.exceptions import ConnectionLoss, MarshallingError, NodeExistsError
 
 from quorate.ensemble.records import FORMAT_1_BYTES
-from tests.compatibility.releases import check_out, member_command
+from tests.compatibility.releases import check_out, command_of, member_command
 from tests.e2e.conftest import needs
 from tests.e2e.ensemble_clients.members import Members
 from tests.e2e.ensemble_clients.writer import Writer
@@ -56,15 +57,21 @@ class Upgrading(Members):
 
 
 @pytest.fixture
-def members(tmp_path: pathlib.Path) -> Iterator[Upgrading]:
+def members(tmp_path: pathlib.Path, release: str) -> Iterator[Upgrading]:
     needs("git")
-    source = check_out("7ec3180", tmp_path / "source")
+    source = check_out(release, tmp_path / "source")
+    verbose = ["env", "PYTHONVERBOSE=1", *command_of(source, "zookeeper", "start", "--help")]
+    imports = subprocess.run(verbose, capture_output=True, text=True, check=True).stderr
+    assert f"{source}/quorate/admin/" in imports, "not the release"
 
     def command(config: pathlib.Path, _properties: Mapping[str, object]) -> list[str]:
         return member_command(source, config)
 
     with zookeeper_servers.ensemble(tmp_path, command, lambda _: KEYS) as started:
-        assert all("a request has at most 1 MiB" in one.log.read_text() for one in started), "not the release"
+        if release == "0.2.0":
+            assert all("a request has at most 1 MiB" in one.log.read_text() for one in started), (
+                "not the release"
+            )
         yield Upgrading(started, source)
 
 
@@ -81,6 +88,7 @@ def session(members: Members, states: list[str]) -> Iterator[KazooClient]:
         zk.close()
 
 
+@pytest.mark.parametrize("release", ["0.2.0", "0.4.0"])
 def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> None:
     states: list[str] = []
     with (
@@ -120,6 +128,7 @@ def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> N
     assert all(trees[0][f"/write-{one}"][0] == (b"%d" % one).hex() for one in range(writer.acknowledged))
 
 
+@pytest.mark.parametrize("release", ["0.2.0"])
 def test_large_writes_wait_for_the_members_that_they_need(members: Upgrading) -> None:
     old = members.leader()
     first, second = (one for one in members.all if one is not old)
