@@ -77,7 +77,9 @@ async def write_snapshot(rig: NodeRig):
     with in_real_time():
         while snapshot_id not in rig.core.log.snapshots:
             rig.node.request_turn()
-            await rig.pass_ms(20)
+            # The clock stands while a thread finishes the snapshot. Otherwise a slow thread would outlast the offer.
+            is_in_thread = trio.to_thread.current_default_thread_limiter().borrowed_tokens > 0
+            await rig.pass_ms(0 if is_in_thread else 20)
     return snapshot_id
 
 
