@@ -39,7 +39,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: quorate:0.5.0
+              image: quorate:0.6.0
               args:
                 - snapshot
                 - rotate

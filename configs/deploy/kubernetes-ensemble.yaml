@@ -129,7 +129,7 @@ spec:
           labelSelector: *pods
       initContainers:
         - name: myid
-          image: &image quorate:0.5.0
+          image: &image quorate:0.6.0
           command: [sh, /etc/quorate/myid.sh]
           env: &env
             - name: POD_INDEX

@@ -18,7 +18,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: recovery
-      image: quorate:0.5.0
+      image: quorate:0.6.0
       command: [sleep, infinity]
       workingDir: /copies
       env:

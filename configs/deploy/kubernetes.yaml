@@ -127,7 +127,7 @@ spec:
           labelSelector: *pods
       initContainers:
         - name: format
-          image: &image quorate:0.5.0
+          image: &image quorate:0.6.0
           command: [sh, /etc/quorate/format.sh]
           env: &env
             - name: NAMESPACE
