@@ -40,6 +40,8 @@ RELEASES: Final[Mapping[str, Release]] = {
     "2ff1c58": Release("0.3.0"),
     "0.4.0": Release("0.4.0", needs_conversion=False),
     "4263cba": Release("0.4.0", needs_conversion=False),
+    "0.5.0": Release("0.5.0", needs_conversion=False),
+    "57de777": Release("0.5.0", needs_conversion=False),
 }
 
 

@@ -15,6 +15,7 @@ COMMITS: Final = {
     "0.2.0": "7ec3180",
     "0.3.0": "2ff1c58",
     "0.4.0": "4263cba",
+    "0.5.0": "57de777",
 }
 """Oldest first. Two releases had the number 0.1.0."""
 RELEASES: Final = tuple(COMMITS)

@@ -88,7 +88,7 @@ def session(members: Members, states: list[str]) -> Iterator[KazooClient]:
         zk.close()
 
 
-@pytest.mark.parametrize("release", ["0.2.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["0.2.0", "0.4.0", "0.5.0"])
 def test_upgrade_and_way_back_lose_no_write_and_no_lock(members: Upgrading) -> None:
     states: list[str] = []
     with (
