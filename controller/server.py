@@ -62,9 +62,6 @@ if TYPE_CHECKING:
 _HEARTBEAT_TIMEOUT_MS: Final = 1_000
 """Half a heartbeat interval: a later response would overlap with the next heartbeat (as in Kafka)."""
 
-_ALLOWED_ON_FULL_DISK: Final = (brokers.BrokerHeartbeatRequest, brokers.ControllerRegistrationRequest)
-"""Accepted on a full disk too: a rejection would fence healthy brokers and save almost no space."""
-
 _ONLY_FOR_ACTIVE: Final = frozenset(
     {
         brokers.BrokerRegistrationRequest,
@@ -307,13 +304,6 @@ class ControllerServer:
     # ---- writes --------------------------------------------------------------------------------------
 
     def _to_active_controller(self, call: Call) -> None:
-        if self._is_disk_full() and not isinstance(call.request, _ALLOWED_ON_FULL_DISK):
-            call.reject(
-                ErrorCode.kafka_storage_error,
-                f"the disk of controller {self._node.id} is almost full, so the request was rejected and nothing "
-                "was changed. Free some space there, or try again: another controller takes over if one has space",
-            )
-            return
         if self._node.is_stalled:
             call.reject(ErrorCode.not_controller, "The disk of this controller has stalled; ask another one.")
             return
@@ -336,11 +326,6 @@ class ControllerServer:
             elements=call.elements,
         )
         self._machine.submit(pending)
-
-    def _is_disk_full(self) -> bool:
-        """Whether to reject writes because the disk is almost full. If another controller leads the response is
-        NOT_CONTROLLER, so that the client retries there: with an error about this disk it would retry here for ever."""
-        return self._node.disk_low and self._node.leader.leader_id in (None, self._node.id)
 
     # ---- reads ---------------------------------------------------------------------------------------
 

@@ -6,7 +6,7 @@ publications to the followers of the committed image, a resignation to the node,
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
-from typing import Protocol
+from typing import Final, Protocol
 
 import structlog
 
@@ -24,6 +24,7 @@ from quorate.controller.engine.events import (
     Turn,
 )
 from quorate.controller.engine.long_request import LongRequest
+from quorate.controller.engine.low_disk import low_disk_rejection
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.controller.mixed.voter_admission import VoterAdmission
 from quorate.controller.unclean_elections import UncleanElectionLog
@@ -43,6 +44,8 @@ from quorate.metadata.server.voter_kinds import Fetchers
 
 _log = structlog.get_logger("controller")
 
+_DRAIN_POLL_MS: Final = 50
+
 
 class Node(Protocol):
     """The part of a `Replica` that a controller uses."""
@@ -58,6 +61,15 @@ class Node(Protocol):
 
     @property
     def leads(self) -> bool: ...
+
+    @property
+    def id(self) -> int: ...
+
+    @property
+    def disk_low(self) -> bool: ...
+
+    @property
+    def is_draining(self) -> bool: ...
 
     @property
     def replay_problem(self) -> str | None: ...
@@ -153,6 +165,11 @@ class ControllerMachine(ImageMachine):
 
     def submit(self, pending: PendingRequest) -> None:
         """Submits a request to the active controller; its token is the call that gets the response."""
+        if self.node.disk_low and self.active.active_epoch is not None:
+            rejection = low_disk_rejection(pending.request, self.node.id)
+            if rejection is not None:
+                pending.token.respond(pending.reject(rejection).response)
+                return
         self._step(Submitted(pending), self.node.now_ms())
         self.node.request_turn()
 
@@ -193,9 +210,13 @@ class ControllerMachine(ImageMachine):
         self._on_change()
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
+        if self.node.is_draining:
+            return ()  # a voter with more disk space is catching up, in order to take over
         return self._step(Turn(log_end, self._wall_ms(), self.node.voters, self.fetchers), now_ms).append
 
     def next_deadline(self) -> int | None:
+        if self.node.is_draining:
+            return self.node.now_ms() + _DRAIN_POLL_MS
         return self.active.next_deadline()
 
     def complete_image(self) -> MetadataImage | None:

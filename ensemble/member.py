@@ -36,8 +36,7 @@ from quorate.metadata.steps import Steps, finish
 from quorate.metadata.zookeeper.messages import Connect
 from quorate.metadata.zookeeper.state import ServerState
 
-REPLICA_LIMITS: Final = ReplicaLimits(records_at_once=0, last_free_bytes=32 * 1024 * 1024)
-"""A member uses its disk almost to the end: equal disks fill together, and only a working ensemble can delete."""
+REPLICA_LIMITS: Final = ReplicaLimits(records_at_once=0)
 
 _RECORDS_PER_STEP: Final = 32
 _SHORT_RECORD_BYTES: Final = 2048

@@ -198,7 +198,7 @@ class PeerService:
     def _describe_quorum(self, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
         """Returns a controller's response, with the problems and warnings that only an ensemble can have."""
         response = self._quorum.describe_quorum(request)
-        remarks = [*response.remarks.splitlines(), *self._findings.problems, *self._low_disk()]
+        remarks = [*response.remarks.splitlines(), *self._findings.problems]
         if self._member.why_cut_off is not None:
             remarks.append(f"member {self._config.member_id} accepts no clients: {self._member.why_cut_off}")
         warnings = [*response.warnings.splitlines(), *self._findings.warnings, *self._missing_votes()]
@@ -216,16 +216,6 @@ class PeerService:
         text = (
             f"The voters include only {len(listed) - len(missing)} of the {len(listed)} listed participants, so writes "
             f"reach fewer disks than the server lines say. Without a vote: member {', '.join(map(str, missing))}."
-        )
-        return [text]
-
-    def _low_disk(self) -> list[str]:
-        """Returns a remark if this member's disk is nearly full."""
-        if not self._node.disk_low:
-            return []
-        text = (
-            f"The disk of member {self._config.member_id} is below quorate.free.space.floor.bytes. While it leads, "
-            "the tree may only shrink. Free some space there."
         )
         return [text]
 

@@ -187,6 +187,8 @@ class QuorumView:
         if total == 0:
             return []
         outcome = "a leader should be elected soon" if votes >= self._needed else "there is no majority"
+        if votes >= self._needed and self.remarks:
+            outcome = "that is a majority, but the nodes report other problems"
         if self._has_lost_majority:
             outcome = "no leader can be elected"
         counted = "can vote" if any(one.no_vote for one in self.voters) else "are reachable"

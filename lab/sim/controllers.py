@@ -27,7 +27,6 @@ from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers, envelope
-from quorate.metadata.protocol.error_responses import error_response
 from quorate.metadata.protocol.table import has_error, timeout_of
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.records.batch import RecordBatch
@@ -163,9 +162,6 @@ class SimController(ControllerMachine):
 
     def _submit(self, request: Any, respond: Respond, connected: Connected) -> None:
         is_heartbeat = isinstance(request, brokers.BrokerHeartbeatRequest)
-        if self._node.replica.disk_low and not is_heartbeat:
-            respond(error_response(request, ErrorCode.kafka_storage_error, "no room"))
-            return
         timeout_ms = HEARTBEAT_TIMEOUT_MS if is_heartbeat else timeout_of(request) or TIMEOUT_MS
         deadline_ms = self._node.clock_ms + timeout_ms
         pending = PendingRequest(

@@ -238,7 +238,7 @@ class Nemesis:
     def space(self) -> None:
         node = self._pick([one for one in self._up() if not one.paused])
         if node is not None:
-            node.set_disk_low(is_low=not node.replica.disk_low)
+            node.set_disk_low(is_low=not node.replica.disk_low, is_full=node.clock_ms % 2 == 0)
 
     def wipe(self) -> None:
         expendable = self._expendable()

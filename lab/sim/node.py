@@ -321,9 +321,10 @@ class SimNode:
     def confirm_read(self, done: Callable[[bool], None]) -> None:
         self.when_running(partial(self.replica.confirm_read, done))
 
-    def set_disk_low(self, *, is_low: bool) -> None:
-        """Takes the free space below the floor, or gives it back."""
-        self.disk.log.room = FLOOR_BYTES * 3 // 4 if is_low else 100 * FLOOR_BYTES
+    def set_disk_low(self, *, is_low: bool, is_full: bool = False) -> None:
+        """Takes the free space below the floor, or gives it back. With `is_full`, it goes below the reserve too."""
+        low_bytes = FLOOR_BYTES // 8 if is_full else FLOOR_BYTES * 3 // 4
+        self.disk.log.room = low_bytes if is_low else 100 * FLOOR_BYTES
         if self.up:
             self.when_running(self.replica.check_space)
 

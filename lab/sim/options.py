@@ -10,7 +10,6 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.ensemble.member import REPLICA_LIMITS
 from quorate.metadata.raft.limits import ReplicaLimits
 from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit
 
@@ -178,7 +177,6 @@ class WorldOptions:
             bytes_per_read=self.bytes_per_read,
             records_at_once=self.records_at_once,
             far_behind_records=self.far_behind_records,
-            last_free_bytes=REPLICA_LIMITS.last_free_bytes if self.zookeeper_clients else None,
             snapshot_batch=BatchLimit(self.snapshot_batch_records, self.snapshot_batch_bytes),
         )
         return attrs.evolve(limits, events_ms=0, apply_ms=0, reads_ms=0) if self.small_slices else limits

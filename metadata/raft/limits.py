@@ -25,8 +25,6 @@ class ReplicaLimits:
     """Replaying this many takes longer than an election (`core.takeover`)."""
     suspended_inbox: int = 1_000
     """A suspended replica drops the requests beyond this many: their senders have timed out long ago."""
-    last_free_bytes: int | None = None
-    """Below its free-space floor a replica goes on until so much is left, or a quarter of the floor. None: it stops."""
     observer_outlives_replay: bool = False
     """Whether an observer that meets a record which it cannot replay goes on copying the log. Otherwise it ends."""
     snapshot_batch: BatchLimit = SNAPSHOT_BATCH

@@ -4,7 +4,7 @@ import uuid
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterator
-from typing import Final, Protocol
+from typing import Protocol
 
 import attrs
 
@@ -56,8 +56,6 @@ from quorate.metadata.raft.status.readiness import is_left_behind, readiness_che
 Respond = Callable[[Response | None], None]
 """Takes the response to a received request; None: the request has another cluster id."""
 Steps = Iterator[Callable[[], None] | SnapshotInstalled]
-_FREEING_MS: Final = 500
-"""A node below its floor goes on for this long, if the files that it is deleting may be enough."""
 
 
 class Replica(ABC):
@@ -94,14 +92,7 @@ class Replica(ABC):
         self._limits = limits = limits or ReplicaLimits()
         self._retention_limits = retention_limits or RetentionLimits()
         self.space = FreeSpace(log.free_bytes, free_space_floor_bytes)
-        self._last_space = self.space
-        """Below it the core neither fetches nor stands for election."""
-        if limits.last_free_bytes is not None:
-            last_bytes = min(limits.last_free_bytes, free_space_floor_bytes // 4)
-            self._last_space = FreeSpace(lambda: self.space.free_bytes or 0, last_bytes)
         self._reported_space = SpaceChanged(low=False)
-        self._stops_at_ms: int | None = None
-        """When the core learns of the present shortage of space."""
         self.snapshots = Snapshotter(core, log, schedule, self.space, limits.snapshot_batch)
         self._applier = Applier(
             core, log, machine, schedule, limits, self.now_ms, on_loaded_slice=self.on_loaded_slice
@@ -456,7 +447,7 @@ class Replica(ABC):
     @property
     def is_draining(self) -> bool:
         """Tells whether writes should wait, because this leader is about to hand over."""
-        return is_draining(self._core, self.now_ms())
+        return self._core.short_of_space and is_draining(self._core, self.now_ms())
 
     @property
     def is_left_behind(self) -> bool:
@@ -572,35 +563,28 @@ class Replica(ABC):
             self.submit(RetentionReached(oldest))
 
     def check_space(self) -> None:
-        """Tells the core when the free space crosses its floor. The subclass calls it every second."""
-        space, last = self.space, self._last_space
-        space.check()
-        if last is not space:
-            last.check()
+        """Tells the core when the free space crosses a threshold. The subclass calls it every second."""
+        space = self.space
+        free_bytes = space.check()
         self.snapshots.schedule.is_short_of_space = space.is_low
-        reserve = retention.reserve(self.log.use(), self._retention_limits) if space.is_low else None
-        if not last.is_low:
-            self._stops_at_ms = None
-        elif self._stops_at_ms is None:
-            may_suffice = (
-                reserve is not None and (space.free_bytes or 0) + reserve.byte_count >= last.floor_bytes
-            )
-            self._stops_at_ms = self.now_ms() + (_FREEING_MS if may_suffice else 0)
-        if self._stops_at_ms is not None and self.now_ms() < self._stops_at_ms:
-            last.is_low = False  # the node has not stopped, so it needs no margin to resume
-        found = SpaceChanged(low=last.is_low, short=space.is_low)
+        replaced = retention.reserve(self.log.use(), self._retention_limits) if space.is_low else None
+        for threshold in (space.floor, space.reserve):
+            threshold.update(free_bytes, 0 if replaced is None else replaced.byte_count, self.now_ms())
+        found = SpaceChanged(low=space.reserve.is_crossed, short=space.floor.is_crossed)
         if found != self._reported_space:
             self._report_space(found)
             self._reported_space = found
             self.submit(found)
-        if reserve is not None:  # this comes last, because each deletion calls this method again
-            self.submit(RetentionReached(reserve.replaced_by))
+        if replaced is not None:  # this comes last, because each deletion calls this method again
+            self.submit(RetentionReached(replaced.replaced_by))
 
     def _report_space(self, found: SpaceChanged) -> None:
         if found.low:
-            text = "the disk is almost full: this node rejects writes and does not stand for election"
+            text = "the disk is almost full: this node stops fetching and does not stand for election"
         elif found.short:
-            text = "the disk is below its free-space floor: while this node leads, its state may only shrink"
+            text = (
+                "the disk is below its free-space floor: as the leader, this node rejects most client writes"
+            )
         else:
             if not self._reported_space.low:  # otherwise the core says it
                 self.note("is above its free-space floor again")
@@ -608,7 +592,7 @@ class Replica(ABC):
         self.report_error(
             text,
             free_bytes=self.space.free_bytes,
-            floor_bytes=self.space.floor_bytes,
+            floor_bytes=self.space.floor.min_bytes,
             what_to_do="free space; on a small volume, lower quorate.free.space.floor.bytes",
         )
 

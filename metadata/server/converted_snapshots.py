@@ -188,7 +188,7 @@ class ConvertedSnapshots:
 
     def _write(self, snapshot_id: OffsetAndEpoch, file: IO[bytes]) -> Iterator[None]:
         for part in self._conversion(self._log.snapshot_records(snapshot_id)):
-            self._space.require(len(part))
+            self._space.require(len(part), is_urgent=True)
             for position in range(0, len(part), _WRITE_BYTES):
                 file.write(part[position : position + _WRITE_BYTES])
                 yield

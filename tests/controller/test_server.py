@@ -406,32 +406,6 @@ def test_a_different_fetch_response_is_encoded_again(
 # ---- a disk that is almost full --------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("envelope", [False, True], ids=["direct", "forwarded"])
-def test_a_leader_with_a_full_disk_rejects_writes(
-    server: ControllerServer, backend: FakeBackend, envelope: bool
-) -> None:
-    backend.core.disk_low = True
-    backend.leader = LeaderAndEpoch(Epoch(4), backend.core.id)
-    inner = Sent(CREATE)
-    sent = Sent(envelope_of(inner.call)) if envelope else inner
-    server.handle(sent.call)
-
-    assert backend.submitted == []
-    response = decode_response(CREATE.api_key, 7, sent.response.response_data) if envelope else sent.response
-    assert response.topics[0].error_code is ErrorCode.kafka_storage_error
-    assert "the disk of controller 1 is almost full" in response.topics[0].error_message
-
-
-@pytest.mark.parametrize("request_", [HEARTBEAT, REGISTER_CONTROLLER], ids=["broker", "controller"])
-def test_a_leader_with_a_full_disk_accepts_heartbeats_and_controller_registrations(
-    server: ControllerServer, backend: FakeBackend, request_: Any
-) -> None:
-    backend.core.disk_low = True
-    server.handle(Sent(request_).call)
-
-    assert [one.request for one in backend.submitted] == [request_]
-
-
 def test_a_leader_with_a_full_disk_serves_reads_and_raft_requests(
     server: ControllerServer, backend: FakeBackend
 ) -> None:
@@ -442,18 +416,6 @@ def test_a_leader_with_a_full_disk_serves_reads_and_raft_requests(
 
     assert read.response.error_code is ErrorCode.none
     assert len(backend.received) == 1
-
-
-def test_a_follower_with_a_full_disk_sends_clients_to_the_leader(
-    server: ControllerServer, backend: FakeBackend
-) -> None:
-    """A leader with a full disk hands over to one with space. Its clients must be sent there, which NOT_CONTROLLER
-    does: told that a disk is full, they would ask the same controller for ever."""
-    backend.core.disk_low = True
-    backend.leader = LEADER
-    server.handle(Sent(CREATE).call)
-
-    assert [one.request for one in backend.submitted] == [CREATE]
 
 
 def test_a_controller_without_metadata_does_not_call_a_topic_unknown(

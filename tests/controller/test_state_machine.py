@@ -52,6 +52,7 @@ class Active:
 class Node:
     asked: list[Callable[[bool], None]] = attrs.field(factory=list)
     voters: VoterHistory = NO_VOTERS
+    is_draining: bool = False
 
     def confirm_read(self, tell: Callable[[bool], None]) -> None:
         self.asked.append(tell)
@@ -161,6 +162,7 @@ def machine_with_broken_worker(monkeypatch: pytest.MonkeyPatch, error: Exception
     stepped.lead().broker(1)
     machine, token = ControllerMachine(stepped.controller, wall_ms=lambda: 0), Token()
     machine.node = cast(Any, SimpleNamespace(voters=NO_VOTERS, now_ms=lambda: stepped.now_ms))
+    machine.node.disk_low = machine.node.is_draining = False
     machine.node.confirm_read = lambda tell: tell(True)
     machine.node.request_turn = lambda: machine.take_turn(stepped.log_end, stepped.now_ms)
     request = create("t", partitions=LONG)

@@ -7,7 +7,9 @@ Voters report their space in the BeginQuorumEpoch response. A voter that is shor
 win an election. It then resigns as soon as one with room has that log. Under steady writes no follower ever has the
 whole log, so the leader *drains*: it lets writes wait for a moment.
 
-Writes: `disk_low`, `flush_overdue`, `role`, `short_of_space`.
+A leader that has only its reserve left would not fetch as a follower. So it resigns only if the others are a majority.
+
+Writes: `disk_low`, `flush_overdue`, `role`, `short_of_space`, `space_handover`.
 """
 
 from typing import Final
@@ -17,27 +19,21 @@ from quorate.metadata.raft.core import resignation, takeover
 from quorate.metadata.raft.core.events import SpaceChanged
 from quorate.metadata.raft.core.messages import BeginQuorumEpochResponse, Response
 from quorate.metadata.raft.core.roles import Leader, Progress
-from quorate.metadata.raft.core.state import CoreState
+from quorate.metadata.raft.core.state import CoreState, HandoverBackoff
 
 _DRAIN_INTERVAL_FACTOR: Final = 10
 """If the successor never catches up, writes wait for only a tenth of the time."""
+_MAX_HANDOVER_BACKOFF_MS: Final = 300_000
+_REASON: Final = "its disk is almost full, another voter has room"
 
 
 def on_space_changed(core: CoreState, event: SpaceChanged, now_ms: int) -> None:
-    """A leader with a full disk resigns if enough other voters fetch; a voter with a full disk does not fetch."""
     core.short_of_space = event.low or event.short
-    if core.disk_low == event.low:
-        return
-    core.disk_low = event.low
-    core.note("is below its free-space floor" if core.disk_low else "has room on its disk again")
-    role = core.role
-    if not core.disk_low or not isinstance(role, Leader):
-        return
-    if (
-        len(_voters_since(core, role, now_ms - core.config.fetch_timeout_ms)) + 1 >= core.voters.majority
-        and len(core.voters) > 1
-    ):
-        resignation.resign(core, now_ms, "its disk is almost full, another voter has room")
+    if not core.short_of_space:
+        core.space_handover = HandoverBackoff(not_before_ms=now_ms)
+    if core.disk_low != event.low:
+        core.disk_low = event.low
+        core.note("has only its disk reserve left" if core.disk_low else "has room on its disk again")
 
 
 def on_begin_response(core: CoreState, voter_id: NodeId, response: Response) -> None:
@@ -50,11 +46,30 @@ def poll_space(core: CoreState, now_ms: int) -> None:
     role = core.role
     if not isinstance(role, Leader):
         return
-    ready = takeover.ready_voters(core, role)
-    if core.disk_low and len(ready) < core.voters.majority:
-        return  # as a follower it would not fetch, and its successor could commit nothing
-    if any(_may_succeed(role, one) for one in ready):
-        resignation.resign(core, now_ms, "its disk is almost full, another voter has room")
+    if core.disk_low:
+        if _can_others_serve(core, role, now_ms):
+            resignation.resign(core, now_ms, _REASON)
+    elif now_ms >= core.space_handover.not_before_ms:
+        _hand_over(core, role, now_ms)
+
+
+def _can_others_serve(core: CoreState, role: Leader, now_ms: int) -> bool:
+    """Tells whether the other voters can elect an active leader, and commit without this one."""
+    fetching = _voters_since(core, role, now_ms - core.config.fetch_timeout_ms // 2)
+    is_any_willing = any(role.unfit.get(voter.key.id) is False for voter in fetching)
+    return is_any_willing and len(fetching) >= core.voters.majority
+
+
+def _hand_over(core: CoreState, role: Leader, now_ms: int) -> None:
+    """Resigns for a voter with room, or lets one catch up.
+
+    That voter may be unable to win or to stay the leader. Repeated handovers therefore back off exponentially.
+    """
+    if any(_may_succeed(role, voter_id) for voter_id in takeover.ready_voters(core, role)):
+        doubled_ms = max(2 * core.space_handover.delay_ms, core.config.fetch_timeout_ms)
+        delay_ms = min(doubled_ms, _MAX_HANDOVER_BACKOFF_MS)
+        core.space_handover = HandoverBackoff(now_ms + delay_ms, delay_ms)
+        resignation.resign(core, now_ms, _REASON)
     elif now_ms >= role.next_drain_ms and _has_close_successor(core, role, now_ms):
         drain_ms = core.config.fetch_timeout_ms // 2
         role.drains_until_ms = now_ms + drain_ms

@@ -131,12 +131,12 @@ class ResignRequested:
 
 @attrs.frozen
 class SpaceChanged:
-    """Free disk space crossed the floor. The floor is reached before ENOSPC, which ends the process."""
+    """Free disk space crossed the floor or the reserve. Both are reached before ENOSPC, which ends the process."""
 
     low: bool
-    """The replica must neither fetch nor stand for election."""
+    """Only the reserve is left, so the replica must neither fetch nor stand for election."""
     short: bool = False
-    """It is below its floor, but may still work there. That is so for the member of an ensemble."""
+    """Free space is below the floor. The replica still fetches, but prefers not to lead."""
 
 
 @attrs.frozen

@@ -104,9 +104,10 @@ class CoreState:
         self.installing: OffsetAndEpoch | None = None
         """The fetched snapshot that is replacing the log."""
         self.disk_low = False
-        """Below the free-space floor: it neither fetches nor stands for election, but still votes."""
+        """Only the reserve of disk space is left: it neither fetches nor stands for election, but still votes."""
         self.short_of_space = False
-        """As a leader it would reject writes, so it leads only while no other voter has room."""
+        """Below the free-space floor: it would reject writes, so it leads only while no other voter has room."""
+        self.space_handover = HandoverBackoff()
         self.flush_overdue = False
         """The running flush has taken too long: the replica does not stand for election."""
         self.replaying = False
@@ -545,3 +546,11 @@ class _VoterStatus:
     voters: VoterSet
     is_voter: bool
     entry_is_old: bool
+
+
+@attrs.define
+class HandoverBackoff:
+    """Limits how often a voter resigns for lack of disk space (`disk_health`)."""
+
+    not_before_ms: int = 0
+    delay_ms: int = 0

@@ -1,39 +1,76 @@
-"""The free space of the metadata disk, and its floor (`quorate.free.space.floor.bytes`)."""
+"""Compares the free space of the metadata disk with two thresholds.
+
+Below the floor (`quorate.free.space.floor.bytes`), a node still replicates, but as the leader it rejects most client
+writes. Below the much smaller reserve, it stops fetching. Equal disks fill up together, so the space between the two
+keeps the quorum working until an operator reacts.
+"""
 
 from collections.abc import Callable
+from typing import Final
+
+import attrs
+
+_MAX_RESERVE_BYTES: Final = 32 * 1024 * 1024
+_RECLAIM_MS: Final = 500
+"""How long a shortage is ignored if the files that are being deleted may end it."""
 
 
 class NoRoom(Exception):
     """A snapshot would take disk space that the log needs."""
 
 
+@attrs.define
+class Threshold:
+    """A minimum of free space. Once it is crossed, it clears only with a margin, so that the state does not flap."""
+
+    min_bytes: int
+    is_crossed: bool = False
+    _crossed_at_ms: int | None = None
+
+    @property
+    def clears_at_bytes(self) -> int:
+        return self.min_bytes * 5 // 4
+
+    def is_above(self, free_bytes: int) -> bool:
+        return free_bytes < (self.clears_at_bytes if self.is_crossed else self.min_bytes)
+
+    def update(self, free_bytes: int, reclaimable_bytes: int, now_ms: int) -> None:
+        if not self.is_above(free_bytes):
+            self._crossed_at_ms = None
+        elif self._crossed_at_ms is None:
+            may_recover = free_bytes + reclaimable_bytes >= self.min_bytes
+            self._crossed_at_ms = now_ms + (_RECLAIM_MS if may_recover else 0)
+        self.is_crossed = self._crossed_at_ms is not None and now_ms >= self._crossed_at_ms
+
+
 class FreeSpace:
-    """Below the floor a node does not fetch, and a leader resigns if it can; it recovers at a quarter above it."""
+    """The free space of one node, and how much of it snapshots may use."""
 
     def __init__(self, measure: Callable[[], int], floor_bytes: int) -> None:
-        self.floor_bytes = floor_bytes
+        self.floor = Threshold(floor_bytes)
+        self.reserve = Threshold(min(floor_bytes // 4, _MAX_RESERVE_BYTES))
         self.free_bytes: int | None = None
-        """At the last `check`."""
+        """The result of the last `check`."""
         self.is_low = False
+        """Whether that result is below the floor, even if deleting old files may be enough."""
         self._measure = measure
 
-    def check(self) -> bool:
-        """Measures again. True: `is_low` has changed."""
-        was_low = self.is_low
-        needed = self.floor_bytes * 5 // 4 if was_low else self.floor_bytes
+    def check(self) -> int:
+        """Measures the free space, and returns it."""
         self.free_bytes = self._measure()
-        self.is_low = self.free_bytes < needed
-        return self.is_low != was_low
+        self.is_low = self.floor.is_above(self.free_bytes)
+        return self.free_bytes
 
-    def require(self, size: int) -> None:
-        """Checks that a snapshot may grow by `size` bytes: it must not take a working node below the floor.
+    def require(self, size: int, *, is_urgent: bool = False) -> None:
+        """Checks that a snapshot may grow by `size` bytes.
 
-        A node that is below the floor already gives half of it, because retention frees the log only after a snapshot.
+        A routine snapshot must not take a node below the floor. It may use the space down to the reserve if a replica
+        waits for it, or if the node is already below the floor, because only a snapshot lets it delete its log.
 
         Raises:
             NoRoom: it may not.
         """
-        kept = self.floor_bytes // 2 if self.is_low else self.floor_bytes
+        kept = self.reserve.clears_at_bytes if self.is_low or is_urgent else self.floor.min_bytes
         free = self._measure()
         if free < kept + size:
             raise NoRoom(

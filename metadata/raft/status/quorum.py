@@ -106,9 +106,14 @@ def _idle(core: CoreState) -> tuple[str, ...]:
 
 
 def _full_disk(core: CoreState) -> tuple[str, ...]:
-    if not core.disk_low:
+    if not core.disk_low and not core.short_of_space:
         return ()
-    effect = "rejects writes" if core.leads else "fetches no records"
+    if core.leads:
+        effect = "rejects writes that are not needed to keep the cluster running"
+    elif core.disk_low:
+        effect = "fetches no records and cannot be elected"
+    else:
+        effect = "leads only if no voter with more space can. It still replicates"
     text = (
         f"The disk of node {core.id} is almost full (below quorate.free.space.floor.bytes), so it {effect}. "
         "Free some space there; the node then continues by itself."

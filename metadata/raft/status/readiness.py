@@ -49,7 +49,7 @@ def _voter(core: CoreState, applied: int) -> str | None:
 def _disk(core: CoreState, flush_overdue_ms: int | None) -> str | None:
     if flush_overdue_ms is not None:
         return overdue(flush_overdue_ms)
-    return "free space is below quorate.free.space.floor.bytes" if core.disk_low else None
+    return "free space is far below quorate.free.space.floor.bytes" if core.disk_low else None
 
 
 def _quorum(core: CoreState, now_ms: int) -> str | None:

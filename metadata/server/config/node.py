@@ -178,7 +178,7 @@ class NodeConfig:
         "free.space.floor.bytes",
         ConfigType.LONG,
         str(128 * _MEBIBYTE),
-        "With less free space on the metadata disk, a leader rejects writes and hands over.",
+        "With less free space on the metadata disk, a leader hands over, or rejects administrative writes.",
         allowed=at_least(0),
         unit="bytes",
     )

@@ -499,6 +499,6 @@ async def test_a_low_disk_is_detected_and_clears_only_with_a_margin(
         for room in (99, 100, 124, 125, 100, 99):
             rig.log.room = room
             await rig.pass_ms(1_000)
-            seen.append(rig.core.disk_low)
+            seen.append(rig.node.disk_low)
 
         assert seen == [True, True, True, False, False, True]

@@ -36,13 +36,15 @@ def fetch(rig, node, **changes):
     return rig.receive(attrs.evolve(plain, **changes))
 
 
-def leader(*, short=(), undialable=False):
+def leader(*, short=(), unfit=(), undialable=False):
     """Voter 2 waits at the end of the log, and voter 3 has not fetched."""
     rig = CoreRig()
     rig.become_leader()
     for sent, _ in rig.sent(BeginQuorumEpochRequest):
         response = BeginQuorumEpochResponse(
-            leader=rig.core.leader_and_epoch, short_of_space=sent.peer.id in short
+            leader=rig.core.leader_and_epoch,
+            short_of_space=sent.peer.id in short,
+            unfit=sent.peer.id in unfit,
         )
         refusal = RequestFailed(sent.correlation, PeerFailure.REFUSED)
         rig.step(refusal if undialable else ResponseReceived(sent.correlation, response))
@@ -106,3 +108,13 @@ def test_a_busy_leader_that_is_short_of_space_drains_briefly_for_a_voter_with_ro
 
     assert rig.role == "leader"
     assert not is_draining(rig.core, rig.now_ms)
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+@pytest.mark.parametrize(("unfit", "role"), [((2,), "resigned"), ((2, 3), "leader")])
+def test_a_leader_with_a_low_disk_does_not_hand_over_to_voters_that_decline(is_full, unfit, role):
+    rig = leader(unfit=unfit)
+    fetch(rig, 3)
+    rig.step(SpaceChanged(low=is_full, short=True))
+
+    assert rig.role == role

@@ -5,11 +5,19 @@ import pytest
 from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
 
 
-@pytest.mark.parametrize(("free", "allowed"), [(1_100, 100), (1_000, 0), (999, 499), (600, 100)])
-def test_a_snapshot_leaves_the_floor_or_half_of_it_on_a_low_disk(free: int, allowed: int) -> None:
+@pytest.mark.parametrize(("free", "allowed"), [(1_100, 100), (1_000, 0), (999, 687), (400, 88)])
+def test_a_snapshot_leaves_the_floor_or_the_reserve_on_a_low_disk(free: int, allowed: int) -> None:
     space = FreeSpace(lambda: free, 1_000)
     space.check()
 
     space.require(allowed)
     with pytest.raises(NoRoom):
         space.require(allowed + 1)
+
+
+def test_a_snapshot_that_a_replica_waits_for_may_cross_the_floor() -> None:
+    space = FreeSpace(lambda: 1_000, 1_000)
+
+    space.require(688, is_urgent=True)
+    with pytest.raises(NoRoom):
+        space.require(689, is_urgent=True)

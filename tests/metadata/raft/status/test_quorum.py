@@ -128,3 +128,12 @@ def test_a_node_reports_its_full_disk_in_every_role() -> None:
         (remark,) = quorum_status(rig.core, rig.now_ms, WALL_MS).remarks
         assert f"The disk of node {rig.core.id} is almost full" in remark
         assert effect in remark
+
+
+def test_a_follower_below_the_floor_reports_that_it_still_replicates() -> None:
+    rig = CoreRig()
+    rig.core.short_of_space = True
+
+    (remark,) = quorum_status(rig.core, rig.now_ms, WALL_MS).remarks
+
+    assert "still replicates" in remark
