@@ -44,6 +44,13 @@ class ControllerConfig(NodeConfig):
         "to stop. They need that only if none of their addresses leads to the new quorum.",
     )
     broker_session_timeout_ms: int = setting("broker.session.timeout.ms", allowed=at_least(1), unit="ms")
+    early_fencing_enabled: bool = own_setting(
+        "early.fencing.enable",
+        ConfigType.BOOLEAN,
+        "true",
+        "Whether the active controller fences a crashed broker before its session expires. To detect a crash, it "
+        "connects to the broker's ports (docs/broker-failover.md).",
+    )
     max_idle_interval_ms: int = setting("metadata.max.idle.interval.ms", unit="ms")
     """The idle time after which the active controller writes a NoOp; 0: never."""
     auto_leader_rebalance_enable: bool = setting("auto.leader.rebalance.enable")

@@ -14,7 +14,7 @@ import trio
 from quorate.controller.audit.file import AuditLog
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
-from quorate.controller.engine.events import BootstrapRead
+from quorate.controller.engine.events import BootstrapRead, ConnectionClosed
 from quorate.controller.findings import Finding, unserved_partitions
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.fitness.watch import FitnessWatch
@@ -27,6 +27,7 @@ from quorate.controller.mixed.standby import StandbyIdentity
 from quorate.controller.mixed.voter_metrics import VoterMetrics, follows_kafka
 from quorate.controller.partition_health import IsrCounter, health_samples
 from quorate.controller.policy_loading import load_policies
+from quorate.controller.port_probes import PortProber
 from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.controller.refused_logs import RefusedLogs
 from quorate.controller.self_registration import keep_registered
@@ -275,6 +276,9 @@ def _watch_other_voters(nursery: trio.Nursery, services: _Services) -> None:
 
 def _start_background_work(nursery: trio.Nursery, services: _Services) -> None:
     nursery.start_soon(services.scheduler.run)
+    prober = PortProber(services.machine.observe)
+    services.machine.start_probe = prober.submit
+    supervise(nursery, "probing the ports of brokers", prober.run)
     supervise(nursery, "serving Kafka's brokers", services.kafka.run)
     supervise(nursery, "converting snapshots for earlier releases", services.older_readers.run)
     supervise(nursery, "collecting garbage", freeze_as_topics_change, services.machine.complete_image)
@@ -329,7 +333,7 @@ def _listeners(
     server: ControllerServer,
     machine: ControllerMachine,
 ) -> list[Listener]:
-    return make_listeners(
+    listeners = make_listeners(
         config,
         certificates,
         server,
@@ -337,6 +341,9 @@ def _listeners(
         make=_WITH_FETCH_CODEC,
         is_loaded=lambda: machine.caught_up_image is not None,
     )
+    for listener in listeners:
+        listener.on_connection_closed = partial(machine.observe, ConnectionClosed())
+    return listeners
 
 
 def _kafka_broker_service(
@@ -360,6 +367,7 @@ def _kafka_broker_service(
         parts.node, snapshots, parts.cluster_id, machine.active.recent_batches, refusal
     )
     machine.kafkas_replicas = lambda: service.replicas
+    service.on_fetch = partial(machine.on_fetch, is_kafka_format=True)
     return service
 
 

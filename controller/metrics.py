@@ -3,11 +3,13 @@
 There is a metric for every field of `Counters`; a test checks it.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.counters import Counters
+from quorate.controller.engine.early_fencing.availability import Availability
 from quorate.metadata.server.metrics.families import Family, Sample, counter, gauge
 
 ACTIVE: Final = gauge(
@@ -20,6 +22,11 @@ QUEUE: Final = gauge(
 )
 PARKED: Final = gauge(
     "controller_parked_answers", "Responses in the purgatory, waiting for their records to be committed."
+)
+EARLY_FENCING: Final = gauge(
+    "controller_early_fencing_brokers",
+    "Registered brokers by the availability of early fencing; 0 unless this controller is active.",
+    labels=("state",),
 )
 
 COUNTERS: Final[Mapping[str, Family]] = {
@@ -61,6 +68,12 @@ COUNTERS: Final[Mapping[str, Family]] = {
     "sessions_expired": counter(
         "controller_sessions_expired", "Brokers fenced because their session expired."
     ),
+    "early_fences": counter(
+        "controller_early_fences", "Crashed brokers fenced before their session expired."
+    ),
+    "false_early_fences": counter(
+        "controller_false_early_fences", "Early fences of a broker that then proved to be alive."
+    ),
     "sessions_extended_ms": counter(
         "controller_silence_forgiven_seconds",
         "Time in which this process was paused or overloaded; it does not count for the brokers' sessions.",
@@ -83,6 +96,10 @@ def controller_samples(active: ActiveController) -> Iterator[Sample]:
     yield ACTIVE.of(active.active_epoch is not None)
     yield QUEUE.of(active.queue_length)
     yield PARKED.of(active.parked_responses)
+    brokers = Counter(active.early_fencing().values())
+    for state in Availability:
+        if state is not Availability.SMALL_ISR:
+            yield EARLY_FENCING.of(brokers[state], state.value)
     yield from _counted(active.counters)
 
 

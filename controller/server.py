@@ -17,6 +17,7 @@ import attrs
 
 from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.config import ControllerConfig
+from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
 from quorate.controller.findings import Finding
 from quorate.controller.fitness.watch import FitnessWatch
@@ -144,6 +145,7 @@ class ControllerServer:
         self._migration_requests = migration_requests
         self._quorum = QuorumService(node, lambda: self._shared_ids().values())
         self._raft = self._quorum.raft
+        self._raft.on_fetch = machine.on_fetch
         self._reads = ImageReads(
             ReadContext(
                 authorizer=self._authorizer,
@@ -299,6 +301,7 @@ class ControllerServer:
         if self._node.leads:
             seen[OBSERVED_SHARED_IDS] = observed(self._shared_ids())
             seen[OBSERVED_REFUSED_BROKERS] = observed(self._machine.active.refused_brokers)
+            seen[OBSERVED_EARLY_FENCING] = observed(self._machine.active.early_fencing())
         return seen
 
     # ---- writes --------------------------------------------------------------------------------------

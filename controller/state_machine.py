@@ -12,13 +12,16 @@ import structlog
 
 from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.engine.active import ActiveController
+from quorate.controller.engine.early_fencing.evidence import Probe
 from quorate.controller.engine.events import (
     NOTHING,
     BecameActive,
+    BrokerFetched,
     Committed,
     ControllerEffects,
     ControllerEvent,
     LeaderChanged,
+    Observation,
     SnapshotLoaded,
     Submitted,
     Turn,
@@ -35,7 +38,7 @@ from quorate.metadata.image.committed import CommittedStep
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.supervision import survive
 from quorate.metadata.network.workers import Worker
-from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.core.messages import FetchRequest, LeaderAndEpoch
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.status.quorum import UNKNOWN, QuorumStatus
 from quorate.metadata.records.batch import RecordBatch
@@ -122,6 +125,8 @@ class ControllerMachine(ImageMachine):
         self._audit = audit
         self.kafkas_replicas: Callable[[], Collection[ReplicaKey]] = tuple
         """It returns the replicas that have fetched from this node in Kafka's form."""
+        self.start_probe: Callable[[Probe], None] = lambda probe: None
+        """It runs a port probe in the background, and passes the results to `observe`."""
         self._admission = VoterAdmission(active)
 
     def follow(self, on_change: Callable[[], None]) -> None:
@@ -172,6 +177,29 @@ class ControllerMachine(ImageMachine):
                 return
         self._step(Submitted(pending), self.node.now_ms())
         self.node.request_turn()
+
+    def on_fetch(
+        self, fetch: FetchRequest, connected: Callable[[], bool], *, is_kafka_format: bool = False
+    ) -> None:
+        """Reports an authorized fetch to early fencing, if it has a broker's id."""
+        if fetch.replica.id in self.active.newest_image.cluster.brokers:
+            event = BrokerFetched(
+                broker_id=fetch.replica.id,
+                offset=fetch.offset,
+                last_epoch=fetch.last_fetched_epoch,
+                is_kafka_format=is_kafka_format,
+                connected=connected,
+            )
+            self.observe(event)
+
+    def observe(self, event: Observation) -> None:
+        """Passes evidence to early fencing, and requests a turn if that has new work."""
+        detector = self.active.crash_detector
+        if detector is not None:
+            deadline_ms = detector.next_deadline_ms()
+            self._step(event, self.node.now_ms())
+            if detector.next_deadline_ms() != deadline_ms:
+                self.node.request_turn()
 
     # ---- StateMachine --------------------------------------------------------------------------------
 
@@ -254,6 +282,8 @@ class ControllerMachine(ImageMachine):
             self._on_change()
         if effects.run is not None:
             self.run_in_worker(effects.run)
+        for probe in effects.probes:
+            self.start_probe(probe)
         for outbound in effects.responses:
             if outbound.unless_replaced is None:
                 outbound.token.respond(outbound.response)

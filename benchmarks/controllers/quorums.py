@@ -25,6 +25,7 @@ NEW_CONTROLLER: Final = 4
 _SETTINGS: Final = {
     "auto.leader.rebalance.enable": "false",
     "broker.session.timeout.ms": "3600000",
+    "quorate.early.fencing.enable": "false",  # the simulated brokers do not own the ports that they register
 }
 """Only the phases move leaders and fence brokers."""
 

@@ -29,15 +29,20 @@ from typing import Final, NamedTuple, assert_never
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.activation import is_new
 from quorate.controller.engine.counters import Counters
+from quorate.controller.engine.early_fencing.availability import Availability
+from quorate.controller.engine.early_fencing.detector import CrashDetector
 from quorate.controller.engine.events import (
     NOTHING,
     BecameActive,
     BootstrapRead,
+    BrokerFetched,
     Committed,
+    ConnectionClosed,
     ControllerEffects,
     ControllerEvent,
     Fault,
     LeaderChanged,
+    PortsProbed,
     SnapshotLoaded,
     Submitted,
     Turn,
@@ -116,6 +121,9 @@ class ActiveController:
         self._leader = LeaderAndEpoch(Epoch(0))
         self._leadership: Leadership | None = None
         """It is None on a follower."""
+        self.crash_detector: CrashDetector | None = None
+        """It exists as long as the leadership does."""
+        self._falsely_fenced: set[int] = set()
         self._now_ms = 0
         """The time of the last step. Invariant: it never goes back."""
         self._last_turn_ms = 0
@@ -179,8 +187,19 @@ class ActiveController:
     def parked_responses(self) -> int:
         return len(self._purgatory)
 
+    def early_fencing(self) -> Mapping[int, Availability]:
+        """Returns the availability of early fencing by broker id. It is empty on a follower."""
+        return {} if self.crash_detector is None else self.crash_detector.availability()
+
     def next_deadline(self) -> int | None:
         """Returns when a Turn is due if no other event comes. A much later Turn counts as a pause of this process."""
+        work_ms = self._next_work_ms()
+        detector_ms = None if self.crash_detector is None else self.crash_detector.next_deadline_ms()
+        if work_ms is None or detector_ms is None:
+            return work_ms
+        return min(work_ms, max(detector_ms, self._now_ms))
+
+    def _next_work_ms(self) -> int | None:
         unresolved_ms = self._purgatory.next_deadline_ms()
         leadership = self._leadership
         if leadership is None:
@@ -222,6 +241,10 @@ class ActiveController:
                 return self._on_turn(event, now_ms)
             case Committed():
                 return self._on_committed(event)
+            case BrokerFetched() | ConnectionClosed() | PortsProbed():
+                if self.crash_detector is not None:
+                    self.crash_detector.observe(event, now_ms)
+                return NOTHING
             case LeaderChanged():
                 return self._on_leader_changed(event.leader)
             case BecameActive():
@@ -244,6 +267,8 @@ class ActiveController:
                 responses=(pending.reject_for(Situation.NOT_ACTIVE, self._leader_hint()),)
             )
         if isinstance(pending.request, BrokerHeartbeatRequest):
+            if self.crash_detector is not None:
+                self.crash_detector.on_heartbeat(pending, now_ms)
             outbound = self._on_heartbeat(leadership, pending, pending.request, now_ms)
             if outbound is not None:
                 warnings = self._duplicate_warnings(leadership, pending, outbound, now_ms)
@@ -312,6 +337,8 @@ class ActiveController:
         leadership = self._leadership
         if leadership is None:
             return len(self._purgatory) == 0
+        if self.crash_detector is not None and self.crash_detector.is_due(now_ms):
+            return False
         return not leadership.queue and now_ms < leadership.idle_until_ms
 
     # ---- a turn --------------------------------------------------------------------------------------------
@@ -344,6 +371,7 @@ class ActiveController:
             warnings=tuple(outcome.warnings),
             faults=tuple(outcome.faults),
             run=started,
+            probes=tuple(outcome.probes),
         )
 
     def _work(self, leadership: Leadership, turn: Turn, outcome: Outcome) -> tuple[RecordBatch, ...]:
@@ -369,18 +397,24 @@ class ActiveController:
         running = leadership.running
         if running is not None:
             if leadership.tasks_wait(outcome.now_ms):
+                self._detect_crashes(outcome)  # a failover does not wait for a long request
                 return
             if running.is_done:
                 self._finish_long_request(leadership, running, outcome)
         image = leadership.uncommitted.image
         if not leadership.is_in_steps() and not migration_guard.is_handed_back(image):
             leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
+        self._detect_crashes(outcome)
         for pending in leadership.held.release(leadership.sessions.are_partitions_done, outcome.now_ms):
             leadership.queue.append(pending)
         if leadership.running is None:
             self._run_requests(leadership, outcome)
         if outcome.records == 0 and leadership.running is None and not leadership.is_in_steps():
             leadership.run_no_op_if_due(outcome)
+
+    def _detect_crashes(self, outcome: Outcome) -> None:
+        if self.crash_detector is not None:
+            self.crash_detector.run(outcome)
 
     def _awaits_commits(self, leadership: Leadership) -> bool:
         return leadership.uncommitted.next_offset - self._committed.end >= self._limits.uncommitted_records
@@ -529,6 +563,7 @@ class ActiveController:
         if leadership is None:
             return ()
         self._leadership = None
+        self.crash_detector = None
         self._purgatory.leadership_lost()
         why = rejection(Situation.NOT_ACTIVE, self._leader_hint())
         return tuple([pending.reject(why) for pending in leadership.unanswered()])
@@ -561,6 +596,9 @@ class ActiveController:
             counters=self.counters,
             now_ms=now_ms,
             partitions_per_slice=self._limits.partitions_per_slice,
+        )
+        self.crash_detector = CrashDetector(
+            self._leadership, self._falsely_fenced, is_enabled=self._config.early_fencing_enabled
         )
         return ControllerEffects(
             notes=(f"active controller of epoch {event.epoch}, next offset {event.next_offset}",)

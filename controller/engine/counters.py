@@ -25,6 +25,9 @@ class Counters:
     times_active: int = 0
     """How often this node became the active controller [NewActiveControllersCount]."""
     sessions_expired: int = 0
+    early_fences: int = 0
+    false_early_fences: int = 0
+    """Early fences after which the same process sent a heartbeat."""
     sessions_extended_ms: int = 0
     """Pauses of this process, by which the brokers' sessions were extended."""
     unclean_elections: int = 0

@@ -1,10 +1,11 @@
 """The events and effects of the active controller. It has no clock, no socket and no log of its own."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
 import attrs
 
+from quorate.controller.engine.early_fencing.evidence import PortState, Probe
 from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
@@ -77,8 +78,37 @@ class BecameActive:
     next_offset: Offset
 
 
+@value_class(kw_only=True)
+class BrokerFetched:
+    """An authorized fetch of this quorum's log has arrived with a registered broker's id."""
+
+    broker_id: int
+    offset: Offset
+    last_epoch: Epoch
+    """The epoch of the record before `offset`."""
+    is_kafka_format: bool
+    connected: Callable[[], bool]
+    """See `PendingRequest`."""
+
+
+@attrs.frozen
+class ConnectionClosed:
+    """An inbound connection has closed, so the result of some `connected` callback has changed."""
+
+
+@attrs.frozen
+class PortsProbed:
+    """The results of a probe, by port."""
+
+    probe: Probe
+    states: Mapping[int, PortState]
+
+
+Observation: TypeAlias = BrokerFetched | ConnectionClosed | PortsProbed
+"""The evidence for early fencing, apart from heartbeats."""
+
 ControllerEvent: TypeAlias = (
-    Submitted | Turn | Committed | SnapshotLoaded | BootstrapRead | LeaderChanged | BecameActive
+    Submitted | Turn | Committed | SnapshotLoaded | BootstrapRead | LeaderChanged | BecameActive | Observation
 )
 
 
@@ -123,6 +153,8 @@ class ControllerEffects:
     faults: tuple[Fault, ...] = ()
     run: LongRequest | None = None
     """To run in a worker thread."""
+    probes: tuple[Probe, ...] = ()
+    """Each must be followed by one `PortsProbed` event."""
 
 
 NOTHING = ControllerEffects()

@@ -13,6 +13,7 @@ import attrs
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.counters import Counters
+from quorate.controller.engine.early_fencing.evidence import Probe
 from quorate.controller.engine.events import (
     Fault,
     Write,
@@ -74,6 +75,7 @@ class Outcome:
     faults: list[Fault] = attrs.Factory(list)
     notes: list[str] = attrs.Factory(list)
     warnings: list[str] = attrs.Factory(list)
+    probes: list[Probe] = attrs.Factory(list)
     operations: int = 0
     records: int = 0
     cost: int = 0

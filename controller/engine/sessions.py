@@ -22,8 +22,8 @@ from quorate.metadata.ids import LOST_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
 
 NOTHING_READ = -1
-_HEARTBEATS_OF_LIVE_PROCESS: Final = 2
-"""Heartbeats after a duplicate registration that prove a living process. One may have been in flight when its sender
+HEARTBEATS_OF_LIVE_PROCESS: Final = 2
+"""This many heartbeats after an event prove that a process has outlived it. One may have been in flight when its sender
 died; the next is sent only after a response to that one."""
 _GAPS_KEPT: Final = 3
 _LONG_GAPS_OF_RARE: Final = 2
@@ -59,8 +59,10 @@ class _Session:
     gaps_ms: tuple[int, ...] = ()
     """Between the last contacts, without the pauses of this process."""
     was_unfenced: bool = False
+    has_crashed: bool = False
+    """Early fencing has concluded that the process is gone."""
     has_expired: bool = False
-    """The broker is fenced because it fell silent, not because it asked to stop."""
+    """The broker is fenced because it crashed or stopped responding, not because it asked to stop."""
 
 
 class BrokerSessions:
@@ -108,8 +110,8 @@ class BrokerSessions:
             session = self._sessions[broker_id] = _Session(broker.epoch, now_ms, broker.log_dirs)
         if broker.fenced:
             if self._unfenced.pop(broker_id, None) is not None:
-                is_late = now_ms >= session.last_contact_ms + self._timeout_ms
-                session.has_expired = is_late and broker.state is RegistrationState.FENCED
+                is_lost = session.has_crashed or now_ms >= session.last_contact_ms + self._timeout_ms
+                session.has_expired = is_lost and broker.state is RegistrationState.FENCED
         elif broker_id not in self._unfenced:
             session.was_unfenced, session.has_expired = True, False
             session.last_contact_ms = now_ms
@@ -136,6 +138,7 @@ class BrokerSessions:
         session.last_contact_ms = now_ms
         session.extended_ms = 0
         session.connected = connected
+        session.has_crashed = False
         for duplicate in session.heartbeats_since_duplicate:
             session.heartbeats_since_duplicate[duplicate] += 1
         # The offset never falls, even if the broker loads an older snapshot.
@@ -143,6 +146,10 @@ class BrokerSessions:
         if broker_id in self._unfenced:
             self._unfenced.move_to_end(broker_id)
         return True
+
+    def note_crash(self, broker_id: int) -> None:
+        """Marks a broker that is about to be fenced early. Its session still protects its id (`is_alive`)."""
+        self._sessions[broker_id].has_crashed = True
 
     def note_failed_directories(self, broker_id: int, failed: Iterable[UUID]) -> None:
         """Takes the failed directories of a heartbeat that `touch` has accepted."""
@@ -225,7 +232,7 @@ class BrokerSessions:
         session = self._sessions.get(broker_id)
         return (
             session is not None
-            and session.heartbeats_since_duplicate.get(same_address, 0) >= _HEARTBEATS_OF_LIVE_PROCESS
+            and session.heartbeats_since_duplicate.get(same_address, 0) >= HEARTBEATS_OF_LIVE_PROCESS
         )
 
     def loaded_offset(self, broker_id: int) -> int:
@@ -262,7 +269,7 @@ class BrokerSessions:
             yield broker_id
 
     def lost(self) -> list[int]:
-        """The brokers that this controller has fenced because their session expired."""
+        """The brokers that this controller has fenced because they crashed or their session expired."""
         return sorted(broker_id for broker_id, session in self._sessions.items() if session.has_expired)
 
     def has_heard_any_broker(self) -> bool:

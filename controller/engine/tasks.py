@@ -172,7 +172,7 @@ class Tasks:
         for number, broker_id in enumerate(list(self._sessions.expired(now_ms))):
             if number == FENCED_PER_TURN:
                 break
-            yield Task(f"fence broker {broker_id}", partial(_fence, broker_id), ends_session=True)
+            yield Task(f"fence broker {broker_id}", partial(fence_broker, broker_id), ends_session=True)
         if self._tokens_due_ms is not None and now_ms >= self._tokens_due_ms:
             self._tokens_due_ms = now_ms + self._tokens_interval_ms
             if image.tokens.by_id:
@@ -322,7 +322,7 @@ class Tasks:
         return self._last_append_ms + self._no_op_interval_ms if self._no_op_interval_ms > 0 else None
 
 
-def _fence(broker_id: int, context: Context) -> ControllerResult[None]:
+def fence_broker(broker_id: int, context: Context) -> ControllerResult[None]:
     broker = context.broker(broker_id)
     change = isr.NO_CHANGE if broker is None else isr.fence(context, broker)
     return isr.conclude(context, change, lambda _, last: last.result(None))

@@ -95,6 +95,8 @@ class Listener:
         """Connections closed because there were too many."""
         self.cut = 0
         """Connections closed because of their client's behaviour."""
+        self.on_connection_closed: Callable[[], None] = lambda: None
+        """Is called after any connection has closed."""
         self._service = service
         self._security: Security = ServerPlaintext() if security is None else security
         self._limiter = ConnectionLimiter(Limits()) if limiter is None else limiter
@@ -196,6 +198,8 @@ class Listener:
                 self._count(connection.refusal, connection)
             self._connections.discard(connection)
             self._limiter.remove(connection)
+            with surviving("reporting a closed connection"):
+                self.on_connection_closed()
             if self._stopping and not self._connections:
                 self._emptied.set()
 

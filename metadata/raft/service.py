@@ -17,6 +17,7 @@ from quorate.metadata.protocol.error_responses import code_for_kafkas_raft, is_f
 from quorate.metadata.protocol.raft import RAFT_REQUESTS
 from quorate.metadata.protocol.table import offered
 from quorate.metadata.raft.core.messages import (
+    FetchRequest,
     FetchResponse,
     LeaderAndEpoch,
     Request,
@@ -38,6 +39,8 @@ class RaftService:
         self._config = node.config
         self._quorum_name = node.quorum_name
         self._fetch_responses = _FetchResponses()
+        self.on_fetch: Callable[[FetchRequest, Callable[[], bool]], None] = lambda fetch, connected: None
+        """Is called for each fetch that names this quorum and goes on to Raft, with its `Call.connected`."""
         self.serves = frozenset(kind.api_key for kind in RAFT_REQUESTS)
 
     def api_versions(
@@ -95,6 +98,8 @@ class RaftService:
             return
         if isinstance(message, UpdateVoterRequest) and not call.own_tags:
             message = attrs.evolve(message, is_from_kafka=True)
+        if isinstance(message, FetchRequest) and call.request.cluster_id == self._quorum_name:
+            self.on_fetch(message, call.connected)
         self._node.receive(message, call.request.cluster_id, respond)
 
 

@@ -42,6 +42,7 @@ class FakeBackend(ReplicaQueries):
         self.leader = LeaderAndEpoch(Epoch(0))
         self.received: list[tuple[messages.Request, str | None, Callable[[Any], None]]] = []
         self.submitted: list[PendingRequest] = []
+        self.observed_fetches: list[messages.FetchRequest] = []
         self.reads: list[Callable[[bool], None]] = []
 
     def receive(
@@ -51,6 +52,9 @@ class FakeBackend(ReplicaQueries):
 
     def now_ms(self) -> int:
         return NOW_MS
+
+    def on_fetch(self, fetch: Any, connected: Any) -> None:
+        self.observed_fetches.append(fetch)
 
     def submit(self, pending: PendingRequest) -> None:
         self.submitted.append(pending)
@@ -112,12 +116,14 @@ def serving(backend: FakeBackend) -> ControllerServer:
     stands: Any = backend
     # The sender of all calls here: test_access.py tests the ACLs.
     trusting = config(authorizer_class=STANDARD_AUTHORIZER, super_users=frozenset({"User:alice"}))
+    kafka = KafkaBrokerService(stands, stands, CLUSTER)
+    kafka.on_fetch = backend.on_fetch
     return ControllerServer(
         config=trusting,
         machine=stands,
         node=stands,
         scheduler=stands,
-        kafka=KafkaBrokerService(stands, stands, CLUSTER),
+        kafka=kafka,
         cluster_id=CLUSTER,
     )
 

@@ -186,6 +186,7 @@ class SteppedController:
             principal=principal,
             client_id=client_id,
             client_host="10.0.0.7",
+            direct=isinstance(request, BrokerHeartbeatRequest),
             connected=connected,
         )
         self.step(Submitted(pending))

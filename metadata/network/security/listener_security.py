@@ -102,6 +102,8 @@ class ListenerSecurity:
         try:
             await secured.do_handshake()
         except trio.BrokenResourceError as error:
+            if not secured.has_received_data:
+                raise  # a port probe or a TCP health check is not a failed handshake
             raise RemoteProtocolError(f"TLS failed: {explain_handshake(error)}") from None
         if tls.settings.check_caller:
             await check_caller(stream, secured.peer_certificate(), reverse_dns=tls.settings.reverse_dns)

@@ -55,6 +55,7 @@ class TlsStream(trio.abc.Stream):
         self._left = b""  # encrypted, and not accepted by the socket yet
         self._flushing = trio.Lock()
         self._closed = False
+        self.has_received_data = False
 
     async def do_handshake(self) -> None:
         """Performs the TLS handshake.
@@ -181,6 +182,7 @@ class TlsStream(trio.abc.Stream):
     async def _feed(self) -> None:
         data = await self._reading.read()
         if data:
+            self.has_received_data = True
             self._incoming.write(data)
         else:
             self._incoming.write_eof()

@@ -81,6 +81,8 @@ class KafkaBrokerService:
         self._ahead: Sequence[RecordBatch] = ()
         """What follows the last response that was cut."""
         self._converter = trio.lowlevel.ParkingLot()
+        self.on_fetch: Callable[[FetchRequest, Callable[[], bool]], None] = lambda fetch, connected: None
+        """Is called for each fetch that names this quorum and goes on to Raft, with its `Call.connected`."""
         self.replicas: set[ReplicaKey] = set()
         """The replicas that fetch in Kafka's form: Kafka's brokers, and its controllers."""
 
@@ -115,6 +117,8 @@ class KafkaBrokerService:
     def _fetch(self, call: Call, asked: FetchRequest) -> None:
         self._remember(asked.replica)
         self._check_not_refused(call, asked)
+        if call.request.cluster_id == self._cluster_id:
+            self.on_fetch(asked, call.connected)
         self._node.receive(asked, self._quorum_name(call), call.guard(partial(self._fetched, call, asked)))
 
     def _fetched(self, call: Call, asked: FetchRequest, response: Response | None) -> None:

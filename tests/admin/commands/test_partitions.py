@@ -67,7 +67,8 @@ def test_reassign_execute_warns_of_an_offline_replica_and_still_prints_its_json(
 @pytest.mark.e2e
 @pytest.mark.slow
 def test_a_broker_that_cannot_be_asked_for_its_configs_is_only_a_warning(run, tmp_path):
-    spec = ClusterSpec(controllers=1, brokers=2, controller_settings={"broker.session.timeout.ms": "120000"})
+    stays_unfenced = {"broker.session.timeout.ms": "120000", "quorate.early.fencing.enable": "false"}
+    spec = ClusterSpec(controllers=1, brokers=2, controller_settings=stays_unfenced)
     plan = tmp_path / "plan.json"
     plan.write_text(
         json.dumps({"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": [101, 102]}]})

@@ -142,7 +142,7 @@ def test_active_controller_reports_shared_ids_and_rejected_brokers(leading: bool
     backend.image = cluster.image
     stands: Any = backend
     stands.flushes = SimpleNamespace(speed=DiskSpeed(100))
-    stands.active = SimpleNamespace(refused_brokers={9: "why"})
+    stands.active = SimpleNamespace(refused_brokers={9: "why"}, early_fencing=dict)
     if leading:
         leads(backend)
     keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS)

@@ -61,6 +61,7 @@ def _settings(rng: random.Random, *, balances_leaders: bool) -> dict[str, str]:
     settings = {
         # Within a tick, Kafka runs its timers in the order of these fractions, which is our controller's order.
         "broker.session.timeout.ms": int((SESSION_TICKS - 0.75) * TICK_MS),
+        "quorate.early.fencing.enable": "false",  # Kafka has none, and the brokers do not own their ports
         "unclean.leader.election.interval.ms": int(0.6 * TICK_MS),
         "leader.imbalance.check.interval.seconds": int(0.8 * TICK_MS / 1000),
         "delegation.token.expiry.check.interval.ms": int(0.9 * TICK_MS),

@@ -22,7 +22,7 @@ async def test_a_killed_broker_is_awaited_and_its_replicas_are_named(tmp_path, b
     layout = Layout(
         controller_kind=Kind.QUORATE,
         controllers=1,
-        controller_settings={"broker.session.timeout.ms": "600000"},
+        controller_settings={"broker.session.timeout.ms": "600000", "quorate.early.fencing.enable": "false"},
         broker_settings={"log.retention.hours": "2"},
         **brokers,
     )

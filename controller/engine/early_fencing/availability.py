@@ -1,0 +1,39 @@
+"""Whether early fencing applies to a broker, as the active controller reports it to operators."""
+
+import enum
+from collections.abc import Mapping
+from typing import Final
+
+OBSERVED_EARLY_FENCING: Final = "quorate.observed.early.fencing"
+"""The read-only config in which the active controller reports each broker's `Availability`."""
+
+
+class Availability(enum.StrEnum):
+    """The values appear in JSON output and in metric labels."""
+
+    AVAILABLE = "available"
+    DISABLED = "disabled"
+    MIGRATION = "migration"
+    RECOVERY = "recovery"
+    FALSE_FENCE = "false-fence"
+    INACTIVE = "inactive"
+    NO_PEERS = "no-peers"
+    PENDING = "pending"
+    UNREACHABLE = "unreachable"
+    SHARED_ADDRESS = "shared-address"
+    SMALL_ISR = "small-isr"
+    """Only `brokers describe` reports this. The controller checks the ISRs when a broker has crashed."""
+
+
+REASONS: Final[Mapping[str, str]] = {
+    Availability.DISABLED: "quorate.early.fencing.enable is false on the active controller",
+    Availability.MIGRATION: "the migration from ZooKeeper is not finalized",
+    Availability.RECOVERY: "the quorum was recovered, and is waiting for brokers to rebuild the ISRs",
+    Availability.FALSE_FENCE: "the broker was once fenced early while it was alive; look for a proxy or a firewall",
+    Availability.INACTIVE: "the broker is fenced or shutting down",
+    Availability.NO_PEERS: "no other broker is active",
+    Availability.PENDING: "the active controller is waiting for the broker's heartbeats and metadata fetches",
+    Availability.UNREACHABLE: "no advertised port has accepted a probe at the source address of its heartbeats",
+    Availability.SHARED_ADDRESS: "another broker has the same source address and port",
+    Availability.SMALL_ISR: "an ISR that already lacks a replica would be left with fewer than two",
+}
