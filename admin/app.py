@@ -38,7 +38,7 @@ _SECTIONS: Final = {
     "Administer a cluster": (
         _group("quorum", "Show quorum status; add, remove and replace voters."),
         _group("topics", "List, create, describe, alter and delete topics."),
-        _group("brokers", "List, describe, drain and unregister brokers."),
+        _group("brokers", "List, describe, demote, drain and unregister brokers."),
         _group("partitions", "Reassign partitions and elect leaders."),
         _group("configs", "Describe and alter dynamic configs."),
         _group("acls", "List, add and remove ACLs."),

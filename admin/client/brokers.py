@@ -1,6 +1,6 @@
 """The brokers of a running cluster."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 import attrs
@@ -44,3 +44,16 @@ async def read_brokers(session: Session) -> BrokerList:
         one.broker_id: one for one in response.brokers if (one.broker_id, one.host, one.port) not in others
     }
     return BrokerList(by_id=dict(sorted(by_id.items())), has_fenced=has_fenced)
+
+
+async def avoid_brokers(session: Session, brokers: BrokerList, avoided: Collection[int]) -> None:
+    """Routes the controller's requests around slow brokers, preferably through a bootstrap server.
+
+    A Kafka broker names a random broker as the controller, which then forwards writes and answers Metadata itself.
+    """
+    view = await session.client.describe(session.timeout_ms)
+    if view.controller is None or view.controller.address not in brokers.running.values():
+        return
+    others = [node for node in view.nodes if node.id not in avoided]
+    if others:
+        session.client.forward_through(max(others, key=lambda node: node.address in session.servers))

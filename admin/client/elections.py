@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final, TypeAlias
 
 from quorate.admin.client.partitions import by_topic, read_partitions
-from quorate.admin.client.results import check_response
+from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import Place
 from quorate.metadata.errors import ErrorCode
@@ -17,6 +17,7 @@ from quorate.metadata.protocol.topics import ElectLeadersRequest, ElectLeadersRe
 
 PREFERRED: Final = 0
 UNCLEAN: Final = 1
+SUCCESSES: Final = (ErrorCode.none, ErrorCode.election_not_needed)
 _BATCH_SIZE: Final = 5_000
 
 Outcomes: TypeAlias = dict[Place, tuple[ErrorCode, str | None]]
@@ -48,6 +49,15 @@ async def elect(session: Session, election_type: int, places: Sequence[Place]) -
         done += len(batch)
         failure = f"The elections stopped after {done:,} of {len(places):,} partitions."
     return outcomes
+
+
+async def elect_preferred(session: Session, places: Sequence[Place]) -> dict[Place, ItemError]:
+    """Elects the preferred leaders, and returns the errors. A topic that was deleted meanwhile is not an error."""
+    return {
+        (topic, index): ItemError(item=f"partition {topic}-{index}", code=code, message=message)
+        for (topic, index), (code, message) in (await elect(session, PREFERRED, places)).items()
+        if code not in (*SUCCESSES, ErrorCode.unknown_topic_or_partition)
+    }
 
 
 def _needs(election_type: int, partition: MetadataResponsePartition) -> bool:

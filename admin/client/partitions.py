@@ -1,26 +1,42 @@
 """The partitions of a running cluster, as its active controller has them."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.text.partition_files import Place
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic, MetadataResponsePartition
+from quorate.metadata.protocol.cluster import (
+    MetadataRequest,
+    MetadataRequestTopic,
+    MetadataResponsePartition,
+    MetadataResponseTopic,
+)
 
 
 async def read_partitions(
     session: Session, topics: Iterable[str] | None = None
 ) -> dict[Place, MetadataResponsePartition]:
     """Returns the partitions of these topics, or of all. A topic that does not exist is left out."""
+    return partitions_of(await read_topics(session, topics))
+
+
+async def read_topics(
+    session: Session, topics: Iterable[str] | None = None
+) -> dict[str, MetadataResponseTopic]:
+    """Returns these topics, or all, by name. A topic that does not exist has no partitions."""
     names = None if topics is None else tuple(MetadataRequestTopic(name=name) for name in sorted(set(topics)))
     response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))
     for topic in response.topics:
         if topic.error_code is not ErrorCode.unknown_topic_or_partition:
             check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
+    return {topic.name: topic for topic in response.topics}
+
+
+def partitions_of(topics: Mapping[str, MetadataResponseTopic]) -> dict[Place, MetadataResponsePartition]:
     return {
-        (topic.name, partition.partition_index): partition
-        for topic in response.topics
+        (name, partition.partition_index): partition
+        for name, topic in topics.items()
         for partition in topic.partitions
     }
 

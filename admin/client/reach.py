@@ -138,11 +138,15 @@ async def of_election(session: Session, places: Sequence[Place] | None, *, is_un
         elif not is_unclean and partition.leader_id != partition.replica_nodes[0]:
             targets.append(f"ask for broker {partition.replica_nodes[0]} to lead {item}")
     if leaderless:
-        warnings.append(
-            f"an unclean election in {partition_names(leaderless)} destroys the messages that the new leader lacks, "
-            "even if the former leader returns"
-        )
+        warnings.append(unclean_election_warning(leaderless))
     return Reach(targets=targets, warnings=warnings, missing=missing)
+
+
+def unclean_election_warning(places: Iterable[Place]) -> str:
+    return (
+        f"an unclean election in {partition_names(places)} destroys the messages that the new leader lacks, "
+        "even if the former leader returns"
+    )
 
 
 async def of_passwords(

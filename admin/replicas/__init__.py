@@ -11,4 +11,8 @@ state           the file that says what the engine has changed and not yet undon
 throttle        the engine's throttles, beside those of others
 leftovers       the throttles that remain after a reassignment from a file
 emptiness       asks a drained broker what it still holds
+reorder         changes the replica order without copying data
+demotion        moves leadership off brokers and back, with `demotion_plan` and `demotion_file`
+log_comparison  asks candidate replicas how long their logs are
+longest_log     the unclean election of the longest one
 """

@@ -120,3 +120,14 @@ def partition_names(places: Sequence[Place]) -> str:
 
 def broker_names(brokers: Iterable[int]) -> str:
     return ", ".join(map(str, sorted(brokers))) or "none"
+
+
+def grouped_reasons(reasons: Mapping[Place, str]) -> str:
+    """Returns a line for each of the first reasons, with the partitions to which it applies."""
+    groups: dict[str, list[Place]] = {}
+    for place, reason in sorted(reasons.items()):
+        groups.setdefault(reason, []).append(place)
+    lines = [f"{partition_names(places)}: {reason}" for reason, places in groups.items()]
+    if len(lines) > _MAX_NAMES:
+        lines[_MAX_NAMES:] = [f"and {plural(len(lines) - _MAX_NAMES, 'other reason')}"]
+    return "\n".join(lines)

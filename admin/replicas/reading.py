@@ -12,7 +12,7 @@ from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
-from quorate.admin.replicas.checks import partition_names
+from quorate.admin.replicas.checks import broker_names, partition_names
 from quorate.admin.replicas.disks import read_cordons, read_disks
 from quorate.admin.replicas.requests import read_reassignments
 from quorate.admin.replicas.view import Broker, Move, View
@@ -221,3 +221,16 @@ async def require_applied_configs(session: Session, receivers: Collection[int], 
             remedy=f"{running_brokers.REMEDY}; or give it no replicas; or add --allow-rejected-configs",
         )
     session.reporter.warn(found.rejections)
+
+
+async def require_known_brokers(session: Session, brokers: BrokerList, ids: Sequence[int]) -> None:
+    """Refuses an id that the cluster does not know, because a typing error must not look like an empty broker."""
+    unknown = {*ids} - brokers.by_id.keys()
+    if unknown:
+        partitions = await read_partitions(session)
+        unknown -= {broker for partition in partitions.values() for broker in partition.replica_nodes}
+    if unknown:
+        raise Refused(
+            f"Broker {broker_names(unknown)} is not listed by the cluster, and holds no replica.",
+            remedy="check the id with `quorate brokers list`",
+        )

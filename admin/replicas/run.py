@@ -235,9 +235,7 @@ class Mover:
     async def _elect_leaders(self, batch: Sequence[Move]) -> None:
         """A reassignment keeps a leader that stays a replica, even if another one is now preferred."""
         places = [move.place for move in batch if move.after[0] != move.before[0]]
-        outcomes = await elections.elect(self.session, elections.PREFERRED, places)
-        fine = (ErrorCode.none, ErrorCode.election_not_needed, ErrorCode.unknown_topic_or_partition)
-        failed = partition_names([place for place, (code, _) in outcomes.items() if code not in fine])
+        failed = partition_names([*await elections.elect_preferred(self.session, places)])
         if failed:
             self._warn_once(
                 [

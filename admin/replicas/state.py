@@ -74,18 +74,22 @@ class StateFile:
         self.state: Final = state
 
     def save(self) -> None:
-        """Replaces the file in one step, and flushes it."""
-        unfinished = self.path.with_name(f"{self.path.name}.new")
-        with unfinished.open("w") as file:
-            json.dump({"version": _VERSION, **attrs.asdict(self.state)}, file, indent=2)
-            file.flush()
-            system.fsync(file.fileno())
-        unfinished.replace(self.path)
-        directory = os.open(self.path.parent, os.O_RDONLY)
-        try:
-            system.fsync(directory)
-        finally:
-            os.close(directory)
+        replace_file(self.path, json.dumps({"version": _VERSION, **attrs.asdict(self.state)}, indent=2))
+
+
+def replace_file(path: pathlib.Path, text: str) -> None:
+    """Replaces a state file in one step, and flushes it."""
+    unfinished = path.with_name(f"{path.name}.new")
+    with unfinished.open("w") as file:
+        file.write(text)
+        file.flush()
+        system.fsync(file.fileno())
+    unfinished.replace(path)
+    directory = os.open(path.parent, os.O_RDONLY)
+    try:
+        system.fsync(directory)
+    finally:
+        os.close(directory)
 
 
 @contextlib.contextmanager
@@ -97,11 +101,7 @@ def open_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> Iterat
     Raises:
         Refused: the file is in use, unreadable, or of another command.
     """
-    if path.is_dir():
-        raise Refused(
-            "The state file is a directory.", where=str(path), remedy="name a file with --state-file"
-        )
-    with _locked(path):
+    with locked(path):
         state = read_state(path, cluster_id, goal)
         keeps_choices = False
         try:
@@ -163,8 +163,12 @@ def _with_tuples(fields: Any) -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def _locked(path: pathlib.Path) -> Iterator[None]:
+def locked(path: pathlib.Path) -> Iterator[None]:
     """Locks a file beside the state file, because that one is replaced by each change."""
+    if path.is_dir():
+        raise Refused(
+            "The state file is a directory.", where=str(path), remedy="name a file with --state-file"
+        )
     lock_path = path.with_name(f"{path.name}.lock")
     try:
         lock = lock_path.open("a")

@@ -317,6 +317,10 @@ class ClusterClient:
         """Asks these nodes too, after the others. A broker lists no controllers, and may be the only known node."""
         self._fallbacks = tuple(addresses)
 
+    def forward_through(self, broker: Node) -> None:
+        """Sends the controller's requests to this broker, until one of them fails there."""
+        self._controller, self._reporter = broker, None
+
     def ask_last(self, address: Address) -> None:
         """Asks other nodes first from now on: a paused node would delay every call until its deadline."""
         self._asked_last.add(address)

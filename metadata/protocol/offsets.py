@@ -1,4 +1,4 @@
-"""ListOffsets, which only Kafka's brokers serve. The checks after an offline migration and a recovery send it.
+"""ListOffsets, which only Kafka's brokers serve. Commands send it to check or compare logs.
 
 Lightweight brokers must not offer it. Its absence is what gives Java's and librdkafka's consumers an error: with an
 offset, they go on to Fetch, and retry that for ever.
@@ -15,6 +15,8 @@ from quorate.metadata.errors import ErrorCode
 EARLIEST: Final = -2
 LATEST: Final = -1
 """The timestamp that asks for a partition's end."""
+MAX_TIMESTAMP: Final = -3
+"""The timestamp that asks for the record with the highest timestamp."""
 DEBUGGING_REPLICA: Final = -2
 """The replica id that gets the log's end offset, instead of its high watermark."""
 

@@ -23,7 +23,7 @@ DESTROYS = named("""
 DESTROYS_NOTHING = {
     "it only reads": """
         storage info|inspect|random-uuid|version-mapping|feature-dependencies; topics list|describe;
-        quorum status|check-recovery|describe|watch; brokers list|describe|wait; partitions reassign generate|list;
+        quorum status|check-recovery|describe|watch; brokers list|describe; partitions reassign generate|list;
         configs describe; acls list; quotas list|describe; users list|describe; tokens describe; features describe;
         log dump|tail|verify|diff|export; snapshot verify; image ls|cat|tree; migrate plan|status|verify;
         migrate offline inspect|verify; zookeeper ls|get
@@ -37,6 +37,7 @@ DESTROYS_NOTHING = {
         demo|dev|lab|console; controller start; broker start; kafka up; migrate rehearse|demo; zookeeper start|lock|demo
     """,
     "it keeps every record, at most in another place or form": "storage join|set-aside|downgrade|forget-successor",
+    "it only moves leadership among in-sync replicas": "brokers demote|wait",
     "it removes only a move's new replicas or its throttle": "partitions reassign cancel|verify",
 }
 

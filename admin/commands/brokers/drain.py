@@ -13,12 +13,12 @@ from quorate.admin.cli.moving import MoveCommand, listed_ids, place_documents
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import announce
 from quorate.admin.client.brokers import BrokerList, read_brokers
-from quorate.admin.client.partitions import read_partitions
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas import disks
 from quorate.admin.replicas.checks import partition_names
 from quorate.admin.replicas.emptiness import read_remains, wait_until_empty
 from quorate.admin.replicas.goals import Drain
+from quorate.admin.replicas.reading import require_known_brokers
 from quorate.admin.replicas.run import Plan
 from quorate.admin.replicas.state import MoveState
 from quorate.admin.text import parsing
@@ -75,7 +75,7 @@ async def drain(
         )
         return
     if not command.path.exists():
-        await _require_known(session, brokers, drained)
+        await require_known_brokers(session, brokers, drained)
     if cordon:
         await _require_cordons(session, [one for one in drained if one not in cordons])
     uncordoned = {one: brokers.running[one] for one in cordons if not cordons[one]}
@@ -87,19 +87,6 @@ async def drain(
     else:
         state, done = await command.move(yes=yes, once_confirmed=offer)
         await _show_end(command, state, done)
-
-
-async def _require_known(session: CommandSession, brokers: BrokerList, drained: Sequence[int]) -> None:
-    """Refuses an id that the cluster does not know, because a typing error must not look like an empty broker."""
-    unknown = {*drained} - brokers.by_id.keys()
-    if unknown:
-        partitions = await read_partitions(session)
-        unknown -= {broker for partition in partitions.values() for broker in partition.replica_nodes}
-    if unknown:
-        raise Refused(
-            f"Broker {listed_ids(sorted(unknown))} is not listed by the cluster, and holds no replica.",
-            remedy="check the id with `quorate brokers list`",
-        )
 
 
 async def _read_cordons(

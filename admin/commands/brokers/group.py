@@ -1,4 +1,4 @@
-"""`quorate brokers`: list, describe, drain, unregister."""
+"""`quorate brokers`: list, describe, demote, drain, wait, unregister."""
 
 import contextlib
 from collections import Counter
@@ -10,13 +10,13 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.output import announce
 from quorate.admin.cli.reach import DryRunOption, show_reach
-from quorate.admin.client import broker_wait, reach
+from quorate.admin.client import reach
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
+from quorate.admin.commands.brokers.demote import demote_brokers
 from quorate.admin.commands.brokers.drain import drain_brokers
-from quorate.admin.errors import TimedOut
+from quorate.admin.commands.brokers.wait import wait_for_broker
 from quorate.admin.replicas.disks import read_disks
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
@@ -33,7 +33,7 @@ from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeCo
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVED_SHARED_IDS, read_observed
 
-app = command_group("List, describe, drain and unregister brokers.")
+app = command_group("List, describe, demote, drain and unregister brokers.")
 
 _PROBE_TIMEOUT_MS: Final = 2_000
 """Short: the list is also shown without an active controller."""
@@ -108,42 +108,9 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     check_items("described", errors, len(shown))
 
 
+app.command("demote")(demote_brokers)
 app.command("drain")(drain_brokers)
-
-
-@app.command("wait")
-@cluster_command
-async def wait_for_broker(
-    session: CommandSession,
-    id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The restarted broker's id.")],
-    stable: Annotated[
-        int,
-        typer.Option("--stable", metavar="SECONDS", min=0, max=3600, help="How long all must stay in sync."),
-    ] = 5,
-) -> None:
-    """Waits for a restarted broker. The next one may then stop.
-
-    The brokers must respond, and all replicas of the cluster must be in sync. It gives up after --timeout, or else
-    after an hour, with exit code 3.
-    """
-    wait_s = session.given_timeout_s or broker_wait.DEFAULT_WAIT_S
-    look = partial(broker_wait.look_at, session, id)
-    seen = await broker_wait.wait_until_stable(look, announce, wait_s=wait_s, stable_s=stable)
-    warnings = await broker_wait.lasting_risks(session, seen)
-    session.printer.warn(warnings)
-    document = {"id": id, "ready": not seen.obstacles, "obstacles": [*seen.obstacles], "warnings": warnings}
-    if seen.obstacles:
-        session.printer.show(document)
-        raise TimedOut(
-            f"After {wait_s:g} s, the next broker must not stop yet.",
-            why="\n".join(seen.obstacles),
-            remedy="start or drain the brokers that are down, and repeat the command. "
-            "If a running broker does not respond, use --bootstrap and --command-config of a broker's listener",
-        )
-    held = sum(id in partition.isr_nodes for partition in seen.partitions.values())
-    session.printer.show(
-        document, f"Broker {id} has {plural(held, 'replica')} in sync. The next broker may stop."
-    )
+app.command("wait")(wait_for_broker)
 
 
 @app.command("unregister")

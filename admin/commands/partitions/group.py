@@ -20,6 +20,7 @@ from quorate.admin.cli.reach import DryRunOption, show_dry_run, show_reach
 from quorate.admin.client import elections, reach
 from quorate.admin.client.partitions import require_topics
 from quorate.admin.client.results import ItemError, check_items, error_document
+from quorate.admin.commands.partitions.longest_log import elect_longest_logs
 from quorate.admin.commands.partitions.rebalance import rebalance
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.replicas import requests
@@ -379,9 +380,26 @@ async def elect_leaders(
         pathlib.Path | None,
         typer.Option("--path-to-json-file", metavar="FILE", help="JSON file with the partitions."),
     ] = None,
+    longest_log: Annotated[
+        bool,
+        typer.Option(
+            "--longest-log", help="In an unclean election, compare the replicas and elect the longest log."
+        ),
+    ] = False,
+    allow_uncertain: Annotated[
+        bool,
+        typer.Option(
+            "--allow-uncertain",
+            help="Elect the longest log even if a running replica does not answer, or looks newer.",
+        ),
+    ] = False,
     dry_run: DryRunOption = False,
 ) -> None:
     """Elects preferred or unclean leaders."""
+    if longest_log and election_type is not ElectionType.UNCLEAN:
+        raise WrongUsage("--longest-log requires --election-type unclean.")
+    if allow_uncertain and not longest_log:
+        raise WrongUsage("--allow-uncertain requires --longest-log.")
     if (topic is None) != (partition is None):
         raise WrongUsage("--topic and --partition require each other.")
     if [all_topic_partitions, topic is not None, path_to_json_file is not None].count(True) != 1:
@@ -389,10 +407,19 @@ async def elect_leaders(
             "No partitions given.",
             remedy="add --all-topic-partitions, --topic with --partition, or --path-to-json-file",
         )
-    number = _NUMBERS[election_type]
     places = None if path_to_json_file is None else read_places(path_to_json_file)
     if topic is not None and partition is not None:
         places = [(topic, partition)]
+    if longest_log:
+        await elect_longest_logs(session, places, allows_uncertain=allow_uncertain, dry_run=dry_run)
+    else:
+        await _elect(session, election_type, places, dry_run=dry_run)
+
+
+async def _elect(
+    session: CommandSession, election_type: ElectionType, places: Sequence[Place] | None, *, dry_run: bool
+) -> None:
+    number = _NUMBERS[election_type]
     is_unclean = number == elections.UNCLEAN
     if is_unclean or dry_run:
         await show_reach(

@@ -52,6 +52,45 @@ def test_a_drain_with_a_wrong_option_is_refused(ask, words, code, what):
     assert document["error"]["what"].startswith(what)
 
 
+def test_a_broker_is_demoted_and_restored(ask, settled, topic, tmp_path):
+    assert ask(f"topics create --topic {topic} --replica-assignment 101:102")[0] == 0
+    settled(f"topics describe --topic {topic}", lambda _: True)
+    assert ask("brokers wait --id 101 --stable 0")[0] == 0
+
+    code, demoted = ask("brokers demote --id 101")
+    assert (code, demoted["state"], demoted["partitions"][0]["leader"]) == (0, "demoted", 102)
+    check_documented("brokers demote", demoted)
+    settled("brokers describe --id 101", lambda described: described["brokers"][0]["leads"] == 0)
+    code, waited = ask("brokers wait --id 101 --stable 0 --elect")
+    assert (code, waited["elected"]) == (0, [])
+    check_documented("brokers wait --elect", waited)
+    code, stuck = ask("brokers demote --id 102 --dry-run")
+    assert (code, stuck["left"][0]["reason"]) == (1, "all of its replicas are demoted")
+
+    code, restored = ask("brokers demote --id 101 --undo")
+    assert (code, restored["state"], restored["partitions"][0]["leader"]) == (0, "restored", 101)
+    assert not [*tmp_path.iterdir()]
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "what"),
+    [
+        ("brokers demote --id 999", 1, "Broker 999 is not listed"),
+        ("brokers demote --id 101 --state-file missing/state.json", 1, "The state file cannot be written"),
+        ("partitions elect-leaders --election-type preferred --longest-log", 2, "--longest-log requires"),
+        (
+            "partitions elect-leaders --election-type unclean --allow-uncertain",
+            2,
+            "--allow-uncertain requires",
+        ),
+    ],
+)
+def test_a_change_of_leaders_with_a_wrong_option_is_refused(ask, line, code, what):
+    exit_code, document = ask(line)
+    assert exit_code == code
+    assert document["error"]["what"].startswith(what)
+
+
 def plan_file(topic, *replicas):
     plan = {"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": replicas}]}
     pathlib.Path("plan.json").write_text(json.dumps(plan))

@@ -22,6 +22,7 @@ _PLAN = "--reassignment-json-file plan.json"
 ARGUMENTS = {
     "acls add": _ACL,
     "acls remove": f"{_ACL} --yes",
+    "brokers demote": "--id 1",
     "brokers describe": "--id 1",
     "brokers drain": "--id 1",
     "brokers unregister": "--id 1",

@@ -19,7 +19,8 @@ from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.protocol import cluster, configs, log_dirs, topics
+from quorate.metadata.network.failures import Failure, FailureKind
+from quorate.metadata.protocol import cluster, configs, log_dirs, offsets, topics
 from quorate.metadata.records import ConfigRecord, PartitionChangeRecord
 from tests.controller.cluster_state import ClusterState, directory
 
@@ -48,6 +49,8 @@ class LaggingCluster:
     """The login may not describe these."""
     cluster_operations: int = cluster.NOT_ASKED
     shown: list[Any] = attrs.Factory(list)
+    logs: dict[int, tuple[int, int] | ErrorCode | None] = attrs.Factory(dict)
+    """The end offset and the last written epoch of all logs on a broker, or its error. None: it does not respond."""
     _images: deque[MetadataImage] = attrs.Factory(lambda: deque(maxlen=_LAG + 1))
     _polls: int = 0
 
@@ -58,7 +61,7 @@ class LaggingCluster:
 
     async def reach(self, goal: Goal, *, throttle: int | None = None, cancel: bool = False) -> list[Move]:
         """Does what the command does, in batches of two. The brokers have caught up since the last command."""
-        self._images.clear()
+        self.catch_up()
         mover = Mover(
             session=cast(Any, self),
             batch_size=2,
@@ -73,6 +76,24 @@ class LaggingCluster:
             if cancel:
                 return await mover.cancel(file)
             return [*(await mover.run(file, None)).moves]
+
+    def catch_up(self) -> None:
+        self._images.clear()
+
+    def kill_after(self, count: int) -> None:
+        """Kills the command once, after this number of further requests."""
+        last = self.requests + count
+
+        def kill(_request: Any) -> None:
+            if self.requests == last:
+                raise Killed
+
+        self.after_request = kill
+
+    def change(self, topic: str, **fields: Any) -> None:
+        """Changes the topic's first partition."""
+        topic_id = self.state.topic(topic).id
+        self.state.replay([PartitionChangeRecord(version=1, topic_id=topic_id, partition_id=0, **fields)])
 
     def set_config(self, kind: ResourceType, name: str, key: str, value: str | None) -> None:
         self.state.replay([ConfigRecord(resource_type=int(kind), resource_name=name, name=key, value=value)])
@@ -172,6 +193,8 @@ class LaggingCluster:
         if request is API_VERSIONS:
             produce = SimpleNamespace(api_key=0)
             return SimpleNamespace(api_keys=[] if self.state.broker(broker).is_lightweight else [produce])
+        if isinstance(request, offsets.ListOffsetsRequest):
+            return _offsets(self.logs.get(broker), request)
         if not isinstance(request, log_dirs.DescribeLogDirsRequest):
             return await self.write(request)
         held = tuple(
@@ -239,7 +262,9 @@ def _metadata(image: MetadataImage, request: cluster.MetadataRequest, hidden: Co
                 )
                 for index, partition in topic.partitions()
             )
-            described.append(cluster.MetadataResponseTopic(name=topic.name, partitions=partitions))
+            described.append(
+                cluster.MetadataResponseTopic(name=topic.name, topic_id=topic.id, partitions=partitions)
+            )
     absent = ErrorCode.topic_authorization_failed if hidden else ErrorCode.unknown_topic_or_partition
     missing = {wanted.name for wanted in request.topics or ()} - {topic.name for topic in described}
     described += [cluster.MetadataResponseTopic(name=name, error_code=absent) for name in missing]
@@ -266,4 +291,26 @@ def _described(image: MetadataImage, resource: configs.DescribeConfigsResource) 
     }
     return configs.DescribeConfigsResult(
         error_code=error, resource_type=kind, resource_name=name, configs=tuple(found.values())
+    )
+
+
+def _offsets(log: tuple[int, int] | ErrorCode | None, request: offsets.ListOffsetsRequest) -> Any:
+    """As in Kafka, the end offset comes with the current leader epoch, and not with the written one."""
+    if log is None:
+        return Failure(kind=FailureKind.TIMED_OUT, written=True, text="no response")
+
+    def answer(asked: offsets.ListOffsetsPartition) -> Any:
+        empty = offsets.ListOffsetsPartitionResponse(partition_index=asked.partition_index)
+        if isinstance(log, ErrorCode):
+            return attrs.evolve(empty, error_code=log)
+        end, epoch = log
+        if asked.timestamp == offsets.LATEST:
+            return attrs.evolve(empty, offset=end, leader_epoch=99)
+        return attrs.evolve(empty, offset=end - 1, leader_epoch=epoch)
+
+    return offsets.ListOffsetsResponse(
+        topics=tuple(
+            offsets.ListOffsetsTopicResponse(name=topic.name, partitions=tuple(map(answer, topic.partitions)))
+            for topic in request.topics
+        )
     )

@@ -1,0 +1,128 @@
+"""`quorate brokers demote`."""
+
+import pathlib
+from typing import Annotated, Any
+
+import typer
+
+from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.move_options import PlanOnly
+from quorate.admin.cli.moving import listed_ids, place_documents
+from quorate.admin.client.brokers import avoid_brokers, read_brokers
+from quorate.admin.errors import Refused, WrongUsage
+from quorate.admin.replicas.checks import broker_names, grouped_reasons
+from quorate.admin.replicas.demotion import Demoter, DemotionResult
+from quorate.admin.replicas.demotion_file import DemotionFile
+from quorate.admin.replicas.reading import require_known_brokers
+from quorate.admin.text import parsing
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
+from quorate.metadata.records import NO_LEADER
+
+
+@cluster_command
+async def demote_brokers(
+    session: CommandSession,
+    id: Annotated[
+        list[str],
+        typer.Option("--id", "-i", metavar="ID", help="Broker to demote; comma-separated or repeated."),
+    ],
+    undo: Annotated[
+        bool, typer.Option("--undo", help="Restore the replica order, and give the leaderships back.")
+    ] = False,
+    state_file: Annotated[
+        pathlib.Path,
+        typer.Option(
+            "--state-file", metavar="FILE", help="Keeps the original replica order. Use one file per cluster."
+        ),
+    ] = pathlib.Path("demoted-brokers.json"),
+    dry_run: PlanOnly = False,
+) -> None:
+    """Moves leadership off brokers, without copying data.
+
+    The brokers become the last replica of their partitions. The exit code is 1 if a partition is left out, for example
+    because no other replica can lead it. It is safe to repeat the command.
+    """
+    brokers = sorted(set(parsing.broker_ids("--id", id)))
+    if not brokers:
+        raise WrongUsage("Invalid --id.", why="it is empty", remedy="give broker ids, such as 101,102")
+    registered = await read_brokers(session)
+    await avoid_brokers(session, registered, brokers)
+    if not undo:
+        await require_known_brokers(session, registered, brokers)
+    file = DemotionFile(state_file, await session.cluster_id())
+    demoter = Demoter(session=session, file=file, brokers=frozenset(brokers), undo=undo)
+    if dry_run:
+        result = await demoter.preview()
+        session.printer.show(_document(brokers, "planned", result), *_plan_text(result))
+    else:
+        result = await demoter.run()
+        success = "restored" if undo else "demoted"
+        document = _document(brokers, "incomplete" if result.left else success, result)
+        session.printer.show(document, *_result_text(result, state_file))
+    if result.left:
+        raise Refused(
+            f"The {'undo' if undo else 'demotion'} leaves out {plural(len(result.left), 'partition')}.",
+            why=grouped_reasons(result.left),
+            remedy="remove the cause and repeat the command: see docs/leaders.md#partitions-that-are-left-out",
+        )
+
+
+def _document(brokers: list[int], state: str, result: DemotionResult) -> dict[str, Any]:
+    return {
+        "brokers": brokers,
+        "state": state,
+        "demoted": sorted(result.demoted),
+        "partitions": [
+            {
+                "topic": change.topic,
+                "partition": change.partition,
+                "previous": [*change.before],
+                "replicas": [*change.after],
+                "previous_leader": _leader(change.leader_before),
+                "leader": _leader(change.leader_after),
+            }
+            for change in result.changes
+        ],
+        "left": [
+            {"topic": topic, "partition": index, "reason": reason}
+            for (topic, index), reason in result.left.items()
+        ],
+        "superseded": place_documents(result.superseded),
+    }
+
+
+def _plan_text(result: DemotionResult) -> list[str | Table]:
+    rows = [
+        (
+            f"{change.topic}-{change.partition}",
+            listed_ids(change.before),
+            listed_ids(change.after),
+            _leader(change.leader_before),
+            _leader(change.leader_after),
+        )
+        for change in result.changes
+    ]
+    return [
+        Table(("PARTITION", "REPLICAS", "NEW REPLICAS", "LEADER", "NEW LEADER"), rows),
+        f"Would change {_counts(result)}. Nothing was changed.",
+    ]
+
+
+def _result_text(result: DemotionResult, state_file: pathlib.Path) -> list[str]:
+    lines = [f"Changed {_counts(result)}."]
+    if result.demoted:
+        lines.append(
+            f"Demoted brokers: {broker_names(result.demoted)}. Keep {state_file.absolute()} for --undo."
+        )
+    return lines
+
+
+def _counts(result: DemotionResult) -> str:
+    elected = sum(change.leader_before != change.leader_after for change in result.changes)
+    reordered = sum(change.before != change.after for change in result.changes)
+    return f"{plural(elected, 'leader')}, and the replica order of {plural(reordered, 'partition')}"
+
+
+def _leader(broker: int) -> int | None:
+    return None if broker == NO_LEADER else broker

@@ -1,0 +1,83 @@
+"""`quorate brokers wait`."""
+
+from functools import partial
+from typing import Annotated
+
+import typer
+
+from quorate.admin.cli.command import CommandSession, cluster_command
+from quorate.admin.cli.moving import place_documents
+from quorate.admin.cli.output import announce
+from quorate.admin.client import broker_wait, elections
+from quorate.admin.client.results import ItemError, check_items
+from quorate.admin.client.session import Session
+from quorate.admin.errors import TimedOut
+from quorate.admin.replicas.reorder import wait_until_visible
+from quorate.admin.text.partition_files import Place
+from quorate.admin.text.wording import plural
+
+
+@cluster_command
+async def wait_for_broker(
+    session: CommandSession,
+    id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The restarted broker's id.")],
+    stable: Annotated[
+        int,
+        typer.Option("--stable", metavar="SECONDS", min=0, max=3600, help="How long all must stay in sync."),
+    ] = 5,
+    elect: Annotated[
+        bool, typer.Option("--elect", help="Then elect the broker wherever it is the preferred replica.")
+    ] = False,
+) -> None:
+    """Waits for a restarted broker. The next one may then stop.
+
+    The brokers must respond, and all replicas of the cluster must be in sync. It gives up after --timeout, or else
+    after an hour, with exit code 3.
+    """
+    wait_s = session.given_timeout_s or broker_wait.DEFAULT_WAIT_S
+    look = partial(broker_wait.look_at, session, id)
+    seen = await broker_wait.wait_until_stable(look, announce, wait_s=wait_s, stable_s=stable)
+    warnings = await broker_wait.lasting_risks(session, seen)
+    session.printer.warn(warnings)
+    document = {"id": id, "ready": not seen.obstacles, "obstacles": [*seen.obstacles], "warnings": warnings}
+    if elect:
+        document["elected"] = []
+    if seen.obstacles:
+        session.printer.show(document)
+        raise TimedOut(
+            f"After {wait_s:g} s, the next broker must not stop yet.",
+            why="\n".join(seen.obstacles),
+            remedy="start or drain the brokers that are down, and repeat the command. "
+            "If a running broker does not respond, use --bootstrap and --command-config of a broker's listener",
+        )
+    held = sum(id in partition.isr_nodes for partition in seen.partitions.values())
+    lines = [f"Broker {id} has {plural(held, 'replica')} in sync. The next broker may stop."]
+    if not elect:
+        session.printer.show(document, *lines)
+        return
+    elected, errors = await return_leaderships(session, id, seen)
+    if errors:
+        lines = []
+        document |= {
+            "ready": False,
+            "obstacles": [f"broker {id} could not take over {plural(len(errors), 'partition')}"],
+        }
+    document["elected"] = place_documents(elected)
+    session.printer.show(document, f"Elected broker {id} in {plural(len(elected), 'partition')}.", *lines)
+    remedy = "repeat the command before you stop the next broker"
+    check_items(f"given back to broker {id}", errors, len(elected) + len(errors), remedy)
+
+
+async def return_leaderships(
+    session: Session, broker: int, seen: broker_wait.Look
+) -> tuple[list[Place], list[ItemError]]:
+    """Elects the broker where it is the preferred replica and in sync. Returns those partitions, and the errors."""
+    places = [
+        place
+        for place, partition in seen.partitions.items()
+        if partition.replica_nodes[0] == broker != partition.leader_id and broker in partition.isr_nodes
+    ]
+    errors = await elections.elect_preferred(session, places)
+    accepted = [place for place in places if place not in errors]
+    elected = await wait_until_visible(session, accepted, lambda _, partition: partition.leader_id == broker)
+    return sorted(elected), [*errors.values()]

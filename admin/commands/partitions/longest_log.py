@@ -1,0 +1,111 @@
+"""`quorate partitions elect-leaders --longest-log`."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from quorate.admin.cli.command import CommandSession
+from quorate.admin.client import elections, reach
+from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.results import ItemError, check_items, error_document
+from quorate.admin.replicas.checks import broker_names
+from quorate.admin.replicas.log_comparison import LogComparison, compare_logs
+from quorate.admin.replicas.longest_log import ElectionResult, LongestLogElection
+from quorate.admin.text.partition_files import Place
+from quorate.admin.text.table import Table
+from quorate.admin.text.wording import plural
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.records import NO_LEADER
+
+
+async def elect_longest_logs(
+    session: CommandSession, places: Sequence[Place] | None, *, allows_uncertain: bool, dry_run: bool
+) -> None:
+    """Compares the logs, elects, and prints both. Without `places`, it covers all leaderless partitions."""
+    partitions = await read_partitions(session, None if places is None else (topic for topic, _ in places))
+    warnings = []
+    if places is None:
+        places = [place for place, partition in partitions.items() if partition.leader_id == NO_LEADER]
+        warnings += await reach.hidden_topic_warnings(session)
+    outcomes: elections.Outcomes = {}
+    leaders, leaderless = {}, {}
+    for place in sorted(places):
+        partition = partitions.get(place)
+        if partition is None:
+            outcomes[place] = (ErrorCode.unknown_topic_or_partition, None)
+        elif partition.leader_id == NO_LEADER:
+            leaderless[place] = partition.replica_nodes
+        else:
+            outcomes[place] = (ErrorCode.election_not_needed, None)
+            leaders[place] = partition.leader_id
+    comparisons = await compare_logs(session, leaderless)
+    warnings += _warnings(comparisons, allows_uncertain=allows_uncertain)
+    session.printer.warn(warnings)
+    election = LongestLogElection(
+        session=session, assignments=leaderless, comparisons=comparisons, allows_uncertain=allows_uncertain
+    )
+    result = await (election.preview() if dry_run else election.run())
+    result = ElectionResult(outcomes=outcomes | result.outcomes, leaders={**leaders, **result.leaders})
+    documents = [_document(place, result, comparisons.get(place)) for place in sorted(result.outcomes)]
+    session.printer.show(
+        {"dry_run": dry_run, "warnings": warnings, "partitions": documents},
+        _table(comparisons, result.leaders, "would lead" if dry_run else "leads"),
+        _summary(result.outcomes, dry_run=dry_run),
+    )
+    errors = [
+        ItemError(item=f"partition {topic}-{index}", code=code, message=message)
+        for (topic, index), (code, message) in sorted(result.outcomes.items())
+        if code not in elections.SUCCESSES
+    ]
+    remedy = "see docs/leaders.md#partitions-that-stay-offline"
+    check_items("recovered from the longest log", errors, len(places), remedy)
+
+
+def _warnings(comparisons: Mapping[Place, LogComparison], *, allows_uncertain: bool) -> Iterator[str]:
+    if not comparisons:
+        return
+    yield reach.unclean_election_warning(comparisons)
+    yield (
+        "the longest log is not always the newest: offsets cannot show which messages were acknowledged, "
+        "or whether the logs have diverged"
+    )
+    unanswered = {log.broker for comparison in comparisons.values() for log in comparison.logs if log.problem}
+    if unanswered:
+        yield f"there is no answer from broker {broker_names(unanswered)}, whose logs may be longer or complete"
+    uncertain = [place for place, comparison in comparisons.items() if comparison.doubts]
+    if uncertain and allows_uncertain:
+        yield f"another running replica may have newer messages in {reach.partition_names(uncertain)}"
+
+
+def _document(place: Place, result: ElectionResult, comparison: LogComparison | None) -> dict[str, Any]:
+    code, message = result.outcomes[place]
+    return {
+        "needed": code is not ErrorCode.election_not_needed,
+        "topic": place[0],
+        "partition": place[1],
+        "leader": result.leaders.get(place),
+        "replicas": [
+            {"broker": log.broker, "end_offset": log.end_offset, "epoch": log.epoch, "problem": log.problem}
+            for log in (comparison.logs if comparison else ())
+        ],
+        "error": None if code in elections.SUCCESSES else error_document(code, message),
+    }
+
+
+def _table(comparisons: Mapping[Place, LogComparison], leaders: Mapping[Place, int], verb: str) -> Table:
+    rows = []
+    for (topic, index), comparison in comparisons.items():
+        for log in comparison.logs:
+            notes = [f"no answer: {log.problem}"] if log.problem else []
+            if log == comparison.longest:
+                notes.append("longest")
+            if log.broker == leaders.get((topic, index)):
+                notes.append(verb)
+            rows.append((f"{topic}-{index}", log.broker, log.end_offset, log.epoch, ", ".join(notes)))
+    return Table(("PARTITION", "BROKER", "END OFFSET", "EPOCH", "NOTE"), rows)
+
+
+def _summary(outcomes: elections.Outcomes, *, dry_run: bool) -> str:
+    codes = [code for code, _ in outcomes.values()]
+    elected = plural(codes.count(ErrorCode.none), "leader")
+    counts = f"{elected}; {codes.count(ErrorCode.election_not_needed)} needed no election."
+    return f"Would elect {counts} Nothing was changed." if dry_run else f"Elected {counts}"

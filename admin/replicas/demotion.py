@@ -1,0 +1,192 @@
+"""Demotes brokers, or undoes that: saves the replica orders, reorders, and elects the preferred leaders.
+
+The orders are saved before the first change and forgotten after the last, so an interrupted command can be repeated.
+"""
+
+from collections.abc import Mapping, Sequence
+
+import attrs
+
+from quorate.admin.client import elections
+from quorate.admin.client.partitions import partitions_of, read_partitions, read_topics
+from quorate.admin.client.reach import hidden_topic_warnings
+from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused
+from quorate.admin.replicas.checks import broker_names, partition_names
+from quorate.admin.replicas.demotion_file import DemotionFile
+from quorate.admin.replicas.demotion_plan import (
+    ClusterPartitions,
+    DemotionPlan,
+    Demotions,
+    plan_demotion,
+    why_still_leader,
+)
+from quorate.admin.replicas.reorder import REASSIGNING, predict_failures, reorder, wait_until_visible
+from quorate.admin.replicas.requests import read_reassignments
+from quorate.admin.replicas.rights import read_rights_warnings
+from quorate.admin.replicas.state import locked
+from quorate.admin.replicas.view import Move
+from quorate.admin.text.partition_files import Place
+from quorate.metadata.protocol.cluster import MetadataResponsePartition
+
+
+@attrs.frozen(kw_only=True)
+class Change(Move):
+    """The new replica order or the new leader of one partition."""
+
+    leader_before: int
+    leader_after: int
+
+
+@attrs.frozen(kw_only=True)
+class DemotionResult:
+    """What a command has done, or would do."""
+
+    changes: Sequence[Change]
+    left: Mapping[Place, str]
+    """The reason for each partition that keeps a demoted leader or the wrong order."""
+    superseded: Sequence[Place]
+    demoted: frozenset[int]
+    """All brokers in the state file afterwards."""
+
+
+@attrs.frozen(kw_only=True)
+class Demoter:
+    """One demotion, or one undo."""
+
+    session: Session
+    file: DemotionFile
+    brokers: frozenset[int]
+    undo: bool
+
+    async def preview(self) -> DemotionResult:
+        """Returns the expected result of `run`, and changes nothing."""
+        cluster, plan = await self._plan()
+        failures = await predict_failures(self.session, plan.orders)
+        failures = _drop_failed(plan, cluster, failures)
+        expected = dict(cluster.partitions)
+        for place, leader in plan.leaders.items():
+            expected[place] = attrs.evolve(expected[place], leader_id=leader)
+        result = self._result(cluster, plan, failures, expected)
+        self.session.reporter.warn(
+            await read_rights_warnings(self.session, result.changes, is_throttled=False)
+        )
+        return result
+
+    async def run(self) -> DemotionResult:
+        """Changes every partition that allows it. An incomplete undo keeps its brokers in the state file."""
+        with locked(self.file.path):
+            cluster, plan = await self._plan()
+            self.file.save(Demotions(brokers=plan.demoted | self.brokers, saved=plan.saved))
+            failures = await reorder(self.session, plan.orders)
+            failures = _drop_failed(plan, cluster, failures)
+            for place, error in (await elections.elect_preferred(self.session, [*plan.leaders])).items():
+                failures[place] = error.text()
+                del plan.leaders[place]
+
+            def is_visible(place: Place, partition: MetadataResponsePartition) -> bool:
+                has_order = plan.orders.get(place) in (None, partition.replica_nodes)
+                return has_order and plan.leaders.get(place) in (None, partition.leader_id)
+
+            await wait_until_visible(self.session, {*plan.orders, *plan.leaders}, is_visible)
+            result = self._result(cluster, plan, failures, await read_partitions(self.session))
+            if self.undo:
+                needed = {
+                    place: saved
+                    for place, saved in plan.saved.items()
+                    if not result.demoted.isdisjoint(saved.original)
+                }
+                self.file.save(Demotions(brokers=result.demoted, saved=needed))
+            return result
+
+    async def _plan(self) -> tuple[ClusterPartitions, DemotionPlan]:
+        state = self.file.read()
+        if self.undo and (unknown := self.brokers - state.brokers):
+            raise Refused(
+                f"No demotion of broker {broker_names(unknown)} is recorded.",
+                where=str(self.file.path.absolute()),
+                why="it has been undone already, or it used another state file",
+                remedy="run the command in the directory of the demotion, or add its --state-file. "
+                "If that file is lost, `quorate partitions rebalance` evens out the leaders",
+            )
+        reassigning = await read_reassignments(self.session)
+        topics = await read_topics(self.session)
+        if unlisted := {topic for topic, _ in state.saved} - topics.keys():
+            # This fails for a topic that ACLs hide, whose saved orders would be dropped like a deleted topic's.
+            topics |= await read_topics(self.session, unlisted)
+        self.session.reporter.warn(await hidden_topic_warnings(self.session))
+        cluster = ClusterPartitions(
+            partitions=partitions_of(topics),
+            topic_ids={name: str(topic.topic_id) for name, topic in topics.items()},
+            reassigning=reassigning,
+        )
+        plan = plan_demotion(cluster, state, self.brokers, undo=self.undo)
+        self.session.reporter.warn(self._warnings(plan))
+        return cluster, plan
+
+    def _warnings(self, plan: DemotionPlan) -> list[str]:
+        warnings = []
+        if plan.superseded:
+            warnings.append(
+                f"the saved order of {partition_names(sorted(plan.superseded))} no longer applies, "
+                "because of a reassignment or a new topic with the same name"
+            )
+        for broker in sorted(self.brokers - plan.demoted):
+            preferred = {place for place, order in plan.orders.items() if order[0] == broker}
+            if lagging := sorted(preferred - plan.leaders.keys()):
+                warnings.append(
+                    f"broker {broker} is not in sync in {partition_names(lagging)}, and cannot lead there yet: "
+                    f"run `quorate brokers wait --id {broker} --elect` after the undo"
+                )
+        return warnings
+
+    def _result(
+        self,
+        cluster: ClusterPartitions,
+        plan: DemotionPlan,
+        failures: Mapping[Place, str],
+        afterwards: Mapping[Place, MetadataResponsePartition],
+    ) -> DemotionResult:
+        must_not_lead = self.brokers & plan.demoted
+        left = {
+            place: why_still_leader(partition, plan.demoted)
+            for place, partition in afterwards.items()
+            if partition.leader_id in must_not_lead
+        }
+        left |= dict.fromkeys(plan.postponed, REASSIGNING)
+        left |= {place: reason for place, reason in failures.items() if place in afterwards}
+        return DemotionResult(
+            changes=_changes(cluster, plan),
+            left=dict(sorted(left.items())),
+            superseded=sorted(plan.superseded),
+            demoted=plan.demoted | self.brokers if left else plan.demoted,
+        )
+
+
+def _drop_failed(
+    plan: DemotionPlan, cluster: ClusterPartitions, failures: Mapping[Place, str]
+) -> dict[Place, str]:
+    """Removes the failed orders from the plan. Returns the failures, except where the order was already right."""
+    relevant = {}
+    for place, reason in failures.items():
+        if plan.orders.pop(place) != cluster.partitions[place].replica_nodes:
+            plan.leaders.pop(place, None)
+            relevant[place] = reason
+    return relevant
+
+
+def _changes(cluster: ClusterPartitions, plan: DemotionPlan) -> list[Change]:
+    changes = []
+    for place in sorted({*plan.orders, *plan.leaders}):
+        partition = cluster.partitions[place]
+        change = Change(
+            topic=place[0],
+            partition=place[1],
+            before=partition.replica_nodes,
+            after=plan.orders.get(place, partition.replica_nodes),
+            leader_before=partition.leader_id,
+            leader_after=plan.leaders.get(place, partition.leader_id),
+        )
+        if change.before != change.after or change.leader_before != change.leader_after:
+            changes.append(change)
+    return changes

@@ -1,0 +1,131 @@
+"""Plans the replica orders and elections that demote brokers or undo a demotion (pure).
+
+Each order is derived from the partition's original order and the set of all demoted brokers. Demotions can therefore
+overlap, be repeated, and be undone in any sequence.
+"""
+
+from collections.abc import Collection, Mapping
+from collections.abc import Set as AbstractSet
+
+import attrs
+
+from quorate.admin.text.partition_files import Place
+from quorate.metadata.protocol.cluster import MetadataResponsePartition
+from quorate.metadata.records import NO_LEADER
+
+
+@attrs.frozen(kw_only=True)
+class SavedOrder:
+    """The replica order of a partition before its first demotion."""
+
+    topic_id: str
+    original: tuple[int, ...]
+    requested: frozenset[tuple[int, ...]] = frozenset()
+    """The orders that demotions have requested since. Any other order is somebody else's decision."""
+
+    def applies_to(self, topic_id: str, replicas: tuple[int, ...]) -> bool:
+        return topic_id == self.topic_id and replicas in {self.original, *self.requested}
+
+
+@attrs.frozen(kw_only=True)
+class Demotions:
+    """The demoted brokers of a cluster, and the orders to restore."""
+
+    brokers: frozenset[int] = frozenset()
+    saved: Mapping[Place, SavedOrder] = attrs.field(factory=dict)
+
+
+@attrs.frozen(kw_only=True)
+class ClusterPartitions:
+    """The partitions of a cluster at one moment."""
+
+    partitions: Mapping[Place, MetadataResponsePartition]
+    topic_ids: Mapping[str, str]
+    reassigning: Collection[Place]
+
+
+@attrs.define(kw_only=True)
+class DemotionPlan:
+    """The changes of one command."""
+
+    demoted: frozenset[int]
+    """All brokers that are demoted afterwards."""
+    saved: dict[Place, SavedOrder]
+    """What the state file must contain before the first change."""
+    orders: dict[Place, tuple[int, ...]] = attrs.Factory(dict)
+    leaders: dict[Place, int] = attrs.Factory(dict)
+    """The preferred replicas to elect."""
+    postponed: list[Place] = attrs.Factory(list)
+    """The partitions that are being reassigned. A new order would replace that reassignment."""
+    superseded: list[Place] = attrs.Factory(list)
+    """The partitions that were reassigned or recreated since their order was saved."""
+
+
+def plan_demotion(
+    cluster: ClusterPartitions, state: Demotions, brokers: AbstractSet[int], *, undo: bool
+) -> DemotionPlan:
+    """Plans to demote these brokers, or to undo their demotion."""
+    plan = DemotionPlan(demoted=state.brokers - brokers if undo else state.brokers | brokers, saved={})
+    for place, partition in cluster.partitions.items():
+        topic_id = cluster.topic_ids[place[0]]
+        if saved := state.saved.get(place):
+            if place in cluster.reassigning or saved.applies_to(topic_id, partition.replica_nodes):
+                plan.saved[place] = saved
+            else:
+                plan.superseded.append(place)
+        needs_order = place in plan.saved or not plan.demoted.isdisjoint(partition.replica_nodes)
+        if brokers.isdisjoint(partition.replica_nodes) or not needs_order:
+            continue
+        if place in cluster.reassigning:
+            plan.postponed.append(place)
+        else:
+            _plan_partition(plan, place, partition, topic_id, brokers)
+    return plan
+
+
+def why_still_leader(partition: MetadataResponsePartition, demoted: AbstractSet[int]) -> str:
+    """Explains why a demoted broker leads this partition."""
+    if len(partition.replica_nodes) == 1:
+        return "it has no other replica"
+    if demoted >= {*partition.replica_nodes}:
+        return "all of its replicas are demoted"
+    if len(partition.isr_nodes) == 1:
+        return "no other replica is in sync"
+    if demoted >= {*partition.isr_nodes}:
+        return "only demoted replicas are in sync"
+    return "it changed while the command ran"
+
+
+def _plan_partition(
+    plan: DemotionPlan,
+    place: Place,
+    partition: MetadataResponsePartition,
+    topic_id: str,
+    brokers: AbstractSet[int],
+) -> None:
+    current = partition.replica_nodes
+    saved = plan.saved.get(place) or SavedOrder(topic_id=topic_id, original=current)
+    order = _order(saved.original, partition, plan.demoted)
+    # An order that seems to be in place is requested again, because the metadata may predate the last command.
+    if order != current or place in plan.saved:
+        plan.orders[place] = order
+        plan.saved[place] = attrs.evolve(saved, requested=saved.requested | {order})
+    preferred = order[0]
+    can_take_over = preferred in partition.isr_nodes and partition.leader_id != NO_LEADER
+    is_affected = partition.leader_id in plan.demoted or preferred in brokers or preferred != current[0]
+    if can_take_over and is_affected and preferred not in plan.demoted:
+        plan.leaders[place] = preferred
+
+
+def _order(
+    original: tuple[int, ...], partition: MetadataResponsePartition, demoted: AbstractSet[int]
+) -> tuple[int, ...]:
+    """Puts the demoted brokers last, so that a failover also prefers the others."""
+    others = [broker for broker in original if broker not in demoted]
+    if not others:
+        return partition.replica_nodes
+    if original[0] in demoted or partition.leader_id in demoted:
+        successor = next((broker for broker in others if broker in partition.isr_nodes), others[0])
+        others.remove(successor)
+        others.insert(0, successor)
+    return (*others, *(broker for broker in original if broker in demoted))

@@ -1,0 +1,144 @@
+"""Compares the logs of a partition's candidate replicas, by asking their brokers.
+
+A Kafka broker answers ListOffsets with the debugging replica id even if it does not lead. The end offset comes with the
+partition's current leader epoch, which says nothing about the log. Only the record with the highest timestamp comes
+with the epoch in which it was written. Producers choose timestamps, so that is a lower bound of the log's last epoch.
+"""
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+
+import attrs
+
+from quorate.admin.client.brokers import BrokerList, read_brokers
+from quorate.admin.client.parts import in_parts
+from quorate.admin.client.session import Session
+from quorate.admin.text.partition_files import Assignments, Place
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.offsets import (
+    LATEST,
+    MAX_TIMESTAMP,
+    ListOffsetsPartitionResponse,
+    offsets_request,
+)
+
+_Answer = ListOffsetsPartitionResponse | Failure | None
+
+
+@attrs.frozen(kw_only=True)
+class ReplicaLog:
+    """What is known about the log of one replica."""
+
+    broker: int
+    end_offset: int | None = None
+    epoch: int | None = None
+    """The leader epoch of the record with the highest timestamp."""
+    problem: str | None = None
+    """Why the end offset is unknown."""
+    is_online: bool = True
+    """Whether the controller could elect this replica."""
+
+
+@attrs.frozen
+class LogComparison:
+    """The logs of one partition's candidates, in the order in which they were given."""
+
+    logs: Sequence[ReplicaLog]
+
+    @property
+    def ranking(self) -> list[ReplicaLog]:
+        """The replicas that answered, longest first. The higher epoch breaks a tie, and then the given order."""
+        answered = [log for log in self.logs if log.end_offset is not None]
+        return sorted(answered, key=lambda log: (log.end_offset, log.epoch or 0), reverse=True)
+
+    @property
+    def longest(self) -> ReplicaLog | None:
+        return next(iter(self.ranking), None)
+
+    @property
+    def doubts(self) -> list[str]:
+        """The signs that another online replica may be a better leader than the longest."""
+        doubts = [
+            f"broker {log.broker} is unfenced, but did not report its log"
+            for log in self.logs
+            if log.is_online and log.end_offset is None
+        ]
+        longest = self.longest
+        if longest is not None and longest.epoch is not None:
+            doubts += [
+                f"the shorter log of broker {log.broker} shows a later leader epoch than the longest"
+                for log in self.logs
+                if log.epoch is not None and log.epoch > longest.epoch
+            ]
+        return doubts
+
+
+async def compare_logs(session: Session, candidates: Assignments) -> dict[Place, LogComparison]:
+    """Asks the given replicas of each partition for their logs. It changes nothing."""
+    brokers = await read_brokers(session)
+    addresses = brokers.running_with_data
+    held: defaultdict[int, list[Place]] = defaultdict(list)
+    for place, replicas in candidates.items():
+        for broker in addresses.keys() & replicas:
+            held[broker].append(place)
+    ends, failures = await _list_offsets(session, addresses, held, LATEST)
+    responsive = {broker: places for broker, places in held.items() if broker not in failures}
+    newest, _ = await _list_offsets(session, addresses, responsive, MAX_TIMESTAMP)
+
+    def log_of(broker: int, place: Place) -> ReplicaLog:
+        if broker not in addresses:
+            return _not_asked(brokers, broker)
+        return _replica_log(
+            broker, ends.get((broker, place)) or failures.get(broker), newest.get((broker, place))
+        )
+
+    return {
+        place: LogComparison([log_of(broker, place) for broker in replicas])
+        for place, replicas in candidates.items()
+    }
+
+
+async def _list_offsets(
+    session: Session, addresses: Mapping[int, Address], held: Mapping[int, Sequence[Place]], timestamp: int
+) -> tuple[dict[tuple[int, Place], ListOffsetsPartitionResponse], dict[int, Failure]]:
+    """Returns the answers and the failed brokers. A broker that fails is not asked again, so it costs one timeout."""
+    answers = {}
+    failures: dict[int, Failure] = {}
+    pending = {broker: [*in_parts(places)] for broker, places in held.items()}
+    while asked := {broker: addresses[broker] for broker, parts in pending.items() if parts}:
+        responses = await session.ask_each(
+            asked, lambda broker: offsets_request(pending[broker].pop(), timestamp)
+        )
+        for broker, response in responses.items():
+            if isinstance(response, Failure):
+                failures[broker] = response
+                del pending[broker]
+                continue
+            for topic in response.topics:
+                for partition in topic.partitions:
+                    answers[broker, (topic.name, partition.partition_index)] = partition
+    return answers, failures
+
+
+def _not_asked(brokers: BrokerList, broker: int) -> ReplicaLog:
+    registration = brokers.by_id.get(broker)
+    if registration is None:
+        problem = "not registered" if brokers.has_fenced else "fenced or not registered"
+        return ReplicaLog(broker=broker, problem=problem, is_online=False)
+    if registration.is_fenced:
+        return ReplicaLog(broker=broker, problem="fenced", is_online=False)
+    return ReplicaLog(broker=broker, problem="a lightweight broker has no log")
+
+
+def _replica_log(broker: int, end: _Answer, newest: ListOffsetsPartitionResponse | None) -> ReplicaLog:
+    if isinstance(end, Failure):
+        return ReplicaLog(broker=broker, problem=" ".join(end.text.split()))
+    if end is not None and end.error_code is not ErrorCode.none:
+        has_disk = end.error_code is not ErrorCode.kafka_storage_error
+        return ReplicaLog(broker=broker, problem=end.error_code.name.upper(), is_online=has_disk)
+    if end is None or end.offset < 0:
+        return ReplicaLog(broker=broker, problem="its response has no offset")
+    epoch = newest.leader_epoch if newest is not None and newest.leader_epoch >= 0 else None
+    return ReplicaLog(broker=broker, end_offset=end.offset, epoch=epoch)

@@ -1,0 +1,112 @@
+"""An unclean election of the replica with the longest log.
+
+The controller elects the first online replica. So the replicas are sorted by their logs for the election, and get
+their order back afterwards. If the longest fails at that moment, the second longest wins.
+"""
+
+from collections.abc import Mapping
+
+import attrs
+
+from quorate.admin.client import elections
+from quorate.admin.client.session import Session
+from quorate.admin.replicas.checks import grouped_reasons, partition_names
+from quorate.admin.replicas.log_comparison import LogComparison
+from quorate.admin.replicas.reorder import predict_failures, reorder, wait_until_visible
+from quorate.admin.text.partition_files import Assignments, Place
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.records import NO_LEADER
+
+
+@attrs.frozen(kw_only=True)
+class ElectionResult:
+    """The outcome for each partition, and the leaders of those that have one."""
+
+    outcomes: elections.Outcomes
+    leaders: Mapping[Place, int]
+
+
+@attrs.frozen(kw_only=True)
+class LongestLogElection:
+    """The election for some leaderless partitions. A comparison may cover only some of a partition's replicas."""
+
+    session: Session
+    assignments: Assignments
+    comparisons: Mapping[Place, LogComparison]
+    allows_uncertain: bool
+
+    async def preview(self) -> ElectionResult:
+        """Returns the expected result of `run`, and changes nothing."""
+        refusals = self._refusals(await predict_failures(self.session, self._new_orders()))
+        leaders = {place: self._order(place)[0] for place in self.comparisons if place not in refusals}
+        successes: elections.Outcomes = dict.fromkeys(leaders, (ErrorCode.none, None))
+        return ElectionResult(outcomes=refusals | successes, leaders=leaders)
+
+    async def run(self) -> ElectionResult:
+        """Elects the leaders. An interruption leaves the longest log first, as the election may still be under way."""
+        orders = self._new_orders()
+        try:
+            failures = await reorder(self.session, orders)
+            outcomes = self._refusals(failures)
+            electable = [place for place in self.comparisons if place not in outcomes]
+            outcomes |= await elections.elect(self.session, elections.UNCLEAN, electable)
+            led = [place for place, (code, _) in outcomes.items() if code in elections.SUCCESSES]
+            partitions = await wait_until_visible(
+                self.session, led, lambda _, partition: partition.leader_id != NO_LEADER
+            )
+            await self._restore_orders([place for place in orders if place not in failures], outcomes)
+        except BaseException:
+            if orders:
+                self.session.reporter.warn(
+                    [f"the replicas of {partition_names([*orders])} may stay reordered"]
+                )
+            raise
+        leaders = {place: partition.leader_id for place, partition in partitions.items()}
+        for place, leader in leaders.items():
+            longest = self._order(place)[0]
+            if leader != longest and outcomes[place][0] is ErrorCode.none:
+                message = f"broker {leader} leads instead of broker {longest}, which will truncate its log to follow"
+                outcomes[place] = (ErrorCode.preferred_leader_not_available, message)
+        return ElectionResult(outcomes=outcomes, leaders=leaders)
+
+    async def _restore_orders(self, reordered: list[Place], outcomes: elections.Outcomes) -> None:
+        failures = {
+            place: "its election may still be under way"
+            for place in reordered
+            if outcomes[place][0] is ErrorCode.request_timed_out
+        }
+        originals = {place: self.assignments[place] for place in reordered if place not in failures}
+        failures |= await reorder(self.session, originals)
+        if failures:
+            self.session.reporter.warn([f"the replica order was not restored in {grouped_reasons(failures)}"])
+
+    def _order(self, place: Place) -> tuple[int, ...]:
+        ranked = [log.broker for log in self.comparisons[place].ranking]
+        return (*ranked, *(broker for broker in self.assignments[place] if broker not in ranked))
+
+    def _new_orders(self) -> dict[Place, tuple[int, ...]]:
+        orders = {place: self._order(place) for place in self.comparisons if not self._objection(place)}
+        return {place: order for place, order in orders.items() if order != self.assignments[place]}
+
+    def _objection(self, place: Place) -> str | None:
+        comparison = self.comparisons[place]
+        if comparison.longest is None:
+            return "no replica has reported its log"
+        if comparison.doubts and not self.allows_uncertain:
+            return f"{'; '.join(comparison.doubts)}. --allow-uncertain elects broker {comparison.longest.broker} anyway"
+        return None
+
+    def _refusals(self, reorder_failures: Mapping[Place, str]) -> elections.Outcomes:
+        refusals: elections.Outcomes = {}
+        for place in self.comparisons:
+            if objection := self._objection(place):
+                refusals[place] = (ErrorCode.eligible_leaders_not_available, objection)
+            elif place in reorder_failures and not self._wins_without_reordering(place):
+                message = f"broker {self._order(place)[0]} cannot become the first replica: {reorder_failures[place]}"
+                refusals[place] = (ErrorCode.invalid_replica_assignment, message)
+        return refusals
+
+    def _wins_without_reordering(self, place: Place) -> bool:
+        offline = {log.broker for log in self.comparisons[place].logs if not log.is_online}
+        online = [broker for broker in self.assignments[place] if broker not in offline]
+        return online[0] == self._order(place)[0]

@@ -1,0 +1,122 @@
+"""Changes the order of a partition's replicas, which decides who wins an election.
+
+ElectLeaders cannot name a leader, so a demotion and a longest-log election both reorder first. That is a reassignment
+to the same brokers. It completes at once, so it needs neither the throttle nor the waiting of `run`.
+
+A reassignment has no compare-and-set, and a broker's metadata can be stale. An outdated order would copy or delete
+replicas, so each batch is checked before and after its request.
+"""
+
+from collections.abc import Callable, Collection, Mapping
+from typing import Final
+
+import trio
+
+from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.parts import in_parts
+from quorate.admin.client.results import ItemError, check_items
+from quorate.admin.client.session import Session
+from quorate.admin.errors import TimedOut
+from quorate.admin.replicas.checks import broker_names, partition_names
+from quorate.admin.replicas.reading import Replicas, read_cluster, read_replicas
+from quorate.admin.replicas.requests import read_reassignments, reassign
+from quorate.admin.text.partition_files import Assignments, Place
+from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.protocol.cluster import MetadataResponsePartition
+
+REASSIGNING: Final = "it is being reassigned"
+_CHANGED: Final = "its replicas have just changed"
+_BATCH_SIZE: Final = 1_000
+_FIRST_PAUSE_S: Final = 0.05
+_LONGEST_PAUSE_S: Final = 2.0
+
+
+async def reorder(session: Session, orders: Assignments) -> dict[Place, str]:
+    """Sets these replica orders. Returns the reason for each partition whose order was not set."""
+    failures: dict[Place, str] = {}
+    for batch in in_parts(sorted(orders), _BATCH_SIZE):
+        current = await read_replicas(session, (topic for topic, _ in batch))
+        failures |= {place: reason for place in batch if (reason := _conflict(current, place, orders[place]))}
+        targets = {place: orders[place] for place in batch if place not in failures}
+        if targets:
+            errors = await _reassign_without_resizing(session, targets)
+            failures |= {place: error.text() for place, error in errors.items()}
+            failures |= dict.fromkeys(await _cancel_copying(session, targets), _CHANGED)
+    return failures
+
+
+async def predict_failures(session: Session, orders: Assignments) -> dict[Place, str]:
+    """Returns the failures that `reorder` would report, for a dry run."""
+    if not orders:
+        return {}
+    reading = await read_cluster(session, (topic for topic, _ in orders))
+    all_cordoned = reading.view.cordoned
+    failures = {}
+    for place, order in orders.items():
+        if reason := _conflict(reading.replicas, place, order):
+            failures[place] = reason
+        elif unregistered := {*order} - reading.view.brokers.keys():
+            failures[place] = f"broker {broker_names(unregistered)} is not registered"
+        elif cordoned := all_cordoned.intersection(order):
+            failures[place] = f"broker {broker_names(cordoned)} is cordoned"
+    return failures
+
+
+async def wait_until_visible(
+    session: Session,
+    places: Collection[Place],
+    is_visible: Callable[[Place, MetadataResponsePartition], bool],
+) -> Mapping[Place, MetadataResponsePartition]:
+    """Waits until Metadata shows an accepted change of these partitions, and returns those that still exist.
+
+    Raises:
+        TimedOut: it does not within the session's timeout.
+    """
+    if not places:
+        return {}
+    deadline_s = trio.current_time() + session.timeout_ms / 1000
+    pause_s = _FIRST_PAUSE_S
+    while True:
+        partitions = await read_partitions(session, (topic for topic, _ in places))
+        existing = {place: partitions[place] for place in places if place in partitions}
+        pending = [place for place, partition in existing.items() if not is_visible(place, partition)]
+        if not pending:
+            return existing
+        if trio.current_time() >= deadline_s:
+            raise TimedOut(
+                "The controller has accepted the change, but the metadata does not show it.",
+                where=partition_names(sorted(pending)),
+                why="the broker that responds lags behind, or the partitions have changed again",
+                remedy="check `quorate topics describe`, and repeat the command",
+            )
+        await trio.sleep(pause_s)
+        pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
+
+
+def _conflict(current: Replicas, place: Place, order: tuple[int, ...]) -> str | None:
+    if place not in current.partitions:
+        return "its topic has just been deleted"
+    if place in current.ongoing:
+        return REASSIGNING
+    return None if {*current.partitions[place].replica_nodes} == {*order} else _CHANGED
+
+
+async def _reassign_without_resizing(session: Session, targets: Assignments) -> dict[Place, ItemError]:
+    """Has the controller guard the replication factor, which Kafka supports from 4.1 on."""
+    try:
+        return await reassign(session, targets, may_resize=False)
+    except RequestRejected as rejection:
+        if rejection.code is not ErrorCode.unsupported_version:
+            raise
+    return await reassign(session, targets)
+
+
+async def _cancel_copying(session: Session, targets: Assignments) -> list[Place]:
+    """Cancels the reassignments to these targets that did not complete at once, and returns their partitions."""
+    moving = Replicas(partitions={}, ongoing=await read_reassignments(session))
+    copying = [place for place in moving.ongoing if moving.target(place) == targets.get(place)]
+    if copying:
+        errors = await reassign(session, dict.fromkeys(copying))
+        remedy = "the replicas changed during this command: check `quorate partitions reassign list`"
+        check_items("kept on the same brokers", [*errors.values()], len(copying), remedy)
+    return copying

@@ -1,0 +1,134 @@
+"""The longest-log election and `brokers wait --elect`, on the controller's real handlers."""
+
+import itertools
+
+import pytest
+
+from quorate.admin.client.broker_wait import Look
+from quorate.admin.client.partitions import read_partitions
+from quorate.admin.commands.brokers.wait import return_leaderships
+from quorate.admin.commands.partitions.longest_log import elect_longest_logs
+from quorate.admin.errors import Refused
+from quorate.admin.replicas.log_comparison import compare_logs
+from quorate.admin.replicas.requests import reassign
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.topics import ElectLeadersRequest
+from tests.admin.commands.documented_json import check_documented
+from tests.admin.replicas.rig import Killed, LaggingCluster
+from tests.controller.cluster_state import ClusterState
+
+
+@pytest.fixture
+def cluster(tmp_path, autojump_clock):
+    return new_cluster(tmp_path)
+
+
+def new_cluster(directory, lost=1):
+    state = ClusterState()
+    for broker in (1, 2, 3, 4):
+        state.add_broker(broker, fenced=broker == 1)
+    state.add_topic("a", [lost, 2, 3, 4], isr=(lost,), leader=-1)
+    return LaggingCluster(
+        state, directory, polls_per_copy=10**9, logs={2: (100, 0), 3: (200, 0), 4: (150, 0)}
+    )
+
+
+async def elect(cluster, *, allows_uncertain=False, dry_run=False):
+    cluster.catch_up()
+    await elect_longest_logs(cluster, None, allows_uncertain=allows_uncertain, dry_run=dry_run)
+    return cluster.state.partition("a").leader
+
+
+async def test_the_longest_log_leads_and_the_order_is_restored(cluster):
+    image = cluster.state.image
+    await elect(cluster, dry_run=True)
+    assert cluster.state.image is image
+
+    assert await elect(cluster) == 3
+    assert cluster.state.partition("a").replicas == (1, 2, 3, 4)
+    planned, done = cluster.shown
+    assert planned == done | {"dry_run": True}
+    assert [log["end_offset"] for log in done["partitions"][0]["replicas"]] == [None, 100, 200, 150]
+    check_documented("partitions elect-leaders --longest-log", done)
+
+
+async def test_the_later_epoch_breaks_a_tie(cluster):
+    cluster.logs[4] = (200, 1)
+    assert await elect(cluster) == 4
+
+
+async def test_a_failed_disk_does_not_block_the_election(cluster):
+    cluster.logs[3] = ErrorCode.kafka_storage_error
+    assert await elect(cluster) == 4
+
+
+@pytest.mark.parametrize(
+    ("log", "reason"),
+    [(None, "did not report"), (ErrorCode.not_leader_or_follower, "did not report"), ((100, 1), "later")],
+)
+async def test_uncertain_evidence_needs_the_override(cluster, log, reason):
+    cluster.logs[2] = log
+    image = cluster.state.image
+    with pytest.raises(Refused, match=reason):
+        await elect(cluster)
+    assert cluster.state.image is image
+    assert await elect(cluster, allows_uncertain=True) == 3
+
+
+async def test_nobody_is_elected_without_any_answer(cluster):
+    cluster.logs.clear()
+    with pytest.raises(Refused, match="no replica has reported"):
+        await elect(cluster, allows_uncertain=True)
+    assert cluster.state.partition("a").leader == -1
+
+
+async def test_a_rejected_order_elects_nobody_until_the_operator_reassigns(tmp_path, autojump_clock):
+    cluster = new_cluster(tmp_path, lost=9)
+    for dry_run in (True, False):
+        with pytest.raises(Refused, match="cannot become the first replica"):
+            await elect(cluster, dry_run=dry_run)
+    assert cluster.state.partition("a").leader == -1
+
+    await reassign(cluster, {("a", 0): (3, 2, 4)})
+    assert await elect(cluster) == 3
+    assert cluster.state.partition("a").removing_replicas == (9,)
+
+
+async def test_the_second_longest_wins_and_is_reported_if_the_longest_is_fenced_meanwhile(cluster):
+    def fence(request):
+        if isinstance(request, ElectLeadersRequest):
+            cluster.state.add_broker(3, fenced=True)
+
+    cluster.before_request = fence
+    with pytest.raises(Refused, match="broker 4 leads instead of broker 3"):
+        await elect(cluster)
+
+
+async def test_an_election_that_is_killed_after_any_request_can_be_repeated(tmp_path, autojump_clock):
+    for count in itertools.count(1):
+        cluster = new_cluster(tmp_path)
+        cluster.kill_after(count)
+        try:
+            await elect(cluster)
+        except Killed:
+            assert await elect(cluster) == 3
+        else:
+            break
+    assert count > 5
+
+
+async def test_a_comparison_covers_only_the_candidates_of_any_number_of_partitions(cluster):
+    comparisons = await compare_logs(cluster, {("a", index): (2, 4) for index in range(1001)})
+    assert [comparison.longest.broker for comparison in comparisons.values()] == [4] * 1001
+
+
+async def test_wait_elects_only_the_awaited_broker_where_it_is_preferred_and_in_sync(cluster):
+    cluster.state.add_topic("b", [2, 4], [3, 2, 4], [4, 2], leader=4)
+    cluster.state.add_topic("adding", [2, 4], leader=4, isr=(4,), adding_replicas=(2,))
+    seen = Look([], await read_partitions(cluster))
+    assert await return_leaderships(cluster, 2, seen) == ([("b", 0)], [])
+    assert [cluster.state.partition("b", index).leader for index in range(3)] == [2, 4, 4]
+
+    cluster.change("b", leader=4, isr=(4,))
+    elected, (error,) = await return_leaderships(cluster, 2, seen)
+    assert (elected, error.code) == ([], ErrorCode.preferred_leader_not_available)
