@@ -6,6 +6,7 @@ One thread may add batches while others read a `Window`.
 
 import bisect
 from collections.abc import Hashable, Iterable, Iterator, Sequence
+from functools import cached_property
 from typing import Final
 
 import attrs
@@ -40,7 +41,7 @@ class Step:
     first: int
     last: int
     time_ms: int
-    """Never less than that of the step before, although the clocks of two leaders may differ."""
+    """By the clock of its leader, so it may be earlier than that of the step before."""
     state: State
     changes: Sequence[Change] = ()
     size: int = 0
@@ -50,7 +51,7 @@ class Step:
     """The time since the batch before, which may have changed nothing."""
 
 
-@attrs.frozen
+@attrs.frozen(slots=False)
 class Window:
     """The history at one moment. The first step is only a state: its changes are no longer known."""
 
@@ -60,7 +61,20 @@ class Window:
 
     @property
     def start_ms(self) -> int:
-        return next((step.time_ms for step in self.steps if step.time_ms > 0), 0)
+        return min(next((step.time_ms for step in self.steps if step.time_ms > 0), 0), self.end_ms)
+
+    @cached_property
+    def _by_time(self) -> list[tuple[int, int]]:
+        """The time and index of each step, and of the log's end. Sorted, so that a wrong clock hides no other step."""
+        times = [(step.time_ms, index) for index, step in enumerate(self.steps)]
+        return sorted([*times, (self.end_ms, len(self.steps) - 1)])
+
+    def _index_at_time(self, time_ms: int) -> int:
+        """Returns -1 for a time before all steps."""
+        if time_ms > self._by_time[-1][0]:
+            return len(self.steps) - 1
+        position = bisect.bisect_right(self._by_time, (time_ms, len(self.steps)))
+        return self._by_time[position - 1][1] if position else -1
 
     def index_at(self, moment: str) -> int:
         """The step in force at an offset ("120"), at a time ("t" and ms), or at the end ("")."""
@@ -73,14 +87,17 @@ class Window:
             raise WrongUsage(f"{moment!r} is neither an offset nor a time.") from None
         if not is_time and number > self.end_offset:
             raise Refused(f"The log has no offset {number}.", why=f"it ends at offset {self.end_offset}")
-        index = bisect.bisect_right(self.steps, number, key=lambda one: one.time_ms if is_time else one.first)
-        if index == 0:
+        if is_time:
+            index = self._index_at_time(number)
+        else:
+            index = bisect.bisect_right(self.steps, number, key=lambda step: step.first) - 1
+        if index < 0:
             raise Refused(
                 "The history does not reach back that far.",
                 why=f"it begins at offset {max(0, self.steps[0].last)}, {time_text(self.start_ms)}",
                 remedy="choose a later moment, or see the note at the end of the page",
             )
-        return index - 1
+        return index
 
 
 class History:
@@ -107,7 +124,10 @@ class History:
         return self._window([*steps[:2], steps[-1]])
 
     def _window(self, steps: Sequence[Step]) -> Window:
-        return Window(steps, max(self.end_offset, steps[-1].last), max(self._end_ms, steps[-1].time_ms))
+        last = steps[-1]
+        if last.last > self.end_offset:  # another thread is still adding its batch
+            return Window(steps, last.last, last.time_ms)
+        return Window(steps, self.end_offset, self._end_ms)
 
     @property
     def last_change(self) -> int:
@@ -147,7 +167,7 @@ class History:
         else:
             for run in _runs(self._visible(batch, records)):
                 self._replay(batch, run)
-        self.end_offset, self._end_ms = batch.end_offset - 1, max(self._end_ms, batch.append_time_ms)
+        self.end_offset, self._end_ms = batch.end_offset - 1, batch.append_time_ms
 
     def _visible(self, batch: RecordBatch, records: Sequence[r.AnyRecord]) -> _Run:
         visible: list[tuple[int, r.AnyRecord]] = []
@@ -175,7 +195,7 @@ class History:
         changes = changes_between(before, state, subjects)
         if not changes:
             return
-        previous, time_ms = self._steps[-1], max(self._end_ms, batch.append_time_ms)
+        previous, time_ms = self._steps[-1], batch.append_time_ms
         step = Step(
             first=max(run[0][0], self.last_change + 1),  # a transaction may span an election
             last=max(run[-1][0], self.last_change + 1),
@@ -184,7 +204,7 @@ class History:
             changes=changes,
             size=_STEP_BYTES + unshared_bytes((previous.state, previous.changes), (state, changes)),
             election=next((one for _, one in run if isinstance(one, r.LeaderChangeRecord)), None),
-            silence_ms=time_ms - (self._end_ms or time_ms),
+            silence_ms=max(0, time_ms - (self._end_ms or time_ms)),
         )
         self._steps.append(step)
         self._size += step.size

@@ -112,7 +112,7 @@ def timeline(query: Query) -> Document:
     buckets, first = [], 0
     for number in range(1, _BUCKETS + 1):
         end = start + span * number // _BUCKETS
-        last = window.index_at(f"t{end}")
+        last = max(first, window.index_at(f"t{end}"))  # a wrong clock may have stamped an earlier step
         worst, offset = max(
             (step.state.health_of(topic) if topic else step.state.health, step.last)
             for step in window.steps[first : last + 1]

@@ -211,3 +211,20 @@ def test_history_stays_near_its_budget_by_dropping_the_oldest_steps(log):
 def test_an_invalid_query_parameter_gets_a_command_error(log, wrong):
     with pytest.raises(ExplainedError):
         ask(history_views.history, log, **wrong)
+
+
+@pytest.mark.parametrize("error_hours", [24, 2.5, -2.5, -24])
+@pytest.mark.parametrize("wrong", [0, 3, 5])
+def test_one_wrong_clock_changes_no_other_steps_time(log, wrong, error_hours):
+    start_ms, times = log.time_ms, []
+    for hour in range(6):
+        log.time_ms = start_ms + int(3_600_000 * (hour + (error_hours if hour == wrong else 0)))
+        log.write(config("orders", "retention.ms", str(hour)))
+        times.append(log.time_ms)
+    window = log.history().window()
+
+    assert [step.time_ms for step in window.steps[-6:]] == times
+    assert [window.steps[window.index_at(f"t{time_ms}")].time_ms for time_ms in times] == times
+    assert window.end_ms == times[-1]
+    buckets = ask(history_views.timeline, log)["buckets"]
+    assert sum(bucket["batches"] for bucket in buckets) == len(window.steps) - 1
