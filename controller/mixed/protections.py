@@ -11,8 +11,6 @@ from quorate.controller.mixed import compared_settings as keys
 DEPENDS_ON_LEADER: Final = "what a client may do would depend on which node decides"
 LOST_PROTECTION: Final = "lost-protection"
 ADMISSION: Final = "admission"
-_SHORTEST_SESSION_MS: Final = "4500"
-"""Two of a broker's default heartbeat intervals, and a margin."""
 _CLIENT_AUTH_RANKS: Final = {"none": 0, "requested": 1, "required": 2}
 
 
@@ -51,10 +49,6 @@ def has_further_user(new: str, old: str) -> bool:
 
 def _asks_for_less(new: str, old: str) -> bool:
     return _CLIENT_AUTH_RANKS.get(new, 0) < _CLIENT_AUTH_RANKS.get(old, 0)
-
-
-def _fences_live_brokers(new: str, old: str) -> bool:
-    return _is_lower(new, old) and _is_lower(new, _SHORTEST_SESSION_MS)
 
 
 class Rule(NamedTuple):
@@ -138,8 +132,8 @@ _RULES: Final[Mapping[str, Rule]] = {
     ),
     **{key: _LIMIT._replace(remedy=f"set {own} to that value") for key, own in keys.OWN_LIMITS.items()},
     "broker.session.timeout.ms": Rule(
-        "how soon a silent broker is fenced would depend on the leader",
-        _fences_live_brokers,
+        "the leader with the shorter timeout may fence healthy brokers between two heartbeats",
+        _is_lower,
         ADMISSION,
         allows_more=_never,
     ),

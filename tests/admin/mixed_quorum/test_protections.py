@@ -131,7 +131,7 @@ def test_a_file_that_does_the_same_has_no_finding(edits):
         (f"{PER_IP}.overrides", "127.0.0.1:50", ADMISSION),
         (f"{PER_IP}.overrides", None, INVALID),
         ("quorate.max.connections", None, LOST),
-        ("broker.session.timeout.ms", "3000", ADMISSION),
+        ("broker.session.timeout.ms", "8999", ADMISSION),
         ("delete.topic.enable", None, LOST),
         ("default.replication.factor", None, LOST),
         ("default.replication.factor", "4", "warning setting-differs"),
