@@ -20,21 +20,17 @@ from quorate.metadata.errors import FatalError, RequestRejected
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey, is_quorum_of
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import first_error
-from quorate.metadata.network.cluster_client import CONTROLLERS, ClusterClient, NoResponse, open_client
+from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
 from quorate.metadata.network.connection import CallFailed
 from quorate.metadata.network.lookups import addresses_of_all
-from quorate.metadata.protocol.cluster import ApiVersionsRequest, DescribeClusterRequest
-from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
 from quorate.metadata.raft.core.election_state import BEGAN_UNKNOWN, ElectionState
 from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.server.bootstrap_check import identify
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM, ReportedQuorum
 from quorate.metadata.server.startup import NodeParts
 
 _INTERVAL_S: Final = 1.0
 _LOCALHOST: Final = frozenset({"127.0.0.1", "::1"})
-_API_VERSIONS: Final = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version="1")
-_DESCRIBE_CLUSTER: Final = DescribeClusterRequest(endpoint_type=CONTROLLERS)
-"""Kafka's controllers do not name their cluster in ApiVersions."""
 
 
 class FoundedTwice(FatalError):
@@ -77,11 +73,8 @@ class FounderCheck:
         if await is_own_address(address, self._own, timeout_ms // 2):
             return
         try:
-            identity = await client.call_at(address, _API_VERSIONS, timeout_ms)
+            identity, quorum_name = await identify(client, address, timeout_ms)
             response = await client.call_at(address, DESCRIBE_QUORUM, timeout_ms)
-            quorum_name = identity.quorum_name
-            if identity.is_from_kafkas_controller:
-                quorum_name = (await client.call_at(address, _DESCRIBE_CLUSTER, timeout_ms)).cluster_id
         except (NoResponse, CallFailed, RequestRejected):
             return  # a server that is down proves nothing
         other = ReportedQuorum.from_response(response)

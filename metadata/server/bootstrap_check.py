@@ -1,7 +1,8 @@
 """Checks that all bootstrap servers of a node belong to one quorum (shell).
 
 A broker checks before it registers. A controller checks once it knows a leader: controllers that were each formatted as
-their own quorum would otherwise never notice each other.
+their own quorum would otherwise never notice each other. A server of another cluster only causes a warning: it rejects
+this node's fetches, so the node cannot join it by mistake.
 """
 
 from typing import Final, Protocol
@@ -10,11 +11,17 @@ import structlog
 import trio
 
 from quorate.metadata.errors import RequestRejected
+from quorate.metadata.ids import is_quorum_of
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
+from quorate.metadata.network.cluster_client import CONTROLLERS, ClusterClient, NoResponse, open_client
 from quorate.metadata.network.connection import CallFailed, ClientSecurity
+from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest
+from quorate.metadata.protocol.own_tags import SOFTWARE_NAME
 from quorate.metadata.protocol.raft import DescribeQuorumResponse
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
+from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import read_meta
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.reported_quorums import (
     DESCRIBE_QUORUM,
@@ -24,6 +31,9 @@ from quorate.metadata.server.reported_quorums import (
 )
 
 _POLL_INTERVAL_S: Final = 1.0
+API_VERSIONS: Final = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version="1")
+DESCRIBE_CLUSTER: Final = DescribeClusterRequest(endpoint_type=CONTROLLERS)
+"""Kafka controllers do not name their cluster in ApiVersions."""
 
 _log = structlog.get_logger("quorum")
 
@@ -49,11 +59,23 @@ async def check_bootstrap_servers(config: NodeConfig, login: ClientSecurity) -> 
     servers = config.bootstrap_servers
     if len(servers) < 2:
         return None
+    try:
+        cluster_id = read_meta(RealFiles(), config.metadata_log_dir).cluster_id
+    except StorageRefused:
+        return None  # opening the directory reports this, with the remedy for the node's role
     responses: dict[Address, DescribeQuorumResponse] = {}
 
     async def ask(client: ClusterClient, address: Address) -> None:
         try:
-            responses[address] = await client.call_at(address, DESCRIBE_QUORUM, config.request_timeout_ms)
+            _, name = await identify(client, address, config.request_timeout_ms)
+            if is_quorum_of(name, cluster_id):
+                responses[address] = await client.call_at(address, DESCRIBE_QUORUM, config.request_timeout_ms)
+            elif name:
+                _log.warning(
+                    "a bootstrap server belongs to another cluster",
+                    why=f"{address} has the cluster id {name:.100}, and this node has {cluster_id}",
+                    what_to_do="remove it from controller.quorum.bootstrap.servers",
+                )
         except (NoResponse, CallFailed, RequestRejected):
             return  # a server that is down proves nothing
 
@@ -65,3 +87,16 @@ async def check_bootstrap_servers(config: NodeConfig, login: ClientSecurity) -> 
             nursery.start_soon(ask, client, address)
     in_order = {address: responses[address] for address in servers if address in responses}
     return describe_conflict(group_by_quorum(in_order))
+
+
+async def identify(
+    client: ClusterClient, address: Address, timeout_ms: int
+) -> tuple[ApiVersionsResponse, str]:
+    """Returns a controller's ApiVersions response, and the name of its quorum, which is empty if it does not tell.
+
+    Raises:
+        NoResponse, CallFailed, RequestRejected: see `ClusterClient.call_at`.
+    """
+    identity: ApiVersionsResponse = await client.call_at(address, API_VERSIONS, timeout_ms)
+    name = identity.quorum_name or (await client.call_at(address, DESCRIBE_CLUSTER, timeout_ms)).cluster_id
+    return identity, name

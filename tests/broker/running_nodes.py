@@ -66,13 +66,13 @@ def place(tmp_path: pathlib.Path) -> NodeDirectories:
     return formatted(tmp_path)
 
 
-def formatted(tmp_path: pathlib.Path) -> NodeDirectories:
+def formatted(tmp_path: pathlib.Path, cluster_id: str = CLUSTER_ID) -> NodeDirectories:
     """Formats both directories, as a separate quorum."""
     port = free_port()
     for name, node_id, is_controller in (("controller", CONTROLLER, True), ("broker", BROKER, False)):
         plan = FormatPlan(
             directory=tmp_path / name,
-            cluster_id=CLUSTER_ID,
+            cluster_id=cluster_id,
             node_id=node_id,
             listener="CONTROLLER",
             is_controller=is_controller,

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import attrs
 import pytest
 import trio
+from structlog.testing import capture_logs
 
 from quorate.broker.main import CannotJoin, run_broker
 from quorate.controller.main import run_controller
@@ -153,6 +154,25 @@ async def test_a_broker_refuses_to_start_with_bootstrap_servers_of_two_quorums(
                 CannotJoin, match=f"several quorums(.|\n)*{place.port}: (.|\n)*{other.port}: "
             ):
                 await run_broker(config, stop=trio.Event())
+
+
+async def test_a_bootstrap_server_of_another_cluster_only_causes_a_warning(
+    place: NodeDirectories, tmp_path: pathlib.Path
+) -> None:
+    other = formatted(tmp_path / "other", "bbcdefghijklmnopqrstuA")
+    config = place.broker(
+        controller_quorum_bootstrap_servers=f"127.0.0.1:{other.port},127.0.0.1:{place.port}"
+    )
+    with trio.fail_after(LONGEST_S), capture_logs() as lines:
+        async with controller_running(place), controller_running(other):
+            for port in (place.port, other.port):
+                async with open_client([Address("127.0.0.1", port)]) as client:
+                    await client.call_controller(describe_quorum(), TIMEOUT_MS)
+            async with broker_running(config) as running, client_of(running) as client:
+                await client.call_controller(describe_quorum(), TIMEOUT_MS)
+
+    (warning,) = [line for line in lines if line["event"] == "a bootstrap server belongs to another cluster"]
+    assert f":{other.port} " in warning["why"]
 
 
 async def test_a_broker_does_not_follow_a_quorum_that_its_log_does_not_know(
