@@ -31,7 +31,6 @@ from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens, topics
-from quorate.metadata.raft.core.events import Fitness
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
@@ -232,15 +231,12 @@ class ControllerServer:
         """Rejects a node's request unless this controller is active, and tells whether it has."""
         if type(call.request) not in _ONLY_FOR_ACTIVE or self._node.active_epoch is not None:
             return False
-        if self._fitness is not None:
-            self._fitness.on_sent_away(call)
         call.reject(ErrorCode.not_controller, "This controller is not the active one.")
         return True
 
     def _on_denied(self, call: Call) -> None:
-        self._denied.on_denied(call)
-        if self._fitness is not None:
-            self._fitness.on_denied(call)
+        if not call.own_tags:
+            self._denied.on_denied(call.request, call.principal, call.client_host)
 
     def _add_voter(self, call: Call, request: raft.AddRaftVoterRequest) -> None:
         """Passes the request to Raft, which knows neither brokers nor what Kafka's controllers cannot do."""
@@ -254,7 +250,7 @@ class ControllerServer:
 
     def _change_voters(self, call: Call) -> None:
         """Passes the request to Raft, and tells the audit log who has asked."""
-        if self._fitness is not None and self._node.leads and self._node.fitness is not Fitness.FIT:
+        if self._fitness is not None and self._node.declines_to_serve:
             # Its own authorizer may be the very fault.
             call.reject(ErrorCode.not_leader_or_follower, "This controller leads, but is not the active one.")
         elif self._audit is None:

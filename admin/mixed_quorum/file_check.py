@@ -22,7 +22,7 @@ from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.admin.mixed_quorum.trial_fetch import fetched_image
 from quorate.controller.config import ControllerConfig
-from quorate.controller.fitness.verdict import KnownVoters
+from quorate.controller.fitness.drift import conflicts
 from quorate.controller.mixed.compared_settings import (
     ACCEPTED,
     AUTO_JOIN,
@@ -289,27 +289,20 @@ async def _stop_findings(
 
 
 def _unfit_rest(replaced: AskedNode, rest: Sequence[AskedNode]) -> list[MixedFinding]:
-    """Quorate's voters stand aside for a voter of Kafka also after its stop. So one of the rest must agree with it."""
+    """Blocks the stop of a Kafka voter if all remaining voters conflict with it, because one of them would lead."""
     if replaced.texts is None or not rest:
         return []
-    kafkas = {replaced.node_id: ComparedSettings.of(replaced.node_id, replaced.texts)}
-    harms = []
-    for voter in rest:
-        if voter.report is None:
-            return []
-        pair = KnownVoters(
-            {**kafkas, voter.node_id: voter.report.settings}, majority=2, standings={}, has_acls=True
-        )
-        verdict = pair.verdict_on(voter.node_id)
-        if not verdict.is_unfit:
-            return []
-        harms += [harm.what for harm in verdict.harms]
+    kafka = ComparedSettings.of(replaced.node_id, replaced.texts)
+    by_voter = [[] if voter.report is None else conflicts(voter.report.settings, kafka) for voter in rest]
+    if not all(by_voter):
+        return []
+    differences = " ".join(conflict.what for of_voter in by_voter for conflict in of_voter)
     return [
         MixedFinding(
             "no-majority",
             Severity.NO_VOTE,
-            f"Without voter {replaced.node_id}, only unfit voters would work. {' '.join(harms)}",
-            why="without an active controller, nobody could give the new controller its vote",
+            f"Without voter {replaced.node_id}, only voters with configuration drift would be left. {differences}",
+            why="the next leader would apply those settings, or refuse to serve if it cannot enforce the ACLs",
             remedy=f"keep voter {replaced.node_id} running. First correct the other voters' files, or name these keys "
             f"in their {ACCEPTED}, and restart them in turn",
         )

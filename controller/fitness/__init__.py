@@ -1,9 +1,10 @@
-"""Decides whether this voter would do harm as the active controller, and what its entry among the voters may say.
+"""Decides which voters should lead instead of this one, and what its entry in the voter set may say.
 
-verdict.py      judges its settings by those of the other voters
+drift.py        compares its configuration with those of the other voters
 lockouts.py     notices brokers that cannot reach it, whatever the cause
+preference.py   combines both for Raft, which acts on them in `raft/core/fitness.py`
 entry.py        keeps untested addresses out of its entry
 entry_watch.py  applies those rules while it runs
-probes.py       dials brokers, and this controller's own addresses
-watch.py        tells Raft, which acts in `raft/core/fitness.py`, and reports the result
+probes.py       connects to brokers, and to this controller's own addresses
+watch.py        runs the requests and probes
 """

@@ -7,6 +7,7 @@ import trio
 
 from quorate.controller.findings import Finding
 from quorate.controller.fitness import probes
+from quorate.controller.fitness.drift import Drift
 from quorate.controller.fitness.entry import OwnEntry
 from quorate.controller.mixed.peer_settings import PeerSettings
 from quorate.controller.state_machine import ControllerMachine
@@ -37,10 +38,15 @@ class EntryWatch:
         if logged is not None:
             self._entry.on_dialled(logged, is_reached=True)
 
-    def tell_raft(self, fitness: Fitness) -> None:
+    def tell_raft(self, drift: Drift, fitness: Fitness) -> None:
+        """Publishes no endpoints while this voter yields and its listeners are among the conflicts."""
+        codes = {conflict.code for conflict in drift.conflicts}
+        is_doubtful = fitness is not Fitness.FIT and not codes.isdisjoint(
+            ("listener-name", "security-protocol")
+        )
         if self._node.is_voter and len(self._node.voters.last) == 1:
             approved = self._entry.advertised
-        elif fitness is Fitness.UNFIT or not self._node.is_voter or self._machine.caught_up_image is None:
+        elif is_doubtful or not self._node.is_voter or self._machine.caught_up_image is None:
             approved = ()
         else:
             approved = self._entry.approved(self._logged(), self._may_be_in_use, is_mixed=self._is_mixed())

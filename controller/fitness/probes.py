@@ -10,43 +10,58 @@ import trio
 
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.image.cluster import BrokerRegistration
-from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.connection import CLIENT_ID, ClientSecurity, ConnectFailed, connect
+from quorate.metadata.network.failures import FailureKind
 from quorate.metadata.network.hosts import dial
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.settings import TLS_PROTOCOLS
-from quorate.metadata.protocol.cluster import ApiVersionsRequest
+from quorate.metadata.protocol.cluster import ApiVersionsRequest, DescribeClusterRequest
 from quorate.metadata.protocol.table import encode_request
 from quorate.metadata.records import BrokerEndpoint
 
 _MAX_DIALLED: Final = 64
 """One running broker is enough for a hand-over, so a large cluster is only sampled."""
 _LISTENERS_DIALLED: Final = 4
+_BYTES_READ: Final = 512
+"""The cluster id is at the start of a DescribeCluster response."""
 
 
-async def running_brokers(brokers: Iterable[BrokerRegistration], timeout_ms: int) -> set[int]:
-    """Returns the ids of those brokers that answer at one of their listeners.
+async def probe_brokers(
+    brokers: Iterable[BrokerRegistration], cluster_id: str, timeout_ms: int
+) -> dict[int, bool]:
+    """Returns True for each broker that responds, and False for each that is known to be gone.
 
-    A connection shows nothing: the kernel accepts one for a frozen process, and a proxy for a dead one.
+    An accepted connection shows nothing: the kernel accepts one for a frozen process, and a proxy for a dead one.
     """
-    running: set[int] = set()
+    results: dict[int, set[bool | None]] = {}
 
-    async def ask(broker_id: int, listener: BrokerEndpoint) -> None:
-        address = Address(listener.host, listener.port)
-        greeting = (
-            _tls_hello(listener.host) if listener.security_protocol in TLS_PROTOCOLS else _api_versions()
-        )
-        if await _exchange(address, greeting, timeout_ms):
-            running.add(broker_id)
+    async def probe(broker_id: int, listener: BrokerEndpoint) -> None:
+        result = None
+        with trio.move_on_after(timeout_ms / 1000):
+            result = await _probe_listener(listener, cluster_id, timeout_ms)
+        results.setdefault(broker_id, set()).add(result)
 
-    places = [
+    targets = [
         (broker.id, listener) for broker in brokers for listener in broker.listeners[:_LISTENERS_DIALLED]
     ]
-    with trio.move_on_after(timeout_ms / 1000):
-        async with trio.open_nursery() as nursery:
-            for broker_id, listener in places[:_MAX_DIALLED]:
-                nursery.start_soon(ask, broker_id, listener)
-    return running
+    async with trio.open_nursery() as nursery:
+        for broker_id, listener in targets[:_MAX_DIALLED]:
+            nursery.start_soon(probe, broker_id, listener)
+    return {broker_id: True in seen for broker_id, seen in results.items() if seen != {None}}
+
+
+async def _probe_listener(listener: BrokerEndpoint, cluster_id: str, timeout_ms: int) -> bool | None:
+    """Only a listener without authentication reveals whether it belongs to another cluster."""
+    expected = b""
+    greeting = _tls_hello(listener.host) if listener.security_protocol in TLS_PROTOCOLS else _api_versions()
+    if listener.security_protocol == SecurityProtocol.PLAINTEXT:
+        greeting, expected = encode_request(DescribeClusterRequest(), 0, 0, CLIENT_ID), cluster_id.encode()
+    try:
+        response = await _exchange(Address(listener.host, listener.port), greeting, timeout_ms)
+    except ConnectFailed as error:
+        return False if error.failure.kind is FailureKind.REFUSED else None
+    return bool(response) and expected in response
 
 
 async def leads_to_process(
@@ -66,8 +81,11 @@ async def leads_to_process(
 async def leads_to_listener(endpoint: Endpoint, listener: Listener, timeout_ms: int) -> bool:
     """Tells whether dialling this address brings the listener a connection. A controller has no login for it."""
     before = listener.accepted
-    answer = await _exchange(Address(endpoint.host, endpoint.port), _api_versions(), timeout_ms)
-    return answer is not None and listener.accepted > before
+    try:
+        await _exchange(Address(endpoint.host, endpoint.port), _api_versions(), timeout_ms)
+    except ConnectFailed:
+        return False
+    return listener.accepted > before
 
 
 def _api_versions() -> bytes:
@@ -84,22 +102,19 @@ def _tls_hello(host: str) -> bytes:
     return hello.read()
 
 
-async def _exchange(address: Address, data: bytes, timeout_ms: int) -> bytes | None:
-    """Returns the first byte of the answer, no byte if the peer closes the connection, or None if it is silent."""
+async def _exchange(address: Address, data: bytes, timeout_ms: int) -> bytes:
+    """Returns the start of the response, which is empty if the peer disconnects. Silence raises `ConnectFailed`."""
 
     async def greet(stream: trio.abc.Stream) -> bytes:
         try:
             async with stream:
                 await stream.send_all(data)
-                return bytes(await stream.receive_some(1))
+                return bytes(await stream.receive_some(_BYTES_READ))
         except trio.BrokenResourceError:
             return b""
 
     async def discard(_answer: bytes) -> None:
         """Its stream is closed already."""
 
-    try:
-        answer, _ = await dial(address, timeout_ms, greet, discard, timeout_ms)
-    except ConnectFailed:
-        return None
+    answer, _ = await dial(address, timeout_ms, greet, discard, timeout_ms)
     return answer

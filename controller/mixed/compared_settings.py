@@ -4,7 +4,6 @@ They come from a file, from the DescribeConfigs of Kafka's controller, or from t
 value of every key that its broker does not define, so `super.users` is as invisible from outside as a password.
 """
 
-import enum
 import functools
 import json
 from collections.abc import Mapping
@@ -175,15 +174,6 @@ class ComparedSettings:
         return attrs.evolve(self, values=_without_secrets(self.values), listeners=listeners)
 
 
-class Standing(enum.StrEnum):
-    """What a voter has concluded from comparing its settings with those of the others."""
-
-    OPEN = "open"
-    UNCHANGED = "unchanged"
-    """All voters have once agreed with the file of this process."""
-    UNFIT = "unfit"
-
-
 @attrs.frozen(kw_only=True)
 class NodeReport:
     """What a running controller of Quorate tells the commands that change the voters."""
@@ -195,7 +185,8 @@ class NodeReport:
     """The voters whose registration is one of Kafka's. So a voter of Kafka is known while it is stopped."""
     advertised: tuple[Endpoint, ...] = ()
     """The endpoints that it will ask for as a voter. Release 0.4.0 does not report them."""
-    standing: Standing = Standing.OPEN
+    is_yielding: bool = False
+    """Whether it declines the leadership."""
 
     def text(self) -> str:
         """Returns the value of `OBSERVED_REPORT`, which has no secrets."""
@@ -207,7 +198,7 @@ class NodeReport:
                 "findings": findings,
                 "unmarked_voters": self.unmarked_voters,
                 "advertised": [(one.name, one.host, one.port) for one in self.advertised],
-                "standing": self.standing,
+                "standing": "unfit" if self.is_yielding else "open",
             }
         )
 
@@ -231,7 +222,7 @@ class NodeReport:
             findings=findings,
             unmarked_voters=tuple(document["unmarked_voters"]),
             advertised=tuple(Endpoint(*parts) for parts in document.get("advertised", ())),
-            standing=Standing(document.get("standing", Standing.OPEN)),
+            is_yielding=document.get("standing") == "unfit",
         )
 
 

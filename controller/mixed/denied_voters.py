@@ -1,49 +1,65 @@
-"""Notices that this controller denies the requests of Apache Kafka's voters (pure).
+"""Notices that this controller denies the requests of a Kafka voter (pure).
 
-Such a controller still fetches, so the quorum looks healthy. But it can neither vote nor lead, and that would show only
-when the next leader dies. Kafka's nodes cannot report it, because they get UNKNOWN_SERVER_ERROR for a denial.
+Such a controller still fetches, so the quorum looks healthy until the next election. Kafka cannot report the problem,
+because a denial reaches it as UNKNOWN_SERVER_ERROR. Any client can send such a request, so the result is only reported:
+it must never affect elections or readiness.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Collection, Iterator
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import MixedFinding, denied_voters
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import one_line
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
-from quorate.metadata.network.call import Call
-from quorate.metadata.protocol.raft import BeginQuorumEpochRequest, VoteRequest
+from quorate.metadata.protocol.raft import BeginQuorumEpochRequest, VoteRequest, VoteRequestPartitionData
 
 
 class DeniedVoters:
-    """Remembers the last voter of Kafka that was denied, until an ACL admits it or this process ends."""
+    """Remembers the last denial in the name of a Kafka voter, until that voter is authorized or leaves the quorum."""
 
-    def __init__(self, config: ControllerConfig, machine: ControllerMachine) -> None:
+    def __init__(
+        self,
+        config: ControllerConfig,
+        machine: ControllerMachine,
+        kafka_voters: Callable[[], Collection[int]] = tuple,
+    ) -> None:
         self._config = config
         self._machine = machine
-        self._last: tuple[str, str] | None = None
-        """It has the principal and the host of that voter."""
+        self._kafka_voters = kafka_voters
+        self._authorized: set[int] = set()
+        self._last: tuple[int, str, str] | None = None
+        """The voter id, the principal and the host of that request."""
 
-    def on_denied(self, call: Call) -> None:
-        """Takes a request that was denied. It counts only if it names the directory of the voter with this node's id,
-        so that a client without any rights cannot raise the alarm."""
-        request = call.request
-        if call.own_tags or not isinstance(request, VoteRequest | BeginQuorumEpochRequest):
-            return
-        voter = self._machine.node.voters.last.keys.get(self._config.node_id)
-        named = [
-            partition.voter_directory_id for topic in request.topics[:1] for partition in topic.partitions[:1]
-        ]
-        if voter is not None and named == [voter.directory_id]:
-            self._last = call.principal, call.client_host
+    def on_authorized(self, request: VoteRequest | BeginQuorumEpochRequest) -> None:
+        self._authorized.update(set(self._senders(request)) & set(self._machine.node.voters.last.ids))
+
+    def on_denied(self, request: object, principal: str, host: str) -> None:
+        for voter_id in filter(self._may_be_denied, self._senders(request)):
+            self._last = voter_id, principal, host
 
     def findings(self) -> Iterator[MixedFinding]:
         authorizer = self._config.authorizer
         if self._last is None or authorizer is None:
             return
-        principal, host = self._last
+        voter_id, principal, host = self._last
         decision = authorizer.decide(
             self._machine.image, principal, host, Operation.CLUSTER_ACTION, Resource.CLUSTER, CLUSTER_NAME
         )
-        if not decision.allowed:
-            yield denied_voters(self._config.node_id, f"a voter of Kafka, {one_line(principal)}")
+        if self._may_be_denied(voter_id) and not decision.allowed:
+            yield denied_voters(self._config.node_id, f"a Kafka voter, {one_line(principal)}")
+
+    def _may_be_denied(self, voter_id: int) -> bool:
+        return voter_id not in self._authorized and voter_id in self._kafka_voters()
+
+    def _senders(self, request: object) -> list[int]:
+        """Returns the id of the sender of an election request, if that request names this voter's directory."""
+        own = self._machine.node.voters.last.keys.get(self._config.node_id)
+        if own is None or not isinstance(request, VoteRequest | BeginQuorumEpochRequest):
+            return []
+        return [
+            partition.replica_id if isinstance(partition, VoteRequestPartitionData) else partition.leader_id
+            for topic in request.topics[:1]
+            for partition in topic.partitions[:1]
+            if partition.voter_directory_id == own.directory_id
+        ]

@@ -1,10 +1,9 @@
 """Asks other controllers for their settings, and remembers the last answer of each (shell).
 
-A voter asks the other voters, and a standby asks Kafka's leader. A controller's file counts until its next start, which
-shows in its registration. An answer stays while its controller is silent, and goes when that leaves the voters.
+A voter asks the other voters, and a standby asks its Kafka leader. A controller is asked again when it registers after
+a restart. Its answer is kept while it is down, and dropped when it leaves the voter set.
 """
 
-import math
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
@@ -17,7 +16,6 @@ from quorate.controller.mixed.compared_settings import (
     OBSERVED_REPORT,
     ComparedSettings,
     NodeReport,
-    Standing,
     described_texts,
     settings_request,
 )
@@ -26,11 +24,14 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
+from quorate.metadata.network.failures import FailureKind
+from quorate.metadata.protocol.cluster import DescribeClusterRequest
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResult
+from quorate.metadata.server.queries.cluster import CONTROLLERS
 
-_RETRY_INTERVAL_S: Final = 5.0
-_DIFFERENT_INTERVAL_S: Final = 2.0
-"""No controller can register while none is active, so a voter whose settings differ keeps asking."""
+_RETRY_INTERVAL_MS: Final = 5_000
+_DRIFT_INTERVAL_MS: Final = 2_000
+"""A voter with configuration drift keeps asking, to learn which voters respond and do not yield."""
 
 _log = structlog.get_logger("controller")
 
@@ -38,74 +39,114 @@ _log = structlog.get_logger("controller")
 class Answer(NamedTuple):
     is_kafka: bool
     settings: ComparedSettings | None = None
-    standing: Standing = Standing.OPEN
+    is_yielding: bool = False
     is_denied: bool = False
 
 
 @attrs.define(eq=False)
-class _Peer:
+class Question:
+    """One request for the settings of a controller."""
+
     key: ReplicaKey
-    answer: Answer | None = None
-    occasion: object = None
-    """The address, registration and leadership of the last question. A change calls for the next one."""
-    is_asked_now: bool = False
-    has_failed: bool = False
-    ended_at: float = -math.inf
-    asked_as_leader_of: Epoch | None = None
+    endpoint: Endpoint | None
+    occasion: object
+    """The address, registration and leadership at the time. A change calls for the next question."""
+    led_epoch: Epoch | None
+    ended_ms: int | None = None
 
 
 class PeerSettings:
-    """At most one question to each controller is open."""
+    """The known settings of the other controllers. At most one question to each is open."""
 
     def __init__(self, config: ControllerConfig, machine: ControllerMachine) -> None:
         self._config = config
         self._machine = machine
-        self._peers: dict[ReplicaKey, _Peer] = {}
-
-    @property
-    def answers(self) -> dict[NodeId, Answer]:
-        return {key.id: peer.answer for key, peer in self._peers.items() if peer.answer is not None}
+        self._questions: dict[ReplicaKey, Question] = {}
+        self.answers: dict[NodeId, Answer] = {}
+        self._silent: set[NodeId] = set()
+        self._has_drift = False
+        self.has_asked_enough = False
+        """Whether a majority has agreed, all voters are known, or this leader has tried each since it won."""
 
     def settings(self) -> dict[int, ComparedSettings]:
         return {id: answer.settings for id, answer in self.answers.items() if answer.settings is not None}
 
-    def has_asked_enough(self, *, differs: bool) -> bool:
-        """Tells whether a majority agrees, all voters are known, or this leader has tried each since it won."""
-        node = self._machine.node
-        if not node.is_voter:
-            return False
-        if len(self.answers) + 1 >= (len(node.voters.last) if differs else node.voters.last.majority):
-            return True
-        epochs = {peer.asked_as_leader_of for peer in self._peers.values()}
-        return epochs == {node.leader.epoch}
+    def responding(self) -> dict[NodeId, Answer]:
+        """Returns the answers of the controllers that have responded to their last question."""
+        return {id: answer for id, answer in self.answers.items() if id not in self._silent}
 
-    def ask(
-        self,
-        nursery: trio.Nursery,
-        login: ClientSecurity,
-        on_end: Callable[[], None],
-        *,
-        is_decided: bool,
-        differs: bool,
-    ) -> None:
-        """Starts the questions that are due. `on_end` is called after each."""
+    def on_compared(self, *, has_drift: bool) -> None:
+        node = self._machine.node
+        self._has_drift = has_drift
+        needed = len(node.voters.last) if has_drift else node.voters.last.majority
+        tried = {None if asked.ended_ms is None else asked.led_epoch for asked in self._questions.values()}
+        if node.is_voter and (len(self.answers) + 1 >= needed or tried == {node.leader.epoch}):
+            self.has_asked_enough = True
+
+    def take_due_questions(self) -> list[Question]:
+        """Returns the questions to send now. Each must end with `on_answer`."""
         node = self._machine.node
         if not node.is_voter and node.leader.leader_id is None:
-            return  # an election must not make the findings of a standby come and go
+            return []  # an election must not make the findings of a standby come and go
         endpoints = self._endpoints()
-        self._peers = {key: self._peers.get(key) or _Peer(key) for key in endpoints}
-        led = node.leader.epoch if node.leads else None
-        for key, peer in self._peers.items():
-            registration = self._machine.image.cluster.controllers.get(key.id)
-            occasion = (endpoints[key], registration, None if is_decided else node.leader)
-            pause_s = _RETRY_INTERVAL_S if peer.has_failed else math.inf
-            if differs:
-                pause_s = _DIFFERENT_INTERVAL_S
-            is_due = occasion != peer.occasion or trio.current_time() >= peer.ended_at + pause_s
-            if is_due and not peer.is_asked_now:
-                peer.occasion = occasion
-                peer.is_asked_now = True
-                nursery.start_soon(self._update, peer, endpoints[key], login, led, on_end)
+        for key in self._questions.keys() - endpoints.keys():
+            del self._questions[key]
+            self.answers.pop(key.id, None)
+            self._silent.discard(key.id)
+        leader = node.leader if self._has_drift or not self.has_asked_enough else None
+        due = []
+        for key, endpoint in endpoints.items():
+            occasion = (endpoint, self._machine.image.cluster.controllers.get(key.id), leader)
+            if key not in self._questions or self._is_outdated(self._questions[key], occasion):
+                self._questions[key] = Question(
+                    key, endpoint, occasion, node.leader.epoch if node.leads else None
+                )
+                due.append(self._questions[key])
+        return due
+
+    def on_answer(self, question: Question, answer: Answer | None) -> None:
+        node_id = question.key.id
+        question.ended_ms = self._machine.node.now_ms()
+        if self._questions.get(question.key) is not question:
+            return
+        if answer is None:
+            self._silent.add(node_id)
+            return
+        self._silent.discard(node_id)
+        self.answers[node_id] = answer._replace(settings=answer.settings or self.settings().get(node_id))
+
+    async def ask(
+        self, question: Question, login: ClientSecurity, cluster_id: str, on_end: Callable[[], None]
+    ) -> None:
+        answer = None
+        try:
+            if question.endpoint is not None:
+                answer = await ask_controller(
+                    self._config, question.endpoint, question.key, login, cluster_id
+                )
+            if answer is not None and answer.is_denied and question.key.id not in self.answers:
+                _log.warning(
+                    f"controller {question.key.id} does not describe its settings to this controller, so they are "
+                    "not compared",
+                    what_to_do="allow this node DescribeConfigs on the cluster, or run `quorate quorum "
+                    "check-controller` with --kafka-config",
+                )
+        finally:  # a bug here must not keep a leader inactive
+            self.on_answer(question, answer)
+        on_end()
+
+    def _is_outdated(self, question: Question, occasion: object) -> bool:
+        if question.ended_ms is None:
+            return False
+        if occasion != question.occasion:
+            return True
+        if question.led_epoch is not None and not self.has_asked_enough:
+            return False  # a new leader waits until all questions of its first round have ended
+        age_ms = self._machine.node.now_ms() - question.ended_ms
+        if self._has_drift:
+            # Two voters that prefer each other must not both change their minds at the same moment.
+            return age_ms >= _DRIFT_INTERVAL_MS // (2 if self._config.node_id < question.key.id else 1)
+        return question.key.id in self._silent and age_ms >= _RETRY_INTERVAL_MS
 
     def _endpoints(self) -> dict[ReplicaKey, Endpoint | None]:
         node = self._machine.node
@@ -122,39 +163,13 @@ class PeerSettings:
         is_beside_kafka = node.voters.kraft_version == 0 or not all(one.is_quorate for one in registered)
         return {ReplicaKey(leader_id): node.leader.endpoint} if is_beside_kafka else {}
 
-    async def _update(
-        self,
-        peer: _Peer,
-        endpoint: Endpoint | None,
-        login: ClientSecurity,
-        led: Epoch | None,
-        on_end: Callable[[], None],
-    ) -> None:
-        answer = None
-        try:
-            answer = (
-                None if endpoint is None else await ask_controller(self._config, endpoint, peer.key, login)
-            )
-        finally:  # a fault here must not keep a leader undecided
-            peer.is_asked_now = False
-            peer.has_failed = answer is None
-            peer.ended_at = trio.current_time()
-            peer.asked_as_leader_of = led
-        if answer is not None and (answer.settings is not None or peer.answer is None):
-            peer.answer = answer
-            if answer.is_denied:
-                kind = "Kafka's" if answer.is_kafka else "Quorate's"
-                _log.warning(
-                    f"{kind} controller {peer.key.id} does not describe its settings to this controller, so they are "
-                    "not compared",
-                    what_to_do="allow this node DescribeConfigs on the cluster, or run `quorate quorum "
-                    "check-controller` with --kafka-config",
-                )
-        on_end()
-
 
 async def ask_controller(
-    config: ControllerConfig, endpoint: Endpoint, key: ReplicaKey, login: ClientSecurity
+    config: ControllerConfig,
+    endpoint: Endpoint,
+    key: ReplicaKey,
+    login: ClientSecurity,
+    cluster_id: str | None = None,
 ) -> Answer | None:
     """Returns None if that controller does not answer there now."""
     try:
@@ -169,10 +184,25 @@ async def ask_controller(
     answer = None
     async with trio.open_nursery() as nursery:
         nursery.start_soon(connection.run)
-        if connection.replica is None or connection.replica.matches(key):
+        if await _is_connected_to(config, connection, key, cluster_id):
             answer = await _ask_on(config, connection, key.id)
         connection.close()
     return answer
+
+
+async def _is_connected_to(
+    config: ControllerConfig, connection: Connection, key: ReplicaKey, cluster_id: str | None
+) -> bool:
+    """A Kafka controller does not reveal its directory id, so only its cluster id can show a reused address."""
+    if connection.replica is not None:
+        return connection.replica.matches(key)
+    try:
+        response = await connection.call(
+            DescribeClusterRequest(endpoint_type=CONTROLLERS), config.request_timeout_ms
+        )
+    except CallFailed as error:
+        return error.failure.kind is FailureKind.UNSUPPORTED_VERSION
+    return response.error_code is not ErrorCode.none or cluster_id in (None, response.cluster_id)
 
 
 async def _ask_on(config: ControllerConfig, connection: Connection, node_id: NodeId) -> Answer | None:
@@ -200,4 +230,4 @@ def _described(node_id: NodeId, result: DescribeConfigsResult, *, is_kafka: bool
     if not reports:
         return Answer(is_kafka)
     report = NodeReport.parse(reports[0])
-    return Answer(is_kafka, report.settings, report.standing)
+    return Answer(is_kafka, report.settings, report.is_yielding)

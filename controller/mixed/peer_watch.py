@@ -14,12 +14,7 @@ import trio
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.findings import Finding
-from quorate.controller.mixed.compared_settings import (
-    OBSERVED_REPORT,
-    ComparedSettings,
-    NodeReport,
-    Standing,
-)
+from quorate.controller.mixed.compared_settings import OBSERVED_REPORT, ComparedSettings, NodeReport
 from quorate.controller.mixed.denied_voters import DeniedVoters
 from quorate.controller.mixed.findings import (
     MixedFinding,
@@ -45,7 +40,7 @@ MIXED_FINDINGS: Final = gauge(
 )
 
 _POLL_INTERVAL_S: Final = 1.0
-_OBSTACLES_TO_LEADING: Final = ("denies-voters", "feature-level", "zookeeper-migration")
+_OBSTACLES_TO_LEADING: Final = ("feature-level", "zookeeper-migration")
 """Kafka's voters do better in these cases. The log's other findings say that they are the ones that do not fit."""
 
 _log = structlog.get_logger("controller")
@@ -58,10 +53,12 @@ class MixedQuorumWatch:
         self._config = config
         self._machine = machine
         self._is_recovered = is_recovered
-        self.denied = DeniedVoters(config, machine)
+        self.denied = DeniedVoters(config, machine, self._kafka_voters)
         self.peers = PeerSettings(config, machine)
-        self.standing = Standing.OPEN
-        """The verdict of `controller.fitness`, for the report."""
+        self.is_yielding = False
+        """Whether this voter declines the leadership; `controller.fitness` sets it for the report."""
+        self._advisory: list[MixedFinding] = []
+        """The findings that fail neither the readiness nor the status: drift, and denied requests."""
         self._findings: list[MixedFinding] | None = None
         """None: no controller of Kafka is known."""
 
@@ -77,7 +74,7 @@ class MixedQuorumWatch:
             settings=self.settings,
             findings=None if findings is None else tuple(findings),
             unmarked_voters=tuple(kafkas),
-            standing=self.standing,
+            is_yielding=self.is_yielding,
             advertised=self._config.advertised_listeners,
         )
         return {OBSERVED_REPORT: report.text()}
@@ -88,17 +85,17 @@ class MixedQuorumWatch:
             return
         for finding in self._findings or ():
             if self._is_blocking(finding) or finding.severity is Severity.WARNING:
-                yield Finding(finding, str(finding), is_outage=self._is_blocking(finding))
+                yield Finding(finding, str(finding), is_outage=self._is_failure(finding))
 
     def obstacles_to_leading(self) -> list[MixedFinding]:
-        """Returns what makes this voter unfit, apart from its settings."""
+        """Returns why Kafka voters should lead instead of this one, apart from its settings."""
         return [finding for finding in self._findings or () if finding.code in _OBSTACLES_TO_LEADING]
 
     def readiness(self) -> dict[str, str | None]:
         """Returns the check `kafka`, which exists only beside Kafka's controllers."""
         if self._findings is None:
             return {}
-        blocking = [finding.what for finding in self._findings if self._is_blocking(finding)]
+        blocking = [finding.what for finding in self._findings if self._is_failure(finding)]
         return {"kafka": " ".join(blocking) or None}
 
     def samples(self) -> Iterator[Sample]:
@@ -113,13 +110,23 @@ class MixedQuorumWatch:
         """Runs until cancelled."""
         logged: set[tuple[MixedFinding, bool]] = set()
         while True:
-            self._findings = self._judge()
+            self.update()
             present = [(finding, self._is_blocking(finding)) for finding in self._findings or ()]
             for finding, is_blocking in present:
                 if (finding, is_blocking) not in logged:
                     _log_finding(finding, is_blocking=is_blocking)
             logged = set(present)
             await trio.sleep(_POLL_INTERVAL_S)
+
+    def update(self) -> None:
+        self._findings = self._judge()
+
+    def _kafka_voters(self) -> set[int]:
+        registered = registered_as_kafkas(self._machine.image.cluster, self._machine.node.voters.last)
+        return {*registered, *(id for id, answer in self.peers.answers.items() if answer.is_kafka)}
+
+    def _is_failure(self, finding: MixedFinding) -> bool:
+        return self._is_blocking(finding) and finding not in self._advisory
 
     def _is_blocking(self, finding: MixedFinding) -> bool:
         """Tells whether the finding rules out what this controller is now: a voter, or a standby."""
@@ -137,6 +144,7 @@ class MixedQuorumWatch:
             self.settings, [one.settings for one in kafkas if one.settings is not None]
         )
         visible = [finding for finding in compared if finding.severity is not Severity.UNKNOWN]
+        self._advisory = [*denials, *(visible if self._machine.node.is_voter else ())]
         return worst_first([*(self._replayed_findings() or ()), *denials, *visible])
 
     def _replayed_findings(self) -> list[MixedFinding] | None:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from quorate.lab.sim import minority, options
-from quorate.lab.sim.mixed.worlds import draw_mixed
+from quorate.lab.sim.mixed.worlds import draw_drift, draw_mixed
 from quorate.lab.sim.options import WorldOptions
 
 KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
@@ -22,5 +22,6 @@ KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
     "overload": options.draw_overload,
     "minority": minority.draw_minority,
     "mixed": draw_mixed,
+    "drift": draw_drift,
 }
 """The option generators that `--kind` selects. The default is "any"."""

@@ -112,6 +112,8 @@ class SimNode:
         self.on_exit: Callable[[SimNode], None] = lambda node: None
         """Called when the process exits by itself."""
         self.before_start: Callable[[SimNode], None] = lambda node: None
+        self.on_start: Callable[[SimNode], None] = lambda node: None
+        """Called before the first turn of each incarnation."""
         self.options, self.schedule, self.network = options, schedule, network
         self.laws, self.trace, self.marks, self.rng = laws, trace, marks, rng
         self._make_machine = make_machine
@@ -178,9 +180,10 @@ class SimNode:
         self.machine = self._make_machine(self)
         self.replica = SimReplica(self, self.core, self.machine)
         self.machine.attach(self.replica)
+        self.on_start(self)
         self.run(self.replica.start)
         if self.fitness is not Fitness.FIT:
-            self.deliver(FitnessChanged(self.fitness))
+            self._deliver_fitness()
 
     def start_unless_up(self) -> None:
         """Starts the node unless another event has already done so."""
@@ -332,7 +335,11 @@ class SimNode:
         if fitness is not self.fitness:
             self.fitness = fitness
             self.trace.fault(self.name, f"finds itself {fitness.name.lower()}")
-            self.deliver(FitnessChanged(fitness))
+            self._deliver_fitness()
+
+    def _deliver_fitness(self) -> None:
+        others = [node.id for node in self.network.nodes.values() if node is not self]
+        self.deliver(FitnessChanged(self.fitness, frozenset(others if self.fitness is Fitness.UNFIT else ())))
 
     def note(self, text: str) -> None:
         self.trace.line(self.name, text)

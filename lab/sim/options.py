@@ -133,6 +133,8 @@ class WorldOptions:
     """Kafka 3.9 has none."""
     fitness_every_ms: int | None = None
     """So often a controller of Quorate changes its verdict on itself."""
+    has_config_drift: bool = False
+    """The voters have random configurations, and the run ends with the changes of `availability`."""
 
     # ---- addresses ---------------------------------------------------------------------------------------
     move_every_ms: int | None = None
@@ -184,7 +186,7 @@ class WorldOptions:
     @property
     def steps(self) -> int:
         """The number of events in the safety phase. A whole cluster needs more to start up."""
-        if self.lasting_fault is not None and not self.is_mixed:
+        if self.has_config_drift or (self.lasting_fault is not None and not self.is_mixed):
             return 500
         if self.work_ms:
             return 3000

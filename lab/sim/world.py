@@ -38,6 +38,7 @@ from quorate.metadata.records import KRaftVersionRecord, VersionRange, Voter, Vo
 from quorate.metadata.records.features import ELR_SINCE, ELR_VERSION, format_records
 
 if TYPE_CHECKING:
+    from quorate.lab.sim.availability import AvailabilityPhase
     from quorate.lab.sim.controllers import SimController
     from quorate.lab.sim.ensemble.ensemble import Ensemble
     from quorate.lab.sim.sessions import Sessions
@@ -130,7 +131,13 @@ class World:
         )
         self._begin()
 
+    def _availability_phase(self) -> "AvailabilityPhase":
+        from quorate.lab.sim.availability import AvailabilityPhase
+
+        return AvailabilityPhase(self)
+
     def _begin(self) -> None:
+        self._availability = self._availability_phase() if self.options.has_config_drift else None
         self._slow_links()
         self._narrow_links()
         for node in self.nodes:
@@ -415,6 +422,8 @@ class World:
         from quorate.lab.sim.ending import LivenessPhase, check_end
 
         self.nemesis.heal()
+        if self._availability is not None:
+            self._availability.run()
         took = self.run_while(lambda: self.leader() is None, LEADER_WITHIN_MS, "leader")
         if self.options.move_every_ms is not None:
             self._restart_lost_observers()

@@ -252,7 +252,7 @@ class Replica(ABC):
         core = self._core
         role = core.role
         is_ready = isinstance(role, Leader) and role.high_watermark_known and self._applier.is_current
-        if is_ready and self.active_epoch is None and core.fitness is Fitness.FIT:
+        if is_ready and self.active_epoch is None and not self.declines_to_serve:
             self.active_epoch = core.election.epoch
             self._machine.on_active(core.election.epoch, core.log.end.offset)
 
@@ -439,6 +439,11 @@ class Replica(ABC):
     @property
     def fitness(self) -> Fitness:
         return self._core.fitness
+
+    @property
+    def declines_to_serve(self) -> bool:
+        """Whether it leads, but keeps its state machine inactive (`core.fitness`)."""
+        return isinstance(self._core.role, Leader) and not self._core.role.may_serve
 
     def fit_followers(self) -> list[ReplicaKey]:
         """Returns the voters that fetch from this leader, and would serve in its place."""

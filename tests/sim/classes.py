@@ -339,7 +339,13 @@ CLASSES: Final = (
         35,
         "a node that stands aside stops the quorum",
         "our own",
-        ("unfit_voter_never_stands", "unfit_leader_stays"),
+        (
+            "unfit_voter_never_stands",
+            "unfit_leader_stays",
+            "drifted_voter_yields_to_dead_voter",
+            "denied_vote_makes_voter_unfit",
+            "drifted_voter_never_yields",
+        ),
     ),
 )
 

@@ -4,10 +4,12 @@ from unittest.mock import patch
 
 import attrs
 
+from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.state_machine import ControllerMachine
 from quorate.lab.sim import options
+from quorate.lab.sim.mixed.worlds import draw_drift
 from quorate.metadata.raft.core import elections, fitness
-from quorate.metadata.raft.core.events import PeerFailure
+from quorate.metadata.raft.core.events import Fitness, FitnessChanged, PeerFailure
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.server.voter_kinds import Fetchers
 from tests.sim.planted_bugs import planted
@@ -86,11 +88,38 @@ def one_fit_voter_is_left(seed):
     worlds=one_fit_voter_is_left,
 )
 def unfit_voter_never_stands():
-    with patch.object(fitness, "_ELECTION_TIMEOUTS_OF_OTHERS", 10**6):
+    with patch.dict(fitness._HEAD_START_ELECTION_TIMEOUTS, {Fitness.UNFIT: 10**6}):
         yield
 
 
 @planted("An unfit leader keeps the leadership.", within=3, worlds=one_fit_voter_is_left)
 def unfit_leader_stays():
-    with patch.object(fitness, "_is_done", lambda core, role, now_ms: False):
+    with patch.object(fitness, "_hand_over", lambda *arguments: None):
+        yield
+
+
+def _refusing_if(is_unfit):
+    decide = LeaderPreference._decide
+
+    def decide_or_refuse(self):
+        return FitnessChanged(Fitness.UNFIT, self._other_voters()) if is_unfit(self) else decide(self)
+
+    return patch.object(LeaderPreference, "_decide", decide_or_refuse)
+
+
+@planted("A voter with configuration drift also yields to a dead voter.", within=20, worlds=draw_drift)
+def drifted_voter_yields_to_dead_voter():
+    with _refusing_if(lambda preference: preference.drift.preferred_voters):
+        yield
+
+
+@planted("A denied Vote request makes a voter refuse to lead.", within=60, worlds=draw_drift)
+def denied_vote_makes_voter_unfit():
+    with _refusing_if(lambda preference: any(preference._mixed.denied.findings())):
+        yield
+
+
+@planted("A voter with configuration drift leads beside a healthy Kafka voter.", within=20, worlds=draw_drift)
+def drifted_voter_never_yields():
+    with patch.object(LeaderPreference, "_decide", lambda self: FitnessChanged(Fitness.FIT)):
         yield

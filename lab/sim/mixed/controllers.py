@@ -40,7 +40,7 @@ class MixedController(SimController):
         self.kafkas_replicas = lambda: self._fetch_in_kafkas_form
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
-        if self._node.core.fitness is not Fitness.FIT:
+        if self._node.core.fitness in (Fitness.UNFIT, Fitness.UNDECIDED):
             check(self.active.active_epoch is None, f"{self._node.name} is active, although it is not fit")
         return super().take_turn(log_end, now_ms)
 

@@ -39,3 +39,25 @@ def draw_mixed(seed: int) -> WorldOptions:
     if seed % 3 == 1:
         return attrs.evolve(mixed, kafka_voters=rng.randint(0, 1), spares=2, members_every_ms=500)
     return mixed
+
+
+def draw_drift(seed: int) -> WorldOptions:
+    """Draws a quiet cluster whose voters have random configurations. Half of them include Kafka voters."""
+    rng = random.Random(f"drift {seed}")
+    return WorldOptions(
+        voters=rng.choice([3, 3, 5]),
+        shuffle_ties=True,
+        delay_ms=(1, rng.choice([1, 5, 30])),
+        flush_ms=(0, rng.choice([1, 20])),
+        propose_every_ms=None,
+        brokers=1,
+        clients=1,
+        think_ms=500,
+        topics=1,
+        idle_ms=2000,
+        crash_every_ms=rng.choice([None, 2000]),
+        partition_every_ms=rng.choice([None, 3000]),
+        is_mixed=True,
+        kafka_voters=rng.choice([0, 0, 0, 1, 1, 2]),
+        has_config_drift=True,
+    )

@@ -11,7 +11,7 @@ a second reading. A module imports only those below it:
 - `membership`    changes of the voter set · `joining` a controller adds itself to the voters
 - `snapshots`     FetchSnapshot, deletion of old log · `read_index` linearizable reads
 - `disk_health`   voters with a full or stalled disk do not lead · `recovery_ids` detection of a recovered log
-- `fitness`       voters that would do harm do not serve
+- `fitness`       a leader hands over to the voters that it prefers
 - `elections`     Vote, BeginQuorumEpoch, EndQuorumEpoch
 - `replication`   log replication, the leader's side; the high watermark
 - `resignation`   a leader steps down · `takeover` voters that still replay their log do not lead
@@ -207,7 +207,7 @@ class RaftCore(CoreState):
             case ReplayChanged():
                 self.replaying = event.behind
             case FitnessChanged():
-                fitness.on_changed(self, event.fitness, now_ms)
+                fitness.on_changed(self, event, now_ms)
             case EndpointsApproved():
                 self.approve_endpoints(event.endpoints)
             case CommitAwaited():
@@ -235,7 +235,7 @@ class RaftCore(CoreState):
             disk_health.poll_flush(self, now_ms)
         if self.short_of_space:
             disk_health.poll_space(self, now_ms)
-        if self.fitness is Fitness.UNFIT:
+        if self.handover.preferred_voters or self.fitness is Fitness.UNFIT:
             fitness.poll(self, now_ms)
         elections.poll(self, now_ms)
         if self._may_change_voters():

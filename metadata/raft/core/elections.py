@@ -243,6 +243,7 @@ def _maybe_lead(core: CoreState, role: Candidate, now_ms: int) -> None:
         else now_ms + config.fetch_timeout_ms * 3 // 2,
         endpoint=addresses.own_endpoint(core),
         began_ms=core.wall_ms(now_ms),
+        may_serve=core.fitness is Fitness.FIT and not core.handover.preferred_voters,
     )
     election = ElectionState(core.election.epoch, core.id, core.election.voted)
     core.become(Why.VOTES_WON, leader, election, now_ms)
@@ -523,7 +524,7 @@ def on_begin_quorum_epoch(
         replaying=core.replaying,
         receiving=receiving,
         short_of_space=core.short_of_space,
-        unfit=core.fitness is Fitness.UNFIT,
+        unfit=core.fitness is not Fitness.FIT,
     )
     core.respond(token, response)
 

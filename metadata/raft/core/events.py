@@ -5,7 +5,7 @@ from typing import NewType
 
 import attrs
 
-from quorate.metadata.ids import Endpoint, Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.log_interface import LogSummary
 from quorate.metadata.raft.core.messages import Request, Response
 from quorate.metadata.records.batch import RecordBatch
@@ -152,12 +152,17 @@ class Fitness(enum.Enum):
     FIT = enum.auto()
     UNDECIDED = enum.auto()
     """The replica stands for election as usual, but its state machine waits for the decision."""
+    YIELDING = enum.auto()
+    """A preferred voter responds, so this replica stands for election late, and others do not hand over to it."""
     UNFIT = enum.auto()
+    """Its state machine never becomes active."""
 
 
 @attrs.frozen
 class FitnessChanged:
     fitness: Fitness
+    preferred_voters: frozenset[NodeId] = frozenset()
+    """The voters that should lead instead of this one."""
 
 
 @attrs.frozen

@@ -88,7 +88,7 @@ class BeginQuorumEpochResponse:
     short_of_space: bool = False
     """The voter's disk is below its free-space floor (`disk_health`)."""
     unfit: bool = False
-    """The voter would not serve as the leader (`fitness`)."""
+    """The voter declines the leadership (`fitness`)."""
 
 
 @attrs.frozen(kw_only=True)

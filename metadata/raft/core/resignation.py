@@ -25,12 +25,13 @@ def resign(core: CoreState, now_ms: int, reason: str) -> None:
         progress = role.progress.get(core.voters.key(peer.id))
         return -1 if progress is None or progress.end_offset is None else progress.end_offset
 
-    def rank(peer: Peer) -> tuple[int, bool, bool, bool, int]:
+    def rank(peer: Peer) -> tuple[int, bool, bool, bool, bool, int]:
         return (
             -end_of(peer),
             role.unfit.get(peer.id, False),
             role.replaying.get(peer.id, False),
             role.short_of_space.get(peer.id, False),
+            peer.id not in core.handover.preferred_voters,
             peer.id,
         )
 

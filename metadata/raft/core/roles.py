@@ -107,7 +107,9 @@ class Leader:
     short_of_space: dict[NodeId, bool] = attrs.Factory(dict)
     """Whether each voter is below its free-space floor, as it last reported (`disk_health`)."""
     unfit: dict[NodeId, bool] = attrs.Factory(dict)
-    """Whether each voter is unfit, as it last reported (`fitness`)."""
+    """Whether each voter declines the leadership, as it last reported (`fitness`)."""
+    may_serve: bool = False
+    """Whether its state machine may become active. It then stays so for the whole epoch (`fitness`)."""
     drains_until_ms: int = 0
     """Until then writes wait, so that a successor can fetch the whole log (`disk_health`)."""
     next_drain_ms: int = 0

@@ -114,7 +114,8 @@ class CoreState:
         """The state machine is far behind the log."""
         self.fitness = Fitness.FIT
         self.stands_aside_until_ms: int | None = None
-        """Until then an unfit voter does not stand for election."""
+        """Until then a voter that yields does not stand for election."""
+        self.handover = Handover()
         self._approved_endpoints: tuple[Endpoint, ...] | None = None
         """None: the advertised endpoints need no approval."""
         self.prompt_until_ms = 0
@@ -554,3 +555,14 @@ class HandoverBackoff:
 
     not_before_ms: int = 0
     delay_ms: int = 0
+
+
+@attrs.define
+class Handover:
+    """The voters that should lead instead of this one, and its attempt to hand over to them (`fitness`)."""
+
+    preferred_voters: frozenset[NodeId] = frozenset()
+    began_ms: int | None = None
+    """When the attempt began. It ends when a preferred voter leads, or none responds."""
+    yielded_ms: int | None = None
+    """When this replica last resigned in that attempt."""

@@ -1,117 +1,115 @@
-"""A leader suspects itself before it would fence a broker that has not reached it. The next leader shows the truth."""
-
-import uuid
+"""When a leader hands over instead of fencing a silent broker."""
 
 import attrs
 import pytest
 
 from quorate.controller.engine.sessions import BrokerSessions
-from quorate.controller.fitness.lockouts import SILENCE_COUNTS_MS, Denial, Lockouts
+from quorate.controller.fitness.lockouts import ISOLATION_EXPIRES_MS, Lockouts
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.image.cluster import BrokerRegistration, ClusterImage
-from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest, BrokerRegistrationRequest
+from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
 SESSION_MS = 9_000
-DISK = uuid.UUID(int=1_000)
-DENIAL = Denial("User:broker", "10.0.0.7")
 
 
-def cluster(*, fenced):
-    broker = BrokerRegistration(
-        id=7, epoch=5, incarnation_id=ZERO_UUID, listeners=(), fenced=fenced, log_dirs=(DISK,)
-    )
-    return attrs.evolve(ClusterImage.EMPTY, brokers=ClusterImage.EMPTY.brokers.set(7, broker))
+class Voter:
+    """Voter 1 of three, in a cluster with the brokers 7 and 8."""
+
+    def __init__(self):
+        self.lockouts = Lockouts(SESSION_MS)
+        self.now_ms = 0
+        self.cluster = ClusterImage.EMPTY
+        self.register(7, 8)
+
+    def register(self, *ids, epoch=5, fenced=False):
+        for id in ids:
+            broker = BrokerRegistration(
+                id=id, epoch=epoch, incarnation_id=ZERO_UUID, listeners=(), fenced=fenced
+            )
+            self.cluster = attrs.evolve(self.cluster, brokers=self.cluster.brokers.set(id, broker))
+
+    def hands_over(self, *, hears=(), probe=True, successors=(2, 3), after_ms=6_000):
+        sessions = BrokerSessions(SESSION_MS)
+        sessions.restart(self.cluster.brokers.values(), self.now_ms)
+        self.lockouts.on_active(self.cluster, self.now_ms)
+        self.now_ms += after_ms
+        for id in hears:
+            sessions.touch(id, self.cluster.broker(id).epoch, 0, self.now_ms)
+            self.lockouts.on_heartbeat(id, self.cluster)
+        state = (self.cluster, sessions, successors, self.now_ms)
+        results = {broker.id: probe for broker in self.lockouts.suspects(*state) if probe is not None}
+        return self.lockouts.on_probed(results, *state)
+
+    def follow(self, leader_id, for_ms=2 * SESSION_MS):
+        leader = LeaderAndEpoch(self.now_ms, leader_id)
+        self.lockouts.on_following(leader, self.cluster, self.now_ms)
+        self.now_ms += for_ms
+        self.lockouts.on_following(leader, self.cluster, self.now_ms)
+        return self
+
+    @property
+    def is_yielding(self):
+        return self.lockouts.is_yielding(self.now_ms)
 
 
-SERVED, FENCED = cluster(fenced=False), cluster(fenced=True)
+def test_it_hands_over_once_per_broker_epoch():
+    voter = Voter()
+    assert voter.hands_over(hears=[8])
+    assert voter.is_yielding
+    assert not voter.follow(2).is_yielding
+    assert voter.lockouts.locked_out == {7}
+    assert not voter.hands_over(hears=[8])
 
-
-def active(image):
-    lockouts = Lockouts(SESSION_MS)
-    lockouts.on_active(image)
-    sessions = BrokerSessions(SESSION_MS)
-    sessions.restart(image.brokers.values(), 0)
-    return lockouts, lambda now_ms: lockouts.endangered(image, sessions, now_ms)
-
-
-def follow(lockouts, image, epoch, for_ms, *, admits=False):
-    for now_ms in (100_000, 100_000 + for_ms):
-        lockouts.review(image, epoch, lambda denial: admits, now_ms)
-    return {id: lockout.is_confirmed for id, lockout in lockouts.brokers.items()}
-
-
-def registration(disk):
-    return BrokerRegistrationRequest(broker_id=7, cluster_id="c", incarnation_id=ZERO_UUID, log_dirs=(disk,))
-
-
-def test_only_an_unheard_broker_near_the_end_of_its_session_is_endangered():
-    lockouts, endangered = active(SERVED)
-    assert (endangered(5_999), endangered(6_000)) == ([], [7])
-
-    lockouts.clear(7)
-    assert endangered(6_000) == []
+    voter.register(7, epoch=6)
+    assert voter.hands_over(hears=[8])
 
 
 @pytest.mark.parametrize(
-    ("image", "epoch", "for_ms", "expected"),
-    [
-        (SERVED, 4, 2 * SESSION_MS, {7: True}),
-        (SERVED, 4, SESSION_MS, {7: False}),
-        (SERVED, None, 100 * SESSION_MS, {7: False}),
-        (FENCED, 4, 2 * SESSION_MS, {}),
-        (ClusterImage.EMPTY, 4, 0, {}),
-    ],
-    ids=[
-        "served by the next",
-        "too early to tell",
-        "the others are silent",
-        "fenced there too",
-        "unregistered",
-    ],
+    "change", [{"probe": False}, {"probe": None}, {"successors": ()}, {"after_ms": 5_999}]
 )
-def test_the_next_leader_confirms_or_clears_a_suspicion(image, epoch, for_ms, expected):
-    lockouts, _ = active(SERVED)
-    lockouts.suspect([7], 0)
-
-    assert follow(lockouts, image, epoch, for_ms) == expected
+def test_a_handover_needs_a_running_broker_a_successor_and_two_thirds_of_a_session(change):
+    assert not Voter().follow(2).hands_over(hears=[8], **change)
 
 
-def test_an_acl_clears_a_denial():
-    lockouts, _ = active(SERVED)
-    heartbeat = BrokerHeartbeatRequest(
-        broker_id=7, broker_epoch=5, current_metadata_offset=0, want_fence=False, want_shut_down=False
-    )
-    lockouts.on_denied(attrs.evolve(heartbeat, broker_epoch=4), DENIAL, SERVED)
-    assert not lockouts.is_known_to_run(7, 0)
-    lockouts.on_denied(heartbeat, DENIAL, SERVED)
-    assert lockouts.is_known_to_run(7, 0)
-    lockouts.suspect([7], 0)
+def test_a_fenced_broker_causes_no_handover():
+    voter = Voter().follow(2)
+    voter.register(7, 8, fenced=True)
 
-    assert follow(lockouts, SERVED, 4, 0) == {7: False}
-    assert follow(lockouts, SERVED, 4, 0, admits=True) == {}
+    assert not voter.hands_over()
 
 
-def test_a_denied_registration_causes_one_hand_over_and_only_with_the_brokers_directory():
-    lockouts, endangered = active(FENCED)
-    lockouts.on_denied(registration(uuid.UUID(int=2_000)), DENIAL, FENCED)
-    assert endangered(0) == []
-    lockouts.on_denied(registration(DISK), DENIAL, FENCED)
-    assert endangered(0) == [7]
+def test_a_broker_that_it_has_served_causes_no_handover():
+    voter = Voter().follow(2)
+    voter.hands_over(hears=[7, 8])
 
-    lockouts.suspect([7], 0)
-    follow(lockouts, FENCED, 4, 2 * SESSION_MS)
-    lockouts.on_denied(registration(DISK), DENIAL, FENCED)
-    assert endangered(0) == []
+    assert not voter.hands_over()
+    assert not voter.follow(2).hands_over(hears=[8])
 
 
-def test_a_late_request_ends_a_lockout_without_a_denial_and_so_does_time():
-    lockouts, _ = active(SERVED)
-    lockouts.suspect([7], 0)
-    lockouts.on_sent_away(registration(DISK), SERVED, 1, is_admitted=False)
-    assert lockouts.is_known_to_run(7, 2)
-    lockouts.on_sent_away(registration(DISK), SERVED, 1, is_admitted=True)
-    assert lockouts.brokers == {}
+def test_a_leader_without_any_broker_yields_each_time_to_a_voter_that_has_served_them():
+    voter = Voter()
+    assert voter.hands_over()
+    assert not voter.follow(2, SESSION_MS).hands_over()
+    assert voter.follow(2).is_yielding
 
-    lockouts, _ = active(SERVED)
-    lockouts.suspect([7], 0)
-    assert follow(lockouts, SERVED, 4, SILENCE_COUNTS_MS) == {}
+    assert [voter.hands_over(), voter.hands_over(probe=None)] == [True, True]
+    assert not voter.hands_over(successors=[3])
+    assert not voter.hands_over(probe=False)
+    assert not voter.follow(2, ISOLATION_EXPIRES_MS).is_yielding
+
+
+def test_it_stops_yielding_when_the_next_leader_fences_the_brokers_too():
+    voter = Voter()
+    voter.hands_over()
+    voter.register(7, 8, fenced=True)
+
+    assert not voter.follow(2).is_yielding
+    assert not voter.lockouts.locked_out
+
+
+def test_it_stops_yielding_when_the_brokers_reach_it():
+    voter = Voter()
+    voter.hands_over()
+    voter.hands_over(hears=[7, 8])
+
+    assert not voter.is_yielding

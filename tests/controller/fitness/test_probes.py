@@ -7,10 +7,12 @@ from functools import partial
 import pytest
 import trio
 
-from quorate.controller.fitness.probes import running_brokers
+from quorate.controller.fitness.probes import probe_brokers
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.network.addresses import SecurityProtocol
+from quorate.metadata.protocol.cluster import DescribeClusterResponse
+from quorate.metadata.protocol.table import encode_response
 from quorate.metadata.records import BrokerEndpoint
 
 
@@ -26,18 +28,25 @@ async def rejects_the_handshake(stream):
     await stream.send_all(sent.read())
 
 
+async def describes_cluster(cluster_id, stream):
+    await stream.receive_some()
+    await stream.send_all(encode_response(60, 0, 0, DescribeClusterResponse(cluster_id=cluster_id)))
+
+
 @pytest.mark.parametrize(
     ("serve", "protocol", "expected"),
     [
-        (proxy_of_a_dead_broker, SecurityProtocol.PLAINTEXT, set()),
-        (proxy_of_a_dead_broker, SecurityProtocol.SSL, set()),
-        (rejects_the_handshake, SecurityProtocol.SASL_SSL, {7}),
+        (proxy_of_a_dead_broker, SecurityProtocol.PLAINTEXT, {7: False}),
+        (proxy_of_a_dead_broker, SecurityProtocol.SSL, {7: False}),
+        (rejects_the_handshake, SecurityProtocol.SASL_SSL, {7: True}),
+        (partial(describes_cluster, "production"), SecurityProtocol.PLAINTEXT, {7: True}),
+        (partial(describes_cluster, "staging"), SecurityProtocol.PLAINTEXT, {7: False}),
     ],
 )
-async def test_a_closed_connection_is_no_sign_of_life_but_an_alert_is(nursery, serve, protocol, expected):
+async def test_only_a_response_of_this_cluster_shows_a_running_broker(nursery, serve, protocol, expected):
     (listener,) = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))
     host, port = listener.socket.getsockname()
     endpoint = BrokerEndpoint(name="A", host=host, port=port, security_protocol=int(protocol))
     broker = BrokerRegistration(id=7, epoch=5, incarnation_id=ZERO_UUID, listeners=(endpoint,), fenced=False)
 
-    assert await running_brokers([broker], 60_000) == expected
+    assert await probe_brokers([broker], "production", 60_000) == expected

@@ -12,11 +12,16 @@ from quorate.admin.clusters.in_process import NodeTask
 from quorate.admin.ports import HeldPorts
 from quorate.controller import main
 from quorate.controller.fitness.watch import FitnessWatch
+from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.network.background import background_tasks
+from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
+from quorate.metadata.protocol.table import encode_request
 from quorate.metadata.raft.core.events import Fitness
+from quorate.metadata.raft.core.messages import VoteRequest
+from quorate.metadata.raft.messages_codec import request_to_wire
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from tests.rigs.cluster import new_id
-from tests.rigs.commands import call_main
+from tests.rigs.commands import call_main, quorate_async
 from tests.rigs.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -51,7 +56,9 @@ class Quorum:
 
         machine.follow(note)
         watch = FitnessWatch(config, machine, node, mixed)
-        self.watches[node.id] = SimpleNamespace(node=node, machine=machine, findings=watch.findings)
+        self.watches[node.id] = SimpleNamespace(
+            node=node, machine=machine, findings=watch.findings, mixed=mixed
+        )
         return watch
 
     def write(self, id, changes):
@@ -118,6 +125,14 @@ class Quorum:
 
         await soon(lambda: found() == expected, lambda: str(found()))
 
+    async def command(self, *arguments, timeout_s=90):
+        bootstrap = ",".join(self.first[id] for id in VOTERS)
+        return await quorate_async(*arguments, "--bootstrap", bootstrap, "--timeout", str(timeout_s))
+
+    def hears_broker(self):
+        sessions = [watch.machine.active.sessions for watch in self.watches.values()]
+        return any(active.has_heard_any_broker() for active in sessions if active is not None)
+
     def said_by(self, id):
         return " ".join(finding.text for finding in self.watches[id].findings())
 
@@ -147,7 +162,7 @@ async def running(directory, monkeypatch, *, with_broker=False):
             yield quorum
 
 
-FIT, UNFIT = Fitness.FIT, Fitness.UNFIT
+FIT, YIELDING = Fitness.FIT, Fitness.YIELDING
 
 
 async def test_a_voter_without_an_authorizer_or_a_listener_is_never_active_unless_overridden(
@@ -162,12 +177,12 @@ async def test_a_voter_without_an_authorizer_or_a_listener_is_never_active_unles
         for mistake in ({"authorizer.class.name": None}, one_listener):
             await quorum.restart(1, mistake)
             quorum.activations.clear()
-            await quorum.until_fitness(UNFIT, FIT, FIT)
+            await quorum.until_fitness(YIELDING, FIT, FIT)
             for _ in range(3):
                 await quorum.depose()
 
             assert 1 not in quorum.activations
-            assert "Controller 1 is unfit" in quorum.said_by(1)
+            assert "Controller 1 has configuration drift, and declines the leadership" in quorum.said_by(1)
 
         await quorum.restart(1, one_listener | {"quorate.lead.when.unfit": "true"})
         with trio.fail_after(90):
@@ -186,7 +201,7 @@ async def test_a_rolling_restart_changes_a_setting_and_always_leaves_an_active_c
             await quorum.tasks[id].stop(30)
             await soon(quorum.active)
             await quorum.restart(id, change)
-            await quorum.until_fitness(UNFIT if id == 1 else FIT, FIT, FIT)
+            await quorum.until_fitness(YIELDING if id == 1 else FIT, FIT, YIELDING if id == 2 else FIT)
 
         await soon(lambda: not any(map(quorum.said_by, VOTERS)))
 
@@ -199,9 +214,10 @@ async def test_a_leader_with_a_wrong_password_hands_over_and_no_broker_is_fenced
             while (await soon(quorum.active)).id != 1:
                 await quorum.depose()
 
-        await soon(lambda: "another voter serves it" in quorum.said_by(1) or any(quorum.fenced_states))
+        await soon(lambda: "gives up the leadership" in quorum.said_by(1) or any(quorum.fenced_states))
+        await soon(quorum.hears_broker)
         assert not any(quorum.fenced_states)
-        await quorum.until_fitness(UNFIT, FIT, FIT)
+        await quorum.until_fitness(YIELDING, FIT, FIT)
 
 
 async def test_a_broker_that_dies_with_the_leader_is_fenced_without_a_hand_over(tmp_path, monkeypatch):
@@ -241,4 +257,68 @@ async def test_one_right_and_one_wrong_voter_serve_although_only_one_remembers_t
         await quorum.tasks[3].stop(30)
         await quorum.restart(2, {})
 
-        assert (await soon(quorum.active)).id == 2
+        await soon(quorum.active)
+
+
+async def test_drifted_voters_serve_without_the_most_restrictive_one_and_hand_back(tmp_path, monkeypatch):
+    async with running(tmp_path, monkeypatch) as quorum:
+        await quorum.restart(1, {"super.users": "User:ANONYMOUS;User:broker;User:ops"})
+        await quorum.restart(2, {"super.users": "User:ANONYMOUS;User:broker;User:ops;User:backup"})
+        await quorum.until_fitness(YIELDING, YIELDING, FIT)
+        assert (await quorum.command("quorum", "watch", "--until-healthy")).code == 0
+
+        await quorum.tasks[3].stop(30)
+        await soon(lambda: quorum.active() and quorum.active().id == 1)
+        await quorum.restart(3, {})
+        await soon(lambda: quorum.active() and quorum.active().id == 3)
+
+
+async def test_voters_that_would_ignore_the_acls_refuse_and_the_status_names_the_override(
+    tmp_path, monkeypatch
+):
+    async with running(tmp_path, monkeypatch) as quorum:
+        acl = ("--allow-principal", "User:app", "--operation", "read", "--topic", "orders")
+        assert (await quorum.command("acls", "add", *acl)).code == 0
+        for id in (1, 2):
+            await quorum.restart(id, {"authorizer.class.name": None})
+        await quorum.until_fitness(Fitness.UNFIT, Fitness.UNFIT, FIT)
+        await soon(lambda: all(quorum.watches[id].machine.caught_up_image for id in VOTERS))
+        await quorum.tasks[3].stop(30)
+        await soon(lambda: any(finding.is_outage for finding in quorum.watches[1].findings()))
+        status = await quorum.command("quorum", "status", timeout_s=8)
+
+        assert quorum.active() is None
+        assert status.code != 0
+        assert "quorate.lead.when.unfit=true" in status.transcript
+
+
+async def test_denied_votes_change_nothing(tmp_path, monkeypatch):
+    async with running(tmp_path, monkeypatch) as quorum:
+        for id in VOTERS:
+            await quorum.restart(id, {LOGINS: f'{PLAIN} user_app="secret";'})
+        await soon(lambda: all(quorum.watches[id].machine.caught_up_image for id in VOTERS))
+        for id in VOTERS:
+            keys = quorum.watches[id].node.voters.last.keys
+            vote = VoteRequest(
+                epoch=0, candidate=keys[id % 3 + 1], voter=keys[id], last=OffsetAndEpoch(0, 0), pre_vote=False
+            )
+            assert await error_for_user_app(quorum.second[id], request_to_wire(vote, None)) != 0
+            quorum.watches[id].mixed.update()
+
+        await quorum.depose()
+        assert [list(quorum.watches[id].mixed.status_findings()) for id in VOTERS] == [[], [], []]
+
+
+async def error_for_user_app(address, request):
+    """Sends the request as a Kafka client does, without Quorate's handshake."""
+    host, port = address.split(":")
+    requests = (
+        SaslHandshakeRequest(mechanism="PLAIN"),
+        SaslAuthenticateRequest(auth_bytes=b"\0app\0secret"),
+        request,
+    )
+    async with await trio.open_tcp_stream(host, int(port)) as stream:
+        for step in requests:
+            await stream.send_all(encode_request(step, 1, 1, "app"))
+            response = await stream.receive_some()
+    return int.from_bytes(response[9:11])

@@ -7,11 +7,11 @@ from unittest import mock
 from quorate.admin.directories import diff
 from quorate.admin.entry import main
 from quorate.controller import server
-from quorate.controller.fitness.watch import FitnessWatch
+from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.handlers.context import Context
 from quorate.metadata.protocol import error_responses
 from quorate.metadata.raft.core import elections
-from quorate.metadata.raft.core.events import PeerFailure
+from quorate.metadata.raft.core.events import Fitness, FitnessChanged, PeerFailure
 
 _on_vote_failure: Final = elections.on_vote_failure
 
@@ -22,7 +22,9 @@ def _ignoring_unsupported(core: Any, peer: Any, request: Any, failure: PeerFailu
 
 
 BUGS: Final = {
-    "leads-when-unfit": mock.patch.object(FitnessWatch, "_would_do_harm", return_value=False),
+    "leads-when-unfit": mock.patch.object(
+        LeaderPreference, "_decide", return_value=FitnessChanged(Fitness.FIT)
+    ),
     "keeps-denied-brokers": mock.patch.object(server, "_ONLY_FOR_ACTIVE", frozenset()),
     "slices": mock.patch.object(Context, "is_quorum_mixed", return_value=False),
     "fatal-codes": mock.patch.object(error_responses, "_FATAL_TO_KAFKAS_RAFT", ()),

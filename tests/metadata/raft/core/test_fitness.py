@@ -1,4 +1,4 @@
-"""An unfit voter fetches and votes, and leads only to pass its log on. No request ends or misleads a node of Kafka."""
+"""A voter hands over to the voters that it prefers. Unless it is unfit, it serves if none takes over."""
 
 import attrs
 import pytest
@@ -22,8 +22,25 @@ PATIENCE_MS = 6_000
 
 def unfit_voter():
     rig = CoreRig()
-    rig.step(FitnessChanged(Fitness.UNFIT))
+    rig.step(FitnessChanged(Fitness.UNFIT, frozenset({2, 3})))
     return rig
+
+
+def leader_that_prefers_3(*, unfit_followers=()):
+    rig = CoreRig()
+    rig.step(FitnessChanged(Fitness.YIELDING, frozenset({3})))
+    return elect(rig, unfit_followers=unfit_followers)
+
+
+def ms_until_it_serves(rig, *, lagging=()):
+    for waited_ms in range(0, 60_000, 500):
+        rig.fetch(2)
+        for voter_id in lagging:
+            rig.fetch(voter_id, offset=5, last_epoch=3)
+        if rig.core.role.may_serve:
+            return waited_ms
+        rig.step(TimePassed(), 500)
+    return None
 
 
 def announcement(voter=KEYS[1]):
@@ -92,6 +109,43 @@ def test_without_a_fit_follower_it_resigns_after_a_while():
         roles.append(rig.role)
 
     assert roles[-2:] == ["leader", "resigned"]
+
+
+def test_it_serves_after_a_fetch_timeout_without_its_preferred_voter_and_hands_over_when_that_returns():
+    rig = leader_that_prefers_3()
+    assert ms_until_it_serves(rig) == 2_000
+
+    rig.fetch(3, offset=5, last_epoch=3)
+    assert rig.core.role.may_serve
+    rig.fetch(3)
+    assert rig.sent(EndQuorumEpochRequest)[0][1].preferred == (KEYS[3], KEYS[2])
+
+
+def test_it_does_not_yield_to_a_voter_that_yields_itself():
+    rig = leader_that_prefers_3(unfit_followers={3})
+    rig.fetch(3)
+
+    assert ms_until_it_serves(rig) == 0
+
+
+def test_it_stays_inactive_for_a_lagging_voter_but_not_for_ever():
+    assert ms_until_it_serves(leader_that_prefers_3(), lagging={3}) == 20_000
+
+
+def test_it_serves_if_its_preferred_voter_never_wins_and_retries_after_five_minutes():
+    rig = leader_that_prefers_3()
+    began_ms = rig.now_ms
+    rig.fetch(3)
+    while rig.role != "leader" and rig.now_ms < began_ms + 60_000:
+        resigned_ms = rig.now_ms
+        elect(rig, unfit_followers=()).fetch(3)
+    assert rig.core.role.may_serve
+    assert 20_000 <= rig.now_ms - began_ms <= 30_000
+
+    while rig.role == "leader" and rig.now_ms < resigned_ms + 400_000:
+        rig.step(TimePassed(), 1_000)
+        rig.fetch(3)
+    assert 300_000 <= rig.now_ms - resigned_ms <= 301_000
 
 
 def test_a_leader_that_becomes_unfit_resigns_and_names_an_endpoint_for_each_listener_of_the_quorum():

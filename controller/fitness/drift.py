@@ -1,0 +1,80 @@
+"""Compares a voter's configuration with those of the others, and names the voters that should lead instead (pure).
+
+A difference is a conflict if the voter would allow what the other one denies, or lock out a node that it admits.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+import attrs
+
+from quorate.controller.mixed import compared_settings as keys
+from quorate.controller.mixed.compared_settings import ComparedSettings
+from quorate.controller.mixed.findings import MixedFinding, worst_first
+from quorate.controller.mixed.settings_check import settings_findings
+
+_LOAD_LIMITS: Final = (keys.PER_ADDRESS, keys.ADDRESS_OVERRIDES, keys.CREATION_RATE, *keys.OWN_LIMITS)
+"""These settings protect only the node that has them, so a higher limit is no conflict."""
+
+
+@attrs.frozen
+class Drift:
+    """How one voter's configuration differs from the others', and what follows for elections."""
+
+    conflicts: tuple[MixedFinding, ...] = ()
+    preferred_voters: frozenset[int] = frozenset()
+    ignores_acls: bool = False
+    """The voter has no authorizer, although the log has ACLs that another voter enforces."""
+
+
+def find_drift(
+    own: ComparedSettings, others: Mapping[int, ComparedSettings], majority: int, *, has_acls: bool
+) -> Drift:
+    """Applies the rule of docs/unfit-voters.md to the last known configuration of each other voter."""
+    conflicting = [other for other in others.values() if conflicts(own, other)]
+    if not conflicting:
+        return Drift()
+    voters = [own, *others.values()]
+    agreeing = {
+        voter.node_id for voter in voters if sum(_agree(voter, other) for other in voters) >= majority
+    }
+
+    def is_preferred(other: ComparedSettings) -> bool:
+        if other.is_kafka:
+            return True
+        if has_acls and _lacks_authorizer(other, own):
+            return False
+        if agreeing:
+            return other.node_id in agreeing and own.node_id not in agreeing
+        return _is_more_restrictive(other, own)
+
+    return Drift(
+        conflicts=tuple(conflicts(own, *conflicting)),
+        preferred_voters=frozenset(other.node_id for other in conflicting if is_preferred(other)),
+        ignores_acls=has_acls and any(_lacks_authorizer(own, other) for other in conflicting),
+    )
+
+
+def conflicts(own: ComparedSettings, *others: ComparedSettings) -> list[MixedFinding]:
+    """Returns the conflicts of a voter with others, except those that its configuration accepts."""
+    findings = settings_findings(own, others, accepted=_LOAD_LIMITS)
+    findings += [finding for finding in settings_findings(own, others) if not finding.allows_more]
+    return worst_first(finding for finding in findings if finding.severity.forbids(voting=True))
+
+
+def _agree(first: ComparedSettings, second: ComparedSettings) -> bool:
+    pairs = ((first, second), (second, first))
+    return first is second or not any(conflicts(own, other) for own, other in pairs if not own.is_kafka)
+
+
+def _is_more_restrictive(other: ComparedSettings, own: ComparedSettings) -> bool:
+    """A missing listener does not count as a restriction, because brokers may depend on it."""
+    reverse = conflicts(attrs.evolve(other, values={**other.values, keys.ACCEPTED: ""}), own)
+    if any(conflict.allows_more or conflict.code == "listener-name" for conflict in reverse):
+        return False
+    return not reverse or any(conflict.allows_more for conflict in conflicts(own, other))
+
+
+def _lacks_authorizer(own: ComparedSettings, other: ComparedSettings) -> bool:
+    is_accepted = keys.AUTHORIZER in own.accepted
+    return own.values[keys.AUTHORIZER] == "" and other.values[keys.AUTHORIZER] != "" and not is_accepted

@@ -1,0 +1,121 @@
+"""Combines configuration drift and lockouts into this voter's preference in elections, and reports it."""
+
+from collections.abc import Iterator
+
+from quorate.controller.config import LEADS_WHEN_UNFIT, ControllerConfig
+from quorate.controller.findings import Finding
+from quorate.controller.fitness.drift import Drift, find_drift
+from quorate.controller.fitness.lockouts import Lockouts
+from quorate.controller.mixed.compared_settings import AUTHORIZER
+from quorate.controller.mixed.peer_watch import MixedQuorumWatch
+from quorate.controller.state_machine import ControllerMachine
+from quorate.controller.wording import listed
+from quorate.metadata.ids import NodeId
+from quorate.metadata.raft.core.events import Fitness, FitnessChanged
+from quorate.metadata.raft.replica import Replica
+
+
+class LeaderPreference:
+    """Tells Raft which voters should lead instead of this one.
+
+    `update` must run before the node does, so that a voter is not active before it has asked the others.
+    """
+
+    def __init__(
+        self, config: ControllerConfig, machine: ControllerMachine, node: Replica, mixed: MixedQuorumWatch
+    ) -> None:
+        self._is_overridden = config.leads_when_unfit
+        self._machine = machine
+        self._node = node
+        self._mixed = mixed
+        self.lockouts = Lockouts(config.broker_session_timeout_ms)
+        self.drift = Drift()
+        self.current = FitnessChanged(Fitness.FIT)
+        self._compared: object = None
+
+    def update(self) -> None:
+        self._compare()
+        self._mixed.peers.on_compared(has_drift=bool(self._conflicts()))
+        preference = FitnessChanged(Fitness.FIT) if self._is_overridden else self._decide()
+        self._mixed.is_yielding = (
+            preference.fitness in (Fitness.YIELDING, Fitness.UNFIT) or self._node.disk_low
+        )
+        if preference != self.current:
+            self.current = preference
+            self._node.submit(preference)
+
+    def lockout_successors(self) -> set[int]:
+        """Returns the voters that could take over from a leader that locks out brokers.
+
+        A voter that yields to this one because of drift counts too: its configuration may be the correct one.
+        """
+        if self._is_overridden:
+            return set()
+        peers = self._mixed.peers
+        enforcing = {id for id, settings in peers.settings().items() if settings.values[AUTHORIZER]}
+        drifted = enforcing.intersection(peers.responding()) if self.drift.conflicts else set()
+        return {*drifted, *(voter.id for voter in self._node.fit_followers())}
+
+    def _other_voters(self) -> frozenset[NodeId]:
+        return frozenset(self._node.voters.last.ids if self._node.is_voter else ()) - {self._node.id}
+
+    def _compare(self) -> None:
+        voters = self._other_voters()
+        others = {id: settings for id, settings in self._mixed.peers.settings().items() if id in voters}
+        majority = self._node.voters.last.majority
+        image = self._machine.caught_up_image
+        has_acls = image is None or len(image.acls) > 0
+        if (others, majority, has_acls) != self._compared:
+            self._compared = (others, majority, has_acls)
+            self.drift = find_drift(self._mixed.settings, others, majority, has_acls=has_acls)
+
+    def _decide(self) -> FitnessChanged:
+        peers = self._mixed.peers
+        others = self._other_voters()
+        if self.drift.ignores_acls:
+            return FitnessChanged(Fitness.UNFIT, others)
+        if not peers.has_asked_enough:
+            return FitnessChanged(Fitness.UNDECIDED)
+        if others and self.lockouts.is_yielding(self._node.now_ms()):
+            return FitnessChanged(Fitness.YIELDING, others)
+        preferred = others & self.drift.preferred_voters
+        if self._mixed.obstacles_to_leading():
+            preferred |= others & {id for id, answer in peers.answers.items() if answer.is_kafka}
+        return FitnessChanged(
+            Fitness.YIELDING if preferred & self._willing_voters() else Fitness.FIT, preferred
+        )
+
+    def _willing_voters(self) -> set[NodeId]:
+        return {id for id, answer in self._mixed.peers.responding().items() if not answer.is_yielding}
+
+    def _conflicts(self) -> str:
+        obstacles = self._mixed.obstacles_to_leading() if self._other_voters() else ()
+        return " ".join(finding.what for finding in (*self.drift.conflicts, *obstacles))
+
+    def findings(self) -> Iterator[Finding]:
+        """Yields the lines for `quorum status`. Drift only warns, because every rolling change passes through it."""
+        name = f"Controller {self._node.id}"
+        if conflicts := self._conflicts():
+            text = f"{name} has configuration drift{self._effect_of_drift()}. {conflicts}"
+            is_outage = self.current.fitness is Fitness.UNFIT and not self._willing_voters()
+            yield Finding(text, f"{text} Give all voters the same settings.", is_outage=is_outage)
+        if self.lockouts.locked_out:
+            yield Finding(
+                "lockout",
+                f"{name} gives up the leadership, because broker {listed(sorted(self.lockouts.locked_out))} did not "
+                "reach it. If this warning persists, another voter serves that broker: compare their super.users, "
+                f"TLS, SASL and firewall settings, and restart controller {self._node.id}.",
+            )
+
+    def _effect_of_drift(self) -> str:
+        if self._is_overridden:
+            return f", but may lead because {LEADS_WHEN_UNFIT} is set"
+        if self.drift.ignores_acls:
+            return (
+                ", and refuses to be the active controller, because it would not enforce the ACLs. To turn "
+                f"authorization off, restart it with {LEADS_WHEN_UNFIT}=true"
+            )
+        if self.current.preferred_voters:
+            preferred = " or ".join(map(str, sorted(self.current.preferred_voters)))
+            return f", and declines the leadership while controller {preferred} is available"
+        return ", but may lead"
