@@ -239,7 +239,10 @@ OF_KAFKAS_KEYS: Final[Mapping[str, str]] = {
     ),
     "controller.quorum.bootstrap.servers": "Addresses of some controllers, through which the quorum is found.",
     "controller.quorum.election.backoff.max.ms": "Longest wait after a lost election.",
-    "controller.quorum.election.timeout.ms": "A voter without a leader starts an election after one to two times this.",
+    "controller.quorum.election.timeout.ms": (
+        "A voter without a leader starts an election after one to two times this. "
+        "After three failed elections in a row, it waits up to five times as long for the votes."
+    ),
     "controller.quorum.fetch.max.bytes": "Maximum size of a Fetch response; at least one batch is sent.",
     "controller.quorum.fetch.snapshot.max.bytes": "Maximum size of a FetchSnapshot response.",
     "controller.quorum.fetch.timeout.ms": (

@@ -222,7 +222,7 @@ def _maybe_stand(core: CoreState, role: Prospective, now_ms: int) -> None:
 
 def _stand(core: CoreState, why: Why, now_ms: int) -> None:
     """Raises the epoch, votes for itself, and requests the other votes."""
-    role = Candidate(now_ms + core.election_timeout(), core.own_votes)
+    role = Candidate(now_ms + core.election_timeout() * core.election_patience, core.own_votes)
     election = ElectionState(core.next_epoch(), None, core.config.replica)
     core.become(why, role, election, now_ms)
     for peer in addresses.other_voters(core):
@@ -240,7 +240,7 @@ def _maybe_lead(core: CoreState, role: Candidate, now_ms: int) -> None:
         begin_quorum_at_ms=now_ms,
         check_quorum_at_ms=None
         if core.voters.ids == (core.id,)
-        else now_ms + config.fetch_timeout_ms * 3 // 2,
+        else now_ms + core.election_patience * config.fetch_timeout_ms * 3 // 2,
         endpoint=addresses.own_endpoint(core),
         began_ms=core.wall_ms(now_ms),
         may_serve=core.fitness is Fitness.FIT and not core.handover.preferred_voters,
@@ -450,7 +450,9 @@ def _grants_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
     if not request.last.at_least(core.log.end):
         return False
     election = ElectionState(core.election.epoch, None, request.candidate)
-    role = Unattached(now_ms + core.election_timeout() if core.is_electable else None)
+    role = Unattached(
+        now_ms + core.election_timeout() * core.election_patience if core.is_electable else None
+    )
     core.become(Why.VOTE_GIVEN, role, election, now_ms)
     return True
 

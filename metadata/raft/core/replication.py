@@ -10,7 +10,7 @@ A record is committed in three steps:
 While commits are frequent, the Fetches of observers are *paced*: each gets many commits in one response (`pacing`). All
 other Fetches are *prompt*.
 
-Writes: `counters`, `flush_overdue`, `high_watermark`, `log`, `role`.
+Writes: `counters`, `epochs_without_fetch`, `flush_overdue`, `high_watermark`, `log`, `role`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -347,6 +347,7 @@ def _seen(core: CoreState, role: Leader, progress: Progress, now_ms: int) -> Non
     present = len(role.fetched_since_check) + (1 if core.is_voter else 0)
     if present >= voters.majority and role.check_quorum_at_ms is not None:
         role.check_quorum_at_ms = now_ms + core.config.fetch_timeout_ms * 3 // 2
+        core.epochs_without_fetch = 0
         role.fetched_since_check.clear()
 
 

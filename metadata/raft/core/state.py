@@ -60,6 +60,8 @@ from quorate.metadata.records.control import Voter
 from quorate.metadata.values import value_class
 
 _TEXTS_KEPT: Final = 64
+_PATIENCE: Final = (1, 1, 1, 3, 5)
+"""By the number of epochs that a replica has entered since replication last worked. One split vote is normal."""
 MIN_FLUSH_TIMEOUT_MS: Final = 2_000
 """A flush is overdue after the fetch timeout, but not before this."""
 
@@ -100,6 +102,7 @@ class CoreState:
         """The earliest time of the next Fetch: the backoff after a failure."""
         self.request_size = RequestSize()
         self.elections_lost = 0
+        self.epochs_without_fetch = 0
         self.counters = Counters()
         self.installing: OffsetAndEpoch | None = None
         """The fetched snapshot that is replacing the log."""
@@ -236,6 +239,15 @@ class CoreState:
         base = self.config.election_timeout_ms
         return base + self.rng.randrange(base)
 
+    @property
+    def election_patience(self) -> int:
+        """The factor by which the timeouts of a new epoch grow after elections that gave no working leader.
+
+        An election stores the quorum-state file four times in a row, with two fsyncs each. With fixed timeouts, a
+        majority that includes a slow disk would start the next election before it has finished one, for ever.
+        """
+        return _PATIENCE[min(self.epochs_without_fetch, len(_PATIENCE) - 1)]
+
     def leader_key(self, role: Follower) -> ReplicaKey:
         """The leader with the directory id that it reported, otherwise the one in the log."""
         if role.leader.directory_id is not None:
@@ -309,6 +321,8 @@ class CoreState:
         self.fetch_at_ms = now_ms
         self.role = role
         self.counters.role_changes[old.name, why] += 1
+        if election.epoch > self.election.epoch:
+            self.epochs_without_fetch += 1
         if election != self.election:
             self.election = election
             self.effects.election = election
@@ -354,6 +368,7 @@ class CoreState:
         role.reconnecting = False
         role.heard_ms, role.arriving_ms = now_ms, None
         role.suspect_at_ms = None
+        self.epochs_without_fetch = 0
         self.fetch_at_ms = now_ms
 
     def try_next_address(self, peer: Peer) -> None:
