@@ -13,6 +13,7 @@ its files stay as they are.
 """
 
 import random
+from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
@@ -38,6 +39,7 @@ from quorate.metadata.network.background import background_tasks
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
+from quorate.metadata.zookeeper.lineage import are_related
 
 _FIRST_PAUSE_S: Final = 0.05
 _PAUSE_GROWTH: Final = 1.2
@@ -71,6 +73,7 @@ async def wait_for_peers(
         while True:
             answers = await ask_peers(config, security.login)
             findings.update(answers)
+            answers = without_unrelated(config, cluster_id, answers)
             config = with_reported_host(config, answers)
             why = None if has_log else why_waiting(config, answers)
             if why is None and config.has_wildcard_host:
@@ -125,6 +128,28 @@ async def is_awaited(config: MemberConfig, security: PeerSecurity) -> bool:
     """Tells whether a recovered or restored ensemble still lacks this member, which is then meant to be empty."""
     answers = await ask_peers(config, security.login)
     return any(response.awaits_sender for response in responses(answers).values())
+
+
+def without_unrelated(config: MemberConfig, cluster_id: str, answers: Answers) -> Answers:
+    """Drops the answers of unrelated ensembles, which may have taken over a listed address.
+
+    A member without a log belongs to the ensemble that has a majority of the listed participants, if there is one.
+    """
+    with_log = {peer: response for peer, response in responses(answers).items() if response.cluster_id}
+    if not cluster_id:
+        voters = config.settings.voters
+        counts = Counter(
+            response.cluster_id
+            for peer, response in with_log.items()
+            if peer in voters and response.member_id == peer
+        )
+        cluster_id = next((name for name, count in counts.items() if 2 * count > len(voters)), "")
+    if not cluster_id:
+        return answers
+    unrelated = {
+        peer for peer, response in with_log.items() if not are_related(response.cluster_id, cluster_id)
+    }
+    return {peer: answer for peer, answer in answers.items() if peer not in unrelated}
 
 
 def with_reported_host(config: MemberConfig, answers: Answers) -> MemberConfig:

@@ -548,6 +548,9 @@ def _change_from_wire(
         case wire.RemoveRaftVoterResponse(error_message=message):
             return raft.RemoveVoterResponse(leader=unknown, error=error, message=message)
         case wire.UpdateRaftVoterResponse(current_leader=current):
+            if error is ErrorCode.inconsistent_cluster_id:
+                # Kafka names its own leader and epoch even then. A higher epoch would depose this quorum's leader.
+                raise RemoteProtocolError(f"the peer responded with {error.name}")
             node = wire.NodeEndpoint(node_id=current.leader_id, host=current.host, port=current.port)
             leader = _leader(
                 current.leader_id, current.leader_epoch, (node,) if current.host else (), listener

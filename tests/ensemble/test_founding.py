@@ -9,7 +9,9 @@ from kazoo.protocol import serialization as kazoo
 from kazoo.security import ACL, Id
 
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
+from quorate.ensemble.founding import with_reported_host, without_unrelated
 from quorate.ensemble.main import running_member, running_server
+from quorate.metadata.protocol.ensemble import DescribeMemberResponse
 from quorate.metadata.raft.log.errors import DirectoryLocked, IdentityLost, IdentityMismatch
 from quorate.metadata.server.startup import CannotListen
 from quorate.metadata.zookeeper.znodes import ErrorCode
@@ -191,3 +193,33 @@ async def test_zoo_cfg_limits_connections_and_the_schemes_of_acls(tmp_path):
             assert not await (await m.port(1).open()).connect()
         refused = await client.call(create("/a", 0, [ACL(31, Id("sasl", "kafka"))]))
         assert refused.error == ErrorCode.INVALID_ACL
+
+
+@pytest.mark.slow
+async def test_an_unrelated_ensemble_at_a_listed_address_keeps_no_member_from_joining_the_majority(tmp_path):
+    async with members(tmp_path) as m:
+        lines = m.lines([2, 3, 4])
+        await m.start_all(lines, 2, 3, 4)
+        await m.kill(4)
+        m.directory(4).rename(tmp_path / "lost")
+        await m.start_all(m.lines([1]), 1)
+
+        await m.start_all({**lines, "server.1": f"{m.address(1)}:3888:observer"}, 4)
+
+        assert m.running[4].node.config.cluster_id == m.running[2].node.config.cluster_id
+
+
+def test_a_member_with_a_wildcard_takes_no_host_name_from_an_unrelated_ensemble(tmp_path):
+    (tmp_path / "myid").write_text("1")
+    path = tmp_path / "zoo.cfg"
+    path.write_text(
+        f"dataDir={tmp_path}\nclientPort=2181\n"
+        "server.1=0.0.0.0:2888:3888\nserver.2=b:2888:3888\nserver.3=c:2888:3888\n"
+    )
+    config, _ = read_zoo_cfg(path)
+    answers = {
+        peer: DescribeMemberResponse(member_id=peer, cluster_id=name, servers=f"server.1={name}:2888:3888")
+        for peer, name in ((2, "foreign"), (3, "own"))
+    }
+
+    assert with_reported_host(config, without_unrelated(config, "own", answers)).address(1).host == "own"

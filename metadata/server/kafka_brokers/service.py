@@ -115,7 +115,7 @@ class KafkaBrokerService:
             call.reject(rejection.code, rejection.message)
 
     def _fetch(self, call: Call, asked: FetchRequest) -> None:
-        self._remember(asked.replica)
+        self._remember(call, asked.replica)
         self._check_not_refused(call, asked)
         if call.request.cluster_id == self._cluster_id:
             self.on_fetch(asked, call.connected)
@@ -194,7 +194,7 @@ class KafkaBrokerService:
             self._converter.unpark()
 
     def _fetch_snapshot(self, call: Call, asked: FetchSnapshotRequest) -> None:
-        self._remember(asked.replica)
+        self._remember(call, asked.replica)
         self._check_not_refused(call, asked)
         respond = partial(self._send_chunk, call, asked)
         self._snapshots.fetch(self._node, call, asked, self._quorum_name(call), respond)
@@ -208,7 +208,12 @@ class KafkaBrokerService:
         cluster_id: str | None = call.request.cluster_id
         return self._node.quorum_name if cluster_id == self._cluster_id else cluster_id
 
-    def _remember(self, replica: ReplicaKey) -> None:
+    def _is_of_this_cluster(self, call: Call) -> bool:
+        return call.request.cluster_id in (None, self._cluster_id)
+
+    def _remember(self, call: Call, replica: ReplicaKey) -> None:
+        if not self._is_of_this_cluster(call):
+            return  # it may have the id of a voter, which would then count as a Kafka controller
         if len(self.replicas) >= self._node.config.replicas_max:
             # Live brokers return with their next Fetch.
             self.replicas = set(filter(self._node.voters.last.contains, self.replicas))
@@ -220,8 +225,7 @@ class KafkaBrokerService:
         Raises:
             RequestRejected: BROKER_NOT_AVAILABLE, after which Kafka's broker asks again.
         """
-        is_of_this_cluster = call.request.cluster_id in (None, self._cluster_id)
-        if is_of_this_cluster and (why := self._refusal(asked)) is not None:
+        if self._is_of_this_cluster(call) and (why := self._refusal(asked)) is not None:
             raise RequestRejected(ErrorCode.broker_not_available, why)
 
     def _reject_cluster(self, call: Call) -> None:
