@@ -9,8 +9,7 @@ from collections.abc import Callable
 
 import trio
 
-from quorate.controller.engine.early_fencing.evidence import PROBE_TIMEOUT_MS, PortState, Probe
-from quorate.controller.engine.events import PortsProbed
+from quorate.controller.engine.events import PROBE_TIMEOUT_MS, PortsProbed, PortState, Probe
 from quorate.metadata.network.supervision import surviving
 
 

@@ -12,7 +12,6 @@ import structlog
 
 from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.engine.active import ActiveController
-from quorate.controller.engine.early_fencing.evidence import Probe
 from quorate.controller.engine.events import (
     NOTHING,
     BecameActive,
@@ -22,6 +21,7 @@ from quorate.controller.engine.events import (
     ControllerEvent,
     LeaderChanged,
     Observation,
+    Probe,
     SnapshotLoaded,
     Submitted,
     Turn,

@@ -1,11 +1,11 @@
 """The events and effects of the active controller. It has no clock, no socket and no log of its own."""
 
+import enum
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 import attrs
 
-from quorate.controller.engine.early_fencing.evidence import PortState, Probe
 from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
@@ -17,6 +17,8 @@ from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers
 from quorate.metadata.values import value_class
+
+PROBE_TIMEOUT_MS: Final = 500
 
 
 @value_class
@@ -94,6 +96,25 @@ class BrokerFetched:
 @attrs.frozen
 class ConnectionClosed:
     """An inbound connection has closed, so the result of some `connected` callback has changed."""
+
+
+class PortState(enum.Enum):
+    """The result of one connection attempt."""
+
+    ACCEPTED = enum.auto()
+    REFUSED = enum.auto()
+    UNKNOWN = enum.auto()
+    """A timeout or any other error, which says nothing about the process."""
+
+
+@attrs.frozen(eq=False)
+class Probe:
+    """An instruction to connect to these ports, send nothing, and report the results in a `PortsProbed` event."""
+
+    broker_id: int
+    host: str
+    """The numeric source address of the broker's heartbeats."""
+    ports: tuple[int, ...]
 
 
 @attrs.frozen

@@ -13,9 +13,9 @@ import attrs
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.counters import Counters
-from quorate.controller.engine.early_fencing.evidence import Probe
 from quorate.controller.engine.events import (
     Fault,
+    Probe,
     Write,
 )
 from quorate.controller.engine.faults import Situation

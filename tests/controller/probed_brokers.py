@@ -2,8 +2,7 @@
 
 import attrs
 
-from quorate.controller.engine.early_fencing.evidence import PortState, Probe
-from quorate.controller.engine.events import BrokerFetched, ConnectionClosed, PortsProbed
+from quorate.controller.engine.events import BrokerFetched, ConnectionClosed, PortsProbed, PortState, Probe
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol import brokers, topics
 from tests.controller.stepped_controller import SteppedController, codes, registration

@@ -11,7 +11,7 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.reach import DryRunOption, show_reach
-from quorate.admin.client import reach
+from quorate.admin.client import early_fencing, reach
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.commands.brokers.demote import demote_brokers
@@ -21,6 +21,7 @@ from quorate.admin.replicas.disks import read_disks
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
+from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
 from quorate.library.cluster.node_client import call_node
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -72,7 +73,9 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     partitions = [partition for topic in found.topics for partition in topic.partitions]
     leads = Counter(partition.leader_id for partition in partitions)
     holds = Counter(broker for partition in partitions for broker in partition.replica_nodes)
-    problems = await _problems(session)
+    observed = await _observed(session)
+    problems = _problems(observed)
+    fencing = early_fencing.states_by_broker(observed.get(OBSERVED_EARLY_FENCING, {}), partitions)
     shown = sorted(registered) if wanted is None else wanted
     documents: list[dict[str, Any]] = []
     rows, errors = [], []
@@ -88,16 +91,19 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
             "leads": leads[broker_id],
             "holds": holds[broker_id],
             "cordoned": broker_id in cordoned,
+            "early_fencing": fencing.get(broker_id),
             "problems": problems.get(broker_id, []),
             "error": None,
         }
         documents.append({**_document(broker), **details})
         address = f"{broker.host}:{broker.port}"
         state = "cordoned" if broker_id in cordoned else _state(broker)
-        rows.append((broker_id, address, broker.rack, state, leads[broker_id], holds[broker_id]))
+        counts = leads[broker_id], holds[broker_id]
+        rows.append((broker_id, address, broker.rack, state, *counts, fencing.get(broker_id)))
     session.printer.show(
         {"brokers": documents},
-        Table(("BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS"), rows),
+        Table(("BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "HOLDS", "EARLY-FENCING"), rows),
+        *early_fencing.explanations(map(fencing.get, shown)),
         *(
             text
             for id, texts in sorted(problems.items())
@@ -154,8 +160,8 @@ async def _cordoned(session: CommandSession, brokers: BrokerList) -> set[int]:
     return {id for id, found in disks.items() if found.is_cordoned}
 
 
-async def _problems(session: CommandSession) -> dict[int, list[str]]:
-    """The active controller's report of ids that two processes use, by id; empty if it does not respond."""
+async def _observed(session: CommandSession) -> dict[str, dict[int, str]]:
+    """Returns the active controller's reports, by config key and broker id; empty if it does not respond."""
     try:
         quorum = await session.client.call_controller(
             DESCRIBE_QUORUM, min(session.timeout_ms, _PROBE_TIMEOUT_MS)
@@ -166,7 +172,7 @@ async def _problems(session: CommandSession) -> dict[int, list[str]]:
     where = [one.listeners[0] for one in quorum.nodes if one.node_id == leader and one.listeners]
     if not where:
         return {}  # there is no quorum in ZooKeeper mode
-    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS)
+    keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_EARLY_FENCING)
     resource = DescribeConfigsResource(
         resource_type=ResourceType.BROKER, resource_name=str(leader), configuration_keys=keys
     )
@@ -174,11 +180,17 @@ async def _problems(session: CommandSession) -> dict[int, list[str]]:
     response = await call_node(
         address, DescribeConfigsRequest(resources=(resource,)), session.request_options
     )
-    found: dict[int, list[str]] = {}
-    for config in () if isinstance(response, Failure) else response.results[0].configs:
-        for node_id, text in read_observed(config.value).items():
-            found.setdefault(node_id, []).append(text)
-    return found
+    configs = () if isinstance(response, Failure) else response.results[0].configs
+    return {config.name: read_observed(config.value) for config in configs}
+
+
+def _problems(observed: dict[str, dict[int, str]]) -> dict[int, list[str]]:
+    """Returns the reports of ids that two processes use, by id."""
+    problems: dict[int, list[str]] = {}
+    for key in (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS):
+        for node_id, text in observed.get(key, {}).items():
+            problems.setdefault(node_id, []).append(text)
+    return problems
 
 
 def _document(broker: DescribeClusterBroker) -> dict[str, Any]:

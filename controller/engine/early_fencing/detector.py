@@ -23,9 +23,9 @@ import attrs
 
 from quorate.controller.engine.activation import no_op
 from quorate.controller.engine.early_fencing.availability import REASONS, Availability
-from quorate.controller.engine.early_fencing.evidence import BrokerEvidence, PortState, Probe, ProbeSeries
+from quorate.controller.engine.early_fencing.evidence import BrokerEvidence, ProbeSeries
 from quorate.controller.engine.early_fencing.isr_check import IsrCheck
-from quorate.controller.engine.events import BrokerFetched, Observation, PortsProbed
+from quorate.controller.engine.events import BrokerFetched, Observation, PortsProbed, PortState, Probe
 from quorate.controller.engine.leadership import Leadership
 from quorate.controller.engine.operations import Outcome
 from quorate.controller.engine.requests import PendingRequest

@@ -1,12 +1,12 @@
 """What the active controller has observed of a broker's process: its connections, its fetches and its ports."""
 
-import enum
 import ipaddress
 from collections.abc import Callable
 from typing import Final
 
 import attrs
 
+from quorate.controller.engine.events import Probe
 from quorate.controller.engine.sessions import HEARTBEATS_OF_LIVE_PROCESS
 from quorate.metadata.image.cluster import BrokerRegistration
 
@@ -14,26 +14,6 @@ MAX_PORTS: Final = 8
 """A broker with more listeners is not probed."""
 MAX_ATTEMPTS: Final = 12
 """The number of probes in one series."""
-PROBE_TIMEOUT_MS: Final = 500
-
-
-class PortState(enum.Enum):
-    """The result of one connection attempt."""
-
-    ACCEPTED = enum.auto()
-    REFUSED = enum.auto()
-    UNKNOWN = enum.auto()
-    """A timeout or any other error, which says nothing about the process."""
-
-
-@attrs.frozen(eq=False)
-class Probe:
-    """An instruction to connect to these ports, send nothing, and report the results in a `PortsProbed` event."""
-
-    broker_id: int
-    host: str
-    """The numeric source address of the broker's heartbeats."""
-    ports: tuple[int, ...]
 
 
 @attrs.define

@@ -4,9 +4,9 @@ import attrs
 import pytest
 
 from quorate.controller.engine.early_fencing.detector import MAX_PROBES
-from quorate.controller.engine.early_fencing.evidence import MAX_ATTEMPTS, MAX_PORTS, PortState
+from quorate.controller.engine.early_fencing.evidence import MAX_ATTEMPTS, MAX_PORTS
 from quorate.controller.engine.early_fencing.isr_check import IsrCheck
-from quorate.controller.engine.events import ConnectionClosed, Submitted
+from quorate.controller.engine.events import ConnectionClosed, PortState, Submitted
 from quorate.controller.engine.limits import DEFAULT_LIMITS
 from quorate.controller.engine.requests import OwnOperation, PendingRequest
 from quorate.controller.handlers.result import ControllerResult

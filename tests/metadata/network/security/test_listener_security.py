@@ -514,6 +514,20 @@ async def test_plaintext_client_fails_at_a_tls_listener(
         assert "does not speak TLS" in logs[-1]["why"]
 
 
+@pytest.mark.parametrize("protocol", ["SSL", "SASL_PLAINTEXT", "SASL_SSL"])
+async def test_port_probe_is_not_a_failed_authentication(
+    autojump_clock: trio.testing.MockClock, node: StoreSource, protocol: str
+) -> None:
+    sasl_ssl = attrs.evolve(sasl(SecurityProtocol.SASL_SSL), tls=TlsSettings(identity=node))
+    listeners = {"SSL": tls_listener(node), "SASL_PLAINTEXT": sasl(), "SASL_SSL": sasl_ssl}
+    async with serving(listeners[protocol]) as served:
+        with structlog.testing.capture_logs() as logs:
+            await served.connect().stream.aclose()
+            await settled(lambda: served.listener.accepted == 1 and served.listener.connections == 0)
+
+        assert (logs, served.listener.cut) == ([], 0)
+
+
 async def test_tls_client_fails_at_a_plaintext_listener(
     autojump_clock: trio.testing.MockClock, certificates: Certificates
 ) -> None:
