@@ -1,6 +1,6 @@
 """Waits in a rolling restart until a broker is back, and the next one may stop.
 
-The cluster's metadata alone cannot tell. A killed broker stays in every ISR until its session expires, so each broker
+The cluster's metadata alone cannot tell. A dead broker may stay in its ISRs until its session expires, so each broker
 must respond itself. A broker serves only after it has replayed its new registration, so its own metadata never has the
 ISRs of its former process. A broker that was just told to stop still responds, so the result must hold for a while.
 """

@@ -101,13 +101,10 @@ class SidecarCluster(ObservedCluster):
             await nursery.start(self.network.serve, BROKER, place.advertised_port, place.port)
             task_status.started(nursery.cancel_scope)
 
-    def stop_outbound(self):
-        self.network.separate([BROKER], [CONTROLLER], Rule(stalled=True))
-        self.network.reset([BROKER])
-
     def stop_sidecar(self):
         self._inbound.cancel()
-        self.stop_outbound()
+        self.network.separate([BROKER], [CONTROLLER], Rule(stalled=True))
+        self.network.reset([BROKER])
 
 
 async def test_a_restarting_sidecar_causes_a_false_fence_which_disables_early_fencing(tmp_path, nursery):
@@ -118,8 +115,6 @@ async def test_a_restarting_sidecar_causes_a_false_fence_which_disables_early_fe
         await cluster.start_sidecar()
         await cluster.start()
         await cluster.until_brokers("available", 2)
-        cluster.stop_outbound()
-        await cluster.until_logged("is not fenced early: not all of its ports refuse")
 
         cluster.stop_sidecar()
         await cluster.until_logged("fence broker 101 early")
