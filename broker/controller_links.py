@@ -61,9 +61,7 @@ class _Unsent:
 class ControllerLinks:
     """All links of one purpose. `run` owns their tasks; `send` needs it to have started."""
 
-    def __init__(self, open_connection: Open, *, close_on_timeout: bool = False) -> None:
-        """`close_on_timeout`: a link closes its connection when a request times out."""
-        self._distrust_silence = close_on_timeout
+    def __init__(self, open_connection: Open) -> None:
         self._pool = LinkPool(open_connection, self._put, lambda unsent, failure: unsent.on_response(failure))
         self.run = self._pool.run
 
@@ -86,11 +84,8 @@ class ControllerLinks:
 
         def on_response(reply: Any) -> None:
             unsent.on_response(reply)
-            silent = isinstance(reply, Failure) and reply.kind is FailureKind.TIMED_OUT
-            if silent or (not isinstance(reply, Failure) and _is_not_controller(connection, unsent, reply)):
+            if not isinstance(reply, Failure) and _is_not_controller(connection, unsent, reply):
                 connection.pass_over()
-            if silent and self._distrust_silence:
-                connection.close()
 
         connection.send(unsent.request, on_response, timeout_ms=left_ms)
 

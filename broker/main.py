@@ -125,7 +125,7 @@ class _Broker:
         self._metrics = metrics
         client_id = f"broker-{config.node_id}"
         login = certificates.login()
-        self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", login), close_on_timeout=True)
+        self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", login))
         self._forwarding = [ControllerLinks(opener(f"{client_id}-forwarding", login)) for _ in range(LANES)]
         self._forwarder = Forwarder(
             self._forwarding,

@@ -5,8 +5,8 @@ holds back its response to touches until a majority confirms it, and that to wri
 the other.
 
 A member can lose the means to open a connection while its open ones go on working: a ticket or a certificate expires,
-or a firewall changes. So it opens all lanes as soon as it knows a leader, and sends a probe on each idle one, which the
-leader would otherwise close. The probe is a DescribeMember, which every release answers. A lane that keeps failing is
+or a firewall changes. So it opens all lanes as soon as it knows a leader, and sends a probe on each idle one, which
+would otherwise be closed. The probe is a DescribeMember, which every release answers. A lane that keeps failing is
 *broken*, and `Member.on_lanes_checked` draws the consequences.
 """
 
@@ -192,9 +192,10 @@ class ForwardLinks:
     def _send_probe(self, connection: Connection, probe: _Probe) -> None:
         def on_response(response: DescribeMemberResponse | Failure) -> None:
             if isinstance(response, Failure):
-                self._on_failure(connection, probe.lane, response.text)
+                probe.lane.on_result(response.text)
             elif response.member_id != probe.leader.leader_id:
-                self._on_failure(connection, probe.lane, f"member {response.member_id} has its address")
+                probe.lane.on_result(f"member {response.member_id} has its address")
+                connection.pass_over()
             else:
                 probe.lane.on_result(None)
 
@@ -209,7 +210,7 @@ class ForwardLinks:
 
         def on_response(response: ForwardResponse | Failure) -> None:
             if isinstance(response, Failure):
-                self._on_failure(connection, lane, response.text)
+                lane.on_result(response.text)
             elif response.error_code is ErrorCode.none:
                 lane.on_result(None)
             elif response.error_code is ErrorCode.not_leader_or_follower:
@@ -218,18 +219,13 @@ class ForwardLinks:
             else:
                 why = f"{response.error_message or response.error_code.name:.300}"
                 self._warnings.warn(_REJECTED_BY_LEADER, why=why)
-                self._on_failure(connection, lane, why)
+                lane.on_result(why)
+                connection.pass_over()
             on_result(_result_of(response))
 
         # A fixed timeout would end every attempt to send a large request over a slow link.
         timeout_ms = self._timeout_ms * (1 + len(request.data) // _MIB)
         connection.send(request, on_response, timeout_ms=timeout_ms)
-
-    def _on_failure(self, connection: Connection, lane: _Lane, why: str) -> None:
-        lane.on_result(why)
-        connection.pass_over()  # another address of the same name may lead to the leader
-        if self._is_broken(lane):
-            connection.close()  # a firewall may have forgotten it, which TCP takes minutes to notice
 
 
 def _kind_of(forward: Forward) -> _Kind:

@@ -48,6 +48,7 @@ from quorate.metadata.network.accepting import RateLimitedWarnings
 from quorate.metadata.network.addresses import Address, is_wildcard
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.binding import listen, remedy_for, warn_if_only_loopback
+from quorate.metadata.network.keepalive import tcp_keepalive
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.tls_contexts import TlsContexts
 from quorate.metadata.network.supervision import supervise
@@ -178,6 +179,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
     async with contextlib.AsyncExitStack() as outer:
         # This stack has the sockets and the log. It is entered first, so it closes after the tasks that use them.
         stack = await outer.enter_async_context(contextlib.AsyncExitStack())
+        outer.enter_context(tcp_keepalive(enabled=config.tcp_keepalive))
         # These two reword the failures of the tasks, which speak of controllers.
         outer.enter_context(in_members_words())
         outer.enter_context(explaining_set_back(config.directory, _REJOIN))
@@ -422,8 +424,9 @@ async def _serve_clients(
     stack: contextlib.AsyncExitStack, nursery: trio.Nursery, config: MemberConfig, ports: ClientPorts
 ) -> Address:
     """Opens the client ports, and returns `Running.address`."""
-    plain = await _bind(stack, config.client_address, "clientPort")
-    secure = await _bind(stack, config.secure_client_address, "secureClientPort")
+    with tcp_keepalive(enabled=config.client_tcp_keepalive):
+        plain = await _bind(stack, config.client_address, "clientPort")
+        secure = await _bind(stack, config.secure_client_address, "secureClientPort")
     await nursery.start(ports.serve, plain)
     await nursery.start(ports.serve, secure, config.client_tls)
     configured = config.client_address or config.secure_client_address

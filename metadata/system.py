@@ -18,7 +18,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, Protocol
 
 # pyright: reportPossiblyUnboundVariable=false
 with contextlib.suppress(ImportError):  # on an unsupported system
@@ -31,6 +31,8 @@ _NO_FULL_FSYNC: Final = (errno.EINVAL, errno.ENOTTY, errno.ENOTSUP, errno.EOPNOT
 _NO_FALLOCATE: Final = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
 _ZEROS_AT_ONCE: Final = 256 * 1024
 _SIOCOUTQNSD: Final = 0x894B
+_TCP_INFO: Final = struct.Struct("=2xB21xI28xI")
+"""tcpi_retransmits, tcpi_unacked and tcpi_last_ack_recv of Linux's `struct tcp_info`."""
 _M_ARENA_MAX: Final = -8
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
@@ -279,6 +281,48 @@ def _socket_count(fd: int, request: int) -> int:
         return int.from_bytes(fcntl.ioctl(fd, request, bytes(4)), sys.byteorder)
     except (OSError, ValueError):  # it is closed
         return 0
+
+
+class SocketOptions(Protocol):
+    """A socket of the standard library, or of trio."""
+
+    def setsockopt(self, level: int, option: int, value: int, /) -> None: ...
+
+    def getsockopt(self, level: int, option: int, size: int, /) -> bytes: ...
+
+
+def enable_keepalive(tcp_socket: SocketOptions, *, idle_s: int, interval_s: int, probes: int) -> None:
+    """Enables TCP keepalive. An interval that this system cannot set keeps its default."""
+    import socket  # slow, and every command imports this module
+
+    idle_option = "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE"
+    for name, value in ((idle_option, idle_s), ("TCP_KEEPINTVL", interval_s), ("TCP_KEEPCNT", probes)):
+        with contextlib.suppress(OSError, AttributeError):
+            tcp_socket.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+    with contextlib.suppress(OSError):  # macOS rejects options once the peer has reset the connection
+        tcp_socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+
+
+class TcpBacklog(NamedTuple):
+    """The state of a TCP connection whose peer has not acknowledged all transmitted data."""
+
+    retransmissions: int
+    """The number of consecutive retransmission timeouts."""
+    since_ack_s: float
+
+
+def tcp_backlog(tcp_socket: SocketOptions) -> TcpBacklog | None:
+    """Returns None if all transmitted data is acknowledged, or if that is unknown. Only Linux reports it."""
+    import socket
+
+    if not _is_linux():
+        return None
+    try:
+        info = tcp_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+        retransmissions, unacknowledged, since_ack_ms = _TCP_INFO.unpack(info)
+    except (OSError, AttributeError, struct.error):
+        return None
+    return TcpBacklog(retransmissions, since_ack_ms / 1000) if unacknowledged else None
 
 
 # --- the process

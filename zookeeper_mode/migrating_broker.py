@@ -100,9 +100,7 @@ class HybridMembership:
         security: ClientSecurity,
         rng: random.Random,
     ) -> None:
-        self._links = ControllerLinks(
-            opener(f"broker-{config.node_id}-heartbeat", security), close_on_timeout=True
-        )
+        self._links = ControllerLinks(opener(f"broker-{config.node_id}-heartbeat", security))
         identity = _identity(config, cluster_id, directory_id, bound, rng)
         self.life = LifecycleManager(
             identity,

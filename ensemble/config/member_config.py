@@ -62,6 +62,9 @@ class MemberConfig:
     """The limit of connections from one client address, or 0 for none."""
     max_connections: int = 0
     """The limit of all clients' connections. With 0 or less, only the limit of open files applies."""
+    tcp_keepalive: bool = True
+    """Whether the connections between members use TCP keepalive."""
+    client_tcp_keepalive: bool = True
     whitelist: frozenset[str] = four_letter_words.HARMLESS
     """The four letter words that the member answers."""
 

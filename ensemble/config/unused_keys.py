@@ -31,7 +31,7 @@ IGNORED: Final[Mapping[str, str]] = {
     r"extendedTypesEnabled|emulate353TTLNodes": "containers and TTL nodes are always offered",
     r"ssl\.(quorum\.)?(protocol|handshakeDetectionTimeoutMillis|sslProvider)|(client\.cert|sslQuorumReloadCertFiles)"
     r"(Reload)?|fips-mode": "OpenSSL negotiates TLS, and changed certificates are always read again",
-    r"serverCnxnFactory|clientCnxnSocket|clientPortListenBacklog|tcpKeepAlive"
+    r"serverCnxnFactory|clientCnxnSocket|clientPortListenBacklog"
     r"|(nio|netty|commitProcessor|learner|leader|observer|follower|digest|serializeLastProcessedZxid"
     r"|metricsProvider|jvm\.pause|jmx|log|root|pathStats|fsync|watch(er)?[A-Z]\w*|flushDelay|observerMasterPort)(\..*)?"
     r"|max(BatchSize|WriteQueuePollTime|(GetChildren)?ResponseCacheSize)|commitLogCount|electionPortBindRetry"

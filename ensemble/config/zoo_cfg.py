@@ -16,7 +16,7 @@ import attrs
 from quorate.ensemble.config import admin_keys, client_keys, member_keys, peer_sasl_keys, tls_keys
 from quorate.ensemble.config.key_reader import KeyReader, NumberKey
 from quorate.ensemble.config.member_config import MemberConfig
-from quorate.ensemble.config.values import MAX_INT, parse_host
+from quorate.ensemble.config.values import MAX_INT, parse_host, parse_switch
 from quorate.metadata.network.addresses import Address, is_wildcard
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.server.config.settings import InvalidSettings, SettingsWarning
@@ -75,6 +75,8 @@ def read_zoo_cfg(
         peer_logins=peer_sasl_keys.read_peer_logins(keys, has_peers=bool(servers)),
         max_connections_per_host=keys.read_number("maxClientCnxns", 60, lowest=0),
         max_connections=keys.read_number("maxCnxns", 0, lowest=-MAX_INT),
+        tcp_keepalive=keys.read("tcpKeepAlive", parse_switch, True, on_error=keys.ignore),
+        client_tcp_keepalive=keys.read("clientTcpKeepAlive", parse_switch, True, on_error=keys.ignore),
         whitelist=client_keys.read_whitelist(keys),
         **keys.read_fields(OWN_KEYS),
     )

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 from typing import Any, Final
 
 import attrs
-import trio
 
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.connection import (
     CallFailed,
     ClientSecurity,
@@ -60,17 +60,9 @@ async def connected_node(address: Address, options: RequestOptions) -> AsyncIter
         security=options.security,
         lookup_ms=options.lookup_ms,
     )
-    failure: Exception | None = None
-    async with trio.open_nursery() as nursery:
+    async with background_tasks() as nursery:
         nursery.start_soon(connection.run)
-        try:
-            yield connection
-        except Exception as error:  # noqa: BLE001 - raised again after the nursery has closed
-            failure = error
-        finally:
-            connection.close()
-    if failure is not None:
-        raise failure
+        yield connection
 
 
 async def call_node(address: Address, request: Any, options: RequestOptions) -> Any:

@@ -17,7 +17,10 @@ async def background_tasks() -> AsyncIterator[trio.Nursery]:
             failure = error
         nursery.cancel_scope.cancel()
     if failure is not None:
-        raise failure
+        try:
+            raise failure
+        finally:
+            del failure  # its traceback refers to this frame, which would be a reference cycle
 
 
 def first_error(error: BaseException) -> BaseException:

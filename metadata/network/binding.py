@@ -15,6 +15,7 @@ import structlog
 import trio
 
 from quorate.metadata.network.addresses import Address, is_wildcard
+from quorate.metadata.network.keepalive import configure_keepalive
 from quorate.metadata.network.lookups import is_ip_address
 
 _LARGEST_BACKLOG: Final = 0xFFFF
@@ -141,6 +142,7 @@ def _listening_socket(target: _Target, port: int, backlog: int) -> socket.socket
     opened = socket.socket(target.family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        configure_keepalive(opened)
         if target.family == socket.AF_INET6:
             opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         opened.bind((target.address[0], port, *target.address[2:]))

@@ -21,6 +21,7 @@ import trio
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.explained import ExplainedError, Kind
 from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.connection import (
     CLIENT_ID,
     LONGEST_TRANSFER_MS,
@@ -135,17 +136,10 @@ async def open_client(
     rng: random.Random | None = None,
 ) -> AsyncIterator["ClusterClient"]:
     """A client whose connections are closed at the end of the block."""
-    failure: Exception | None = None
-    async with trio.open_nursery() as nursery:
-        try:
-            yield ClusterClient(
-                bootstrap, nursery, client_id=client_id, security=security, rng=rng or random.Random()
-            )
-        except Exception as error:  # noqa: BLE001  raised again below: here the nursery would wrap it in a group
-            failure = error
-        nursery.cancel_scope.cancel()
-    if failure is not None:
-        raise failure
+    async with background_tasks() as nursery:
+        yield ClusterClient(
+            bootstrap, nursery, client_id=client_id, security=security, rng=rng or random.Random()
+        )
 
 
 class ClusterClient:
@@ -413,10 +407,8 @@ class ClusterClient:
         except CallFailed as error:
             failure = error.failure
         attempts.note(address, _reason_of(request, failure))
-        if failure.kind is FailureKind.TIMED_OUT:
-            connection.pass_over()
-            if request is attempts.request:  # the search for the controller is short in any cluster
-                attempts.read_ms *= 2
+        if failure.kind is FailureKind.TIMED_OUT and request is attempts.request:
+            attempts.read_ms *= 2  # not for the search for the controller, which is short in any cluster
         if failure.kind is FailureKind.UNSUPPORTED_VERSION:
             raise RequestRejected(ErrorCode.unsupported_version, failure.text)
         if failure.written and not reads:

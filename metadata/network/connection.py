@@ -7,10 +7,14 @@ only: a large response on a slow link is then awaited while its bytes arrive, be
 
 Every request ends exactly once: with a response, or with a `Failure` that says whether any byte of it may have reached
 the other side. Only an unwritten request may be retried blindly.
+
+A connection looks after its own health, so callers only need to check `is_open` and reconnect. It is *retired* when a
+request times out and no data has moved since that request was sent (`progress`). A retired connection is no longer
+open, and closes when its other requests have ended. An idle connection is probed, so that a failover does not start on
+a dead one, and is closed once it has been unused for a long time.
 """
 
 import heapq
-import itertools
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -29,11 +33,18 @@ from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.network.failures import CallFailed, ConnectFailed, Failure, FailureKind
 from quorate.metadata.network.handshakes import explain_handshake, is_tls_refusal
 from quorate.metadata.network.hosts import Route, dial
-from quorate.metadata.network.versions import common_versions, learn_versions
+from quorate.metadata.network.progress import Progress
+from quorate.metadata.network.versions import common_versions, learn_versions, versions_request
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.framing import FrameBuffer
-from quorate.metadata.protocol.table import APIS, correlation_id_of, decode_response, encode_request
+from quorate.metadata.protocol.table import (
+    API_VERSIONS,
+    APIS,
+    correlation_id_of,
+    decode_response,
+    encode_request,
+)
 
 __all__ = ["CallFailed", "ConnectFailed", "Failure", "FailureKind"]  # besides what is defined here
 
@@ -42,6 +53,12 @@ MAX_IN_FLIGHT: Final = 128
 MAX_RESPONSE_BYTES: Final = 256 * 1024 * 1024
 LONGEST_TRANSFER_MS: Final = 15 * 60 * 1000
 """The limit for one response with a part of the log or of a snapshot: the largest batch at 10 kB/s."""
+PROBE_AFTER_S: Final = 10.0
+PROBE_TIMEOUT_MS: Final = 5_000
+MAX_UNUSED_S: Final = 540.0
+"""The default `connections.max.idle.ms` of Kafka clients. Probes do not count as use."""
+MAX_CORRELATION_ID: Final = 2**31 - 1
+_HEALTH_CHECK_S: Final = 1.0
 CLIENT_ID: Final = "quorate"
 _SASL_HANDSHAKE: Final = 17
 """The API key. A client that does not log in need not import the messages of SASL."""
@@ -140,7 +157,7 @@ async def connect(
         connection = await negotiate(stream, address, client_id=client_id, security=security)
         if check is not None and (problem := check(connection)) is not None:
             await connection.discard()
-            raise problem
+            raise problem.copy()
         return connection
 
     connection, route = await dial(address, timeout_ms, greet, Connection.discard, lookup_ms or timeout_ms)
@@ -195,7 +212,7 @@ async def negotiate(
     except BaseException:
         await trio.aclose_forcefully(stream)
         raise
-    return Connection(secured, buffer, address, peer, client_id, security or Plaintext())
+    return Connection(secured, buffer, address, peer, client_id, security or Plaintext(), Progress(stream))
 
 
 class ApiCodec(Protocol):
@@ -232,13 +249,14 @@ class Connection:
         peer: ApiVersionsResponse,
         client_id: str,
         security: ClientSecurity,
+        progress: Progress,
     ) -> None:
         self.address = address
         self.peer = peer
         """The other side's ApiVersions response when the connection was opened."""
         self.route = Route(address, address.host, 1)
         self.out_of_use = trio.Event()
-        """Set once it is closed or passed over."""
+        """Set once it is closed or retired."""
         self._security = security
         self._renew_after_ms = secured.renew_after_ms
         takes_logins = any(one.api_key == _SASL_HANDSHAKE for one in peer.api_keys)
@@ -253,8 +271,10 @@ class Connection:
         self._buffer = buffer
         self._client_id = client_id
         self._versions = common_versions(peer)
-        self._ids = itertools.count(1)
+        self._progress = progress
+        self._used_at = trio.current_time()
         self._last_id = 0
+        self._ids_have_wrapped = False
         self._in_flight: dict[int, _Request] = {}
         self._unwritten: deque[tuple[_Request, bytes]] = deque()
         self._deadlines: list[tuple[float, int]] = []  # a heap; requests of finished requests are skipped
@@ -262,7 +282,8 @@ class Connection:
         self._earlier = trio.lowlevel.ParkingLot()  # wakes the timer for an earlier deadline
         self._life = trio.CancelScope()
         self._loss: Failure | None = None
-        self._is_passed_over = False
+        self._is_retired = False
+        self._is_unresponsive = False
         self._arrival: Arrival | None = None  # of the incomplete frame
         self._progress_at = -math.inf  # the last report of any arrival
         self._on_late_arrival: OnArriving | None = None  # of the last request that had one and timed out
@@ -280,7 +301,7 @@ class Connection:
     @property
     def is_open(self) -> bool:
         """Whether new requests belong on this connection."""
-        return self._loss is None and not self._is_passed_over
+        return self._loss is None and not self._is_retired
 
     @property
     def in_flight(self) -> int:
@@ -301,16 +322,26 @@ class Connection:
         await trio.aclose_forcefully(self._stream)
 
     def pass_over(self) -> None:
-        """This node cannot help, or is silent. If its name may lead to another one, the next connection goes there,
-        and this one closes when its requests have ended."""
+        """Reports that this node cannot help. Retires the connection if the host name may lead to another node."""
         if self.is_open and self.route.pass_over():
-            self._is_passed_over = True
-            self.out_of_use.set()
+            self._retire()
             self._close_if_drained()
 
+    def _retire(self) -> None:
+        self._is_retired = True
+        self.out_of_use.set()
+
     def _close_if_drained(self) -> None:
-        if self._is_passed_over and not self._in_flight:
+        if not self._is_retired or self._in_flight:
+            return
+        if self._is_unresponsive:
+            self._abort()
+        else:
             self._close_locally()
+
+    def _abort(self) -> None:
+        self._progress.discard_backlog_on_close()
+        self._lose(FailureKind.TIMED_OUT, f"{self.address} has stopped responding")
 
     async def run(self) -> Failure:
         """Reads and writes until the connection ends, and returns the reason. Run it once, as a task."""
@@ -319,6 +350,7 @@ class Connection:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._write)
                     nursery.start_soon(self._watch_deadlines)
+                    nursery.start_soon(self._watch_health)
                     if self._renew_after_ms:
                         nursery.start_soon(self._renew_login)
                     await self._read()
@@ -347,7 +379,7 @@ class Connection:
         if failure is not None:
             on_response(attrs.evolve(failure, written=False))
             return
-        number = next(self._ids)
+        number = self._next_id()
         try:
             version, data = self._encoded(request, number, codec)
         except UnencodableValue as error:
@@ -359,11 +391,19 @@ class Connection:
         entry = _Request(request.api_key if codec is None else codec.api_key, version, on_response, codec)
         self._in_flight[number] = entry
         self._put(entry, data)
+        now = self._used_at = entry.sent_at = trio.current_time()
         if timeout_ms is not None:
-            now = trio.current_time()
             entry.timeout_s, entry.latest = timeout_ms / 1000, now + longest_ms / 1000
             entry.on_arriving = on_arriving
             self._set_deadline(number, now + entry.timeout_s)
+
+    def _next_id(self) -> int:
+        """Correlation ids wrap around, as in Kafka. Those of pending requests are skipped."""
+        number = self._last_id + 1
+        while number > MAX_CORRELATION_ID or number in self._in_flight:
+            self._ids_have_wrapped = True
+            number = 1 if number > MAX_CORRELATION_ID else number + 1
+        return number
 
     def _put(self, entry: "_Request", data: bytes) -> None:
         """Writes immediately if no other write is running; the writer task writes the rest."""
@@ -448,7 +488,7 @@ class Connection:
                     batch += data
             self._idle = False
             try:
-                await self._stream.send_all(batch)
+                await self._progress.upload(self._stream, batch)
             except (trio.BrokenResourceError, trio.ClosedResourceError) as error:
                 self._fail_on(error)
                 return
@@ -465,6 +505,8 @@ class Connection:
             self._lose(FailureKind.NOT_KAFKA, f"{self.address} violated the Kafka protocol: {error}")
 
     def _take_arrived(self, data: bytes) -> bool:
+        if data:
+            self._progress.received_at = trio.current_time()
         self._buffer.feed(data)
         while (frame := self._buffer.next_frame()) is not None:
             self._arrival = None
@@ -488,7 +530,7 @@ class Connection:
         number = correlation_id_of(frame)
         entry = self._in_flight.get(number)
         if entry is None:
-            if 0 < number <= self._last_id:
+            if number > 0 and (number <= self._last_id or self._ids_have_wrapped):
                 return  # its request has timed out
             raise RemoteProtocolError(f"it responded to request {number}, which was never sent")
         codec = entry.codec
@@ -497,9 +539,25 @@ class Connection:
         else:
             response = codec.read(entry.version, frame)
         del self._in_flight[number]
-        self._hint = ""  # it responds: the connection does not end for lack of authentication
+        if entry.api_key != API_VERSIONS:
+            self._hint = ""  # it responds: the connection does not end for lack of authentication
         entry.on_response(response)
         self._close_if_drained()
+
+    async def _watch_health(self) -> None:
+        while True:
+            await trio.sleep(_HEALTH_CHECK_S)
+            now, used_at = trio.current_time(), self._used_at
+            if self._progress.is_unreachable:
+                self.route.try_last()
+                self._abort()
+            elif self._in_flight or now - max(used_at, self._progress.received_at) < PROBE_AFTER_S:
+                continue
+            elif now - used_at >= MAX_UNUSED_S:
+                self._close_locally()
+            else:
+                self.send(versions_request(), lambda _: None, timeout_ms=PROBE_TIMEOUT_MS)
+                self._used_at = used_at
 
     async def _watch_deadlines(self) -> None:
         while True:
@@ -525,6 +583,11 @@ class Connection:
         del self._in_flight[number]
         entry.given_up = True
         self._on_late_arrival = entry.on_arriving or self._on_late_arrival
+        # This comes before the callback, which may retry at once.
+        if not self._progress.has_progressed_since(entry.sent_at):
+            self._is_unresponsive = True
+            self.route.try_last()
+            self._retire()
         text = f"{self.address} did not respond to {APIS[entry.api_key].name} in time"
         entry.on_response(Failure(kind=FailureKind.TIMED_OUT, written=entry.written, text=text))
         self._close_if_drained()
@@ -547,6 +610,7 @@ class Connection:
         requests = list(self._in_flight.values())
         self._in_flight.clear()
         self._unwritten.clear()
+        self._on_late_arrival = None  # it may refer to this connection
         for entry in requests:
             entry.on_response(attrs.evolve(self._loss, written=entry.written))
         return self._loss
@@ -556,7 +620,8 @@ class _Request:
     """A request in flight."""
 
     __slots__ = (
-        "api_key", "codec", "given_up", "latest", "on_arriving", "on_response", "timeout_s", "version", "written",
+        "api_key", "codec", "given_up", "latest", "on_arriving", "on_response", "sent_at", "timeout_s", "version",
+        "written",
     )  # fmt: skip
 
     def __init__(self, api_key: int, version: int, on_response: OnResponse, codec: "ApiCodec | None") -> None:
@@ -566,5 +631,5 @@ class _Request:
         self.on_response = on_response
         self.written = False
         self.given_up = False
-        self.timeout_s = self.latest = 0.0
+        self.sent_at = self.timeout_s = self.latest = 0.0
         self.on_arriving: OnArriving | None = None

@@ -65,6 +65,10 @@ class ConnectFailed(ExplainedError):
         super().__init__(what, why=why, remedy=remedy, kind=kind.error_kind, brief=text)
         self.failure = Failure(kind=kind, written=False, text=text)
 
+    def copy(self) -> "ConnectFailed":
+        """Returns this error without its traceback. An error that is both stored and raised is a reference cycle."""
+        return ConnectFailed(self.failure.kind, self.what, why=self.why, remedy=self.remedy)
+
     def with_remark(self, sentence: str) -> "ConnectFailed":
         """Returns this error with a further sentence in its reason."""
         why = sentence if self.why is None else f"{self.why}. {sentence}"
@@ -110,6 +114,8 @@ _ADVICE: Final = {
 def connect_error(address: Address, error: OSError) -> ConnectFailed:
     """Of several errors, reports the one that got furthest."""
     causes = _leaves(error)
+    for cause in causes:
+        cause.__traceback__ = None  # trio's frames refer to the error, which is a reference cycle
     kinds = [_KINDS.get(cause.errno or 0, FailureKind.UNREACHABLE) for cause in causes]
     order = (FailureKind.RESET, FailureKind.REFUSED, FailureKind.TIMED_OUT, FailureKind.UNREACHABLE)
     kind = min(kinds, key=order.index)

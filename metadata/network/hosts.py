@@ -14,6 +14,7 @@ import trio
 
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.failures import ConnectFailed, FailureKind, connect_error
+from quorate.metadata.network.keepalive import configure_keepalive
 from quorate.metadata.network.lookups import addresses_of
 
 MAX_HOSTS: Final = 64
@@ -62,8 +63,12 @@ class Route:
         may_have_moved = self.host != self._address.host and now - self._useless_since >= LOOK_AGAIN_S
         if self.count < 2 and not may_have_moved:
             return False
-        _try_last(self._address, self.host)
+        self.try_last()
         return True
+
+    def try_last(self) -> None:
+        """Makes later connections prefer the other addresses of the name."""
+        _try_last(self._address, self.host)
 
 
 async def dial(
@@ -164,11 +169,13 @@ class _Race(Generic[T]):
         try:
             stream = await trio.open_tcp_stream(host, self._address.port)
             self._accepted.add(host)
+            if isinstance(stream, trio.SocketStream):
+                configure_keepalive(stream.socket)
             greeted = await self._greet(stream)
         except OSError as error:
             self._failed[host] = connect_error(self._address, error)
         except ConnectFailed as failed:
-            self._failed[host] = failed
+            self._failed[host] = failed.copy()
         else:
             if self.won is None:
                 self.won = greeted, Route(self._address, host, self._count)
@@ -193,7 +200,7 @@ class _Race(Generic[T]):
         first = problems[min(problems, key=rank)]
         other = next((problems[host] for host in problems if self._has_another_node(host)), None)
         if other is None or first.failure.kind is FailureKind.WRONG_REPLICA:
-            raise first
+            raise first.copy()
         raise first.with_remark(f"At another address of that name: {other}")
 
     def _has_another_node(self, host: str) -> bool:

@@ -93,7 +93,7 @@ class LinkPool(Generic[D, R]):
 
 
 async def _run(connection: Connection, destination: object) -> None:
-    """A connection that was passed over runs beside its successor, until its requests have ended."""
+    """A retired connection runs beside its successor, until its requests have ended."""
     with surviving(f"the connection to {destination}"):
         await connection.run()
 

@@ -268,7 +268,7 @@ class _Connection:
         self._held_back: bytes | None = None  # the next request after the wait
         self._bursting = False  # whether another pipelined request follows immediately
         self._finishing = False
-        self._fault: RemoteProtocolError | None = None
+        self._fault: str | None = None  # a stored exception would form a cycle with its traceback
         self._muted_until_ms = 0
         self._identified_for: Set[int] = frozenset()  # the APIs that tell the limiter nothing new
         self.refusal: Refusal | None = None
@@ -281,7 +281,7 @@ class _Connection:
 
     def cut(self, why: str) -> None:
         """Closes the connection, and reports the client's fault."""
-        self._fault = RemoteProtocolError(why)
+        self._fault = why
         self.close()
 
     def refuse(self, refusal: Refusal) -> None:
@@ -329,7 +329,7 @@ class _Connection:
             await trio.aclose_forcefully(self._stream)
             await trio.aclose_forcefully(raw)
         if self._fault is not None:
-            raise self._fault
+            raise RemoteProtocolError(self._fault)
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
         """Takes the response to a call; it is sent after those of earlier requests."""
@@ -398,7 +398,7 @@ class _Connection:
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             return
         except RemoteProtocolError as error:
-            self._fault = error
+            self._fault = str(error)
 
     def _take_arrived(self, data: bytes) -> bool:
         self._buffer.feed(data)
@@ -528,7 +528,7 @@ class _Connection:
             self._pending.append(call)
             failure = renewals.step(call)
             if failure is not None:
-                self._fault = RemoteProtocolError(failure)
+                self._fault = failure
                 self.finish()
             return True
         if self.active_ms > renewals.ends_ms:

@@ -63,7 +63,12 @@ class Poller:
             await trio.lowlevel.wait_task_rescheduled(abort)
         finally:
             if waiting.error is not None:  # also if it was cancelled first
-                raise waiting.error
+                try:
+                    raise waiting.error
+                finally:
+                    waiting.error = (
+                        None  # its traceback refers to `waiting`, which would be a reference cycle
+                    )
         return waiting.more
 
     async def _run(self) -> None:

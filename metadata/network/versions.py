@@ -31,12 +31,15 @@ def common_versions(peer: ApiVersionsResponse) -> dict[int, int]:
     return common
 
 
+def versions_request() -> ApiVersionsRequest:
+    return ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version=_version())
+
+
 async def learn_versions(stream: trio.abc.Stream, buffer: FrameBuffer, client_id: str) -> ApiVersionsResponse:
     """Sends ApiVersions in the newest version; an older node returns error 35 as v0, with its range (KIP-511)."""
     version = APIS[API_VERSIONS].last
     while True:
-        request = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version=_version())
-        await stream.send_all(encode_request(request, version, 0, client_id))
+        await stream.send_all(encode_request(versions_request(), version, 0, client_id))
         frame = await _next_frame(stream, buffer)
         if correlation_id_of(frame) != 0:
             raise RemoteProtocolError(

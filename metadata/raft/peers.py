@@ -10,7 +10,6 @@ The response to a fetch is awaited while its bytes arrive (`core.transfers`). If
 connection is closed: the rest would take the link, and later requests would wait for it.
 """
 
-import uuid
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Protocol
@@ -186,25 +185,41 @@ class PeerLinks:
         """A quorum that was recovered without this node, or another cluster: it rejects requests by quorum name."""
         return connection.peer.quorum_name not in ("", self._cluster_id)
 
-    def _incarnation_at(self, connection: Connection) -> uuid.UUID | None:
-        """Another cluster that was formatted with the same directory ids has no incarnation of our replicas."""
-        peer = connection.peer
-        cluster_id, _ = split_quorum_name(self._cluster_id)
-        if self._is_another_log(connection) and not is_quorum_of(peer.quorum_name, cluster_id):
+    def _why_not_identified(self, connection: Connection, peer: Peer) -> Failure | None:
+        """Returns why a VersionsRequest for this peer fails on this connection, or None.
+
+        That request is answered locally, so a node of another quorum cannot reject it. Another cluster may even have
+        the same node ids and directory ids.
+        """
+        if not self._is_another_log(connection):
             return None
-        return peer.incarnation_id if peer.incarnation_id.int else None
+        quorum_name = connection.peer.quorum_name
+        cluster_id, _ = split_quorum_name(self._cluster_id)
+        if not is_quorum_of(quorum_name, cluster_id):
+            text = (
+                f"{connection.address} belongs to cluster {split_quorum_name(quorum_name)[0]}, not to {cluster_id}: "
+                f"{self._remedies.wrong_address}"
+            )
+            return Failure(kind=FailureKind.WRONG_REPLICA, written=False, text=text)
+        if peer.replica is None or peer.accepts(connection.replica):
+            return None
+        return _wrong_replica(peer.endpoint, peer.replica, connection.replica, self._remedies).failure
 
     def _put(self, connection: Connection, request: SendRequest) -> None:
         """Writes a request to an open connection and reports its result."""
-        if (why := self._why_not(connection, request.peer)) is not None:
+        why = self._why_not(connection, request.peer)
+        if why is None and isinstance(request.request, VersionsRequest):
+            why = self._why_not_identified(connection, request.peer)
+        if why is not None:
             _pass_over(connection)
             self.fail(request, why)
             return
         if isinstance(request.request, VersionsRequest):  # known since the connection was opened
+            incarnation_id = connection.peer.incarnation_id
             response = VersionsResponse(
                 kraft_versions=_kraft_versions(connection),
                 replica=connection.replica,
-                incarnation_id=self._incarnation_at(connection),
+                incarnation_id=incarnation_id if incarnation_id.int else None,
             )
             self._tell(ResponseReceived(request.correlation, response))
             return
@@ -258,7 +273,8 @@ class PeerLinks:
         is_read = isinstance(received, FetchResponse | Failure)
         response = received if is_read else self._read(connection, endpoint, received)
         if isinstance(response, Failure):
-            _pass_over(connection)
+            if response.kind is not FailureKind.TIMED_OUT:  # the connection handles timeouts itself
+                _pass_over(connection)
             self.fail(request, response)
             return
         is_bootstrap = request.peer.replica is None

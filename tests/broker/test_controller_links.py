@@ -107,9 +107,9 @@ class Outcomes:
 
 
 @asynccontextmanager
-async def playing(*, close_on_timeout: bool = False) -> AsyncIterator[tuple[Outcomes, FakeControllers]]:
+async def playing() -> AsyncIterator[tuple[Outcomes, FakeControllers]]:
     controllers = FakeControllers()
-    links = ControllerLinks(controllers.open, close_on_timeout=close_on_timeout)
+    links = ControllerLinks(controllers.open)
     async with trio.open_nursery() as nursery:
         await controllers.run(nursery)
         await nursery.start(links.run)
@@ -189,16 +189,15 @@ async def test_connecting_counts_towards_the_request_timeout(autojump_clock: Clo
         assert controllers.arrived == [("one", -2)]
 
 
-async def test_close_on_timeout_closes_the_connection_to_a_silent_controller(
+async def test_a_timeout_replaces_the_connection_to_a_silent_controller(
     autojump_clock: Clock,
 ) -> None:
-    for close_on_timeout, connections in ((True, 2), (False, 1)):
-        async with playing(close_on_timeout=close_on_timeout) as (out, controllers):
-            out.send(-1, timeout_ms=100)
-            await trio.sleep(0.2)
-            out.send(2)
-            assert await out.settle() == [(-1, "timed out, written"), (2, "answer 2")]
-            assert len(controllers.connected) == connections
+    async with playing() as (out, controllers):
+        out.send(-1, timeout_ms=100)
+        await trio.sleep(0.2)
+        out.send(2)
+        assert await out.settle() == [(-1, "timed out, written"), (2, "answer 2")]
+        assert len(controllers.connected) == 2
 
 
 async def test_an_unused_link_is_closed(autojump_clock: Clock) -> None:

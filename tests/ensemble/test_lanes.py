@@ -1,6 +1,7 @@
 """A member keeps its connections to the leader open, and keeps a client only while those that it needs work."""
 
 import contextlib
+import socket
 
 import pytest
 from kazoo.protocol import serialization as kazoo
@@ -94,8 +95,25 @@ async def test_a_lane_that_has_fallen_silent_is_replaced(tmp_path, monkeypatch):
     monkeypatch.setattr(lanes, "_PROBE_WORKING_S", 0)
     async with with_open_lanes(tmp_path, monkeypatch) as (m, dialling):
         silent = dialling.connections[_Kind.WRITES]
-        monkeypatch.setattr(silent, "_take", lambda *_: None)
+        monkeypatch.setattr(silent, "_put", lambda *_: None)
 
         await until(lambda: dialling.connections[_Kind.WRITES] is not silent, every_s=0.02)
 
         await (await m.client(2)).do(create("/a"))
+
+
+@pytest.mark.parametrize(
+    ("key", "expected"), [("tcpKeepAlive", [False, True]), ("clientTcpKeepAlive", [True, False])]
+)
+async def test_keepalive_is_on_unless_its_key_disables_it(tmp_path, monkeypatch, key, expected):
+    dialling = Dialling(monkeypatch)
+    async with members(tmp_path) as m:
+        await m.start_all({**m.lines([1], observers=[2]), key: "false"}, 1, 2)
+        await m.client(2)
+        to_leader = dialling.connections[_Kind.HANDSHAKES]._stream
+        to_client = m.running[2].member.connections.all()[0].link.stream
+
+        options = [
+            stream.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) for stream in (to_leader, to_client)
+        ]
+        assert list(map(bool, options)) == expected

@@ -71,7 +71,10 @@ def _refuse(why: str | None, code: int) -> None:
     if why is not None:
         error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, why)
         error.reason, error.verify_code, error.verify_message = "CERTIFICATE_VERIFY_FAILED", code, why
-        raise error
+        try:
+            raise error
+        finally:
+            del error  # its traceback refers to this frame, which would be a reference cycle
 
 
 def _verify(tls: ssl.SSLObject | ssl.SSLSocket) -> None:

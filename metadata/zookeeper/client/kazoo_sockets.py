@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Final
 
 from quorate.metadata import system
+from quorate.metadata.network.keepalive import configure_keepalive
 
 _SEND_AT_BYTES: Final = 16 * 1024
 _RECEIVE_BYTES: Final = 64 * 1024
@@ -148,6 +149,7 @@ def connect(address: tuple[str, int], wake_up: WakeUp, timeout_s: float) -> sock
         peer = on_failure.enter_context(socket.socket(family, kind))
         peer.setblocking(False)
         peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        configure_keepalive(peer)
         with contextlib.suppress(BlockingIOError):
             peer.connect(where)
         if not wake_up.wait(peer, selectors.EVENT_WRITE, system.elapsed_s() + timeout_s):

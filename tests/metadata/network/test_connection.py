@@ -297,21 +297,19 @@ async def test_call_waits_for_its_response() -> None:
 
 async def test_response_after_the_timeout_is_dropped(autojump_clock: trio.testing.MockClock) -> None:
     async with connected() as (connection, peer):
+        responses: list[Any] = []
+        connection.send(unregister(2), responses.append, timeout_ms=5_000)
+        request = await peer.request()
         with pytest.raises(CallFailed) as caught:
             await connection.call(unregister(1), 500)
         assert caught.value.failure.kind is FailureKind.TIMED_OUT
         assert caught.value.failure.written
         late = await peer.request()
         await peer.respond(UNREGISTER, 0, late.correlation_id, done("late"))
-
-        responses: list[Any] = []
-        connection.send(unregister(2), responses.append, timeout_ms=500)
-        request = await peer.request()
         await peer.respond(UNREGISTER, 0, request.correlation_id, done("in time"))
         await trio.testing.wait_all_tasks_blocked()
 
         assert responses == [done("in time")]
-        assert connection.is_open
 
 
 async def test_requests_time_out_in_the_order_of_their_deadlines(
@@ -539,8 +537,8 @@ async def test_partly_written_request_is_completed(autojump_clock: trio.testing.
         responses: list[Any] = []
         connection.send(long_request(30_000), responses.append, timeout_ms=100)
         connection.send(long_request(20_000), responses.append, timeout_ms=100)
-        await trio.sleep(1)
         connection.send(unregister(1), responses.append)
+        await trio.sleep(1)
 
         assert [response.kind for response in responses] == [FailureKind.TIMED_OUT] * 2
         sent = [response.written for response in responses]

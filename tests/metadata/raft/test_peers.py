@@ -232,8 +232,10 @@ async def test_a_broken_connection_resets_pending_requests_and_the_next_request_
         assert await links.remotes[1].answer_next(response_to_wire(ANSWER)) == 4
 
 
-async def test_a_request_without_a_response_times_out_and_keeps_the_connection(autojump_clock: Clock) -> None:
-    async with connected() as (links, remote):
+async def test_a_request_without_a_response_times_out_and_replaces_the_connection(
+    autojump_clock: Clock,
+) -> None:
+    async with connected() as (links, _):
         began = trio.current_time()
         links.send(vote(2))
         await trio.sleep(TIMEOUT_MS / 1000 + 0.1)
@@ -241,7 +243,8 @@ async def test_a_request_without_a_response_times_out_and_keeps_the_connection(a
         assert trio.current_time() - began < 2 * TIMEOUT_MS / 1000
 
         links.send(vote(3))
-        assert await remote.answer_next(response_to_wire(ANSWER)) == 2  # too late, and dropped
+        await trio.testing.wait_all_tasks_blocked()
+        _, remote = links.remotes
         assert await remote.answer_next(response_to_wire(ANSWER)) == 3
         await trio.testing.wait_all_tasks_blocked()
         assert links.events[1:] == [ResponseReceived(Correlation(3), ANSWER)]
@@ -277,15 +280,27 @@ async def test_a_peers_kraft_versions_come_from_its_api_versions_response(
         assert links.events == [ResponseReceived(Correlation(1), VersionsResponse(kraft_versions=spoken))]
 
 
-@pytest.mark.parametrize(("quorum", "reported"), [("ours", uuid.UUID(int=7)), ("theirs", None)])
-async def test_a_node_of_another_cluster_is_no_copy_of_a_replica(quorum, reported) -> None:
-    """A voter that meets another incarnation of itself stops voting."""
+async def test_a_versions_request_to_another_node_of_a_recovered_quorum_fails() -> None:
+    async with linked() as links:
+        links.offers = attrs.evolve(OFFERS, quorum_name="ours/b3JkZXJzLWFuZC1xdWV1ZQ", replica_id=3)
+        links.send(vote(1, attrs.evolve(PEER, replica=KEYS[2]), VersionsRequest()))
+        await trio.testing.wait_all_tasks_blocked()
+
+        assert links.events == failed(1, why=PeerFailure.WRONG_REPLICA)
+
+
+@pytest.mark.parametrize("quorum", ["ours", "theirs"])
+async def test_a_versions_request_to_another_cluster_fails_as_a_wrong_replica(quorum) -> None:
+    """Otherwise its address would enter the log, or a voter would take it for its own copy and stop voting."""
     async with linked() as links:
         links.offers = attrs.evolve(OFFERS, quorum_name=quorum, incarnation_id=uuid.UUID(int=7))
         links.send(vote(1, request=VersionsRequest()))
         await trio.testing.wait_all_tasks_blocked()
 
-        assert [event.response.incarnation_id for event in links.events] == [reported]
+        if quorum == "ours":
+            assert [event.response.incarnation_id for event in links.events] == [uuid.UUID(int=7)]
+        else:
+            assert links.events == failed(1, why=PeerFailure.WRONG_REPLICA)
 
 
 async def test_a_retry_at_the_moment_of_a_reset_gets_a_new_connection() -> None:

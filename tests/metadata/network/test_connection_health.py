@@ -1,0 +1,185 @@
+"""A client connection retires itself when it is dead, and stays open while it is only slow or idle."""
+
+import socket
+
+import pytest
+import trio
+import trio.testing
+
+from quorate.metadata import system
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.binding import listen
+from quorate.metadata.network.connection import (
+    MAX_UNUSED_S,
+    PROBE_AFTER_S,
+    PROBE_TIMEOUT_MS,
+    CallFailed,
+    FailureKind,
+    connect,
+    negotiate,
+)
+from quorate.metadata.network.listener import Listener
+from quorate.metadata.network.progress import Progress
+from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
+from tests.metadata.network.listener_rig import RecordingService, respond, serving, unregister
+from tests.metadata.network.streams import settled, socket_pair
+
+MEGABYTE_REQUEST = CreateTopicsRequest(
+    topics=(CreatableTopic(name="t" * 10_000, num_partitions=1, replication_factor=1),) * 100
+)
+
+
+class Uplink(trio.abc.SendStream):
+    """The direction from the client to the server, which a test can slow down or cut silently."""
+
+    def __init__(self, stream):
+        self._stream = stream
+        self.bytes_per_s = float("inf")
+        self.drops = False
+
+    async def send_all(self, data):
+        await trio.sleep(len(data) / self.bytes_per_s)
+        if not self.drops:
+            await self._stream.send_all(data)
+
+    async def wait_send_all_might_not_block(self):
+        await self._stream.wait_send_all_might_not_block()
+
+    async def aclose(self):
+        await self._stream.aclose()
+
+
+@pytest.fixture
+async def link(nursery):
+    async with serving() as server:
+        stream = server.connect().stream
+        uplink = Uplink(stream.send_stream)
+        connection = await negotiate(
+            trio.StapledStream(uplink, stream.receive_stream), Address("127.0.0.1", 1)
+        )
+        nursery.start_soon(connection.run)
+        yield connection, uplink, server
+
+
+async def test_a_timeout_without_progress_retires_the_connection_before_the_caller_retries(
+    link, autojump_clock
+):
+    connection, _, server = link
+    open_at_timeout, responses = [], []
+    connection.send(unregister(1), responses.append, timeout_ms=60_000)
+    connection.send(unregister(2), lambda _: open_at_timeout.append(connection.is_open), timeout_ms=500)
+    await trio.sleep(59)
+    assert open_at_timeout == [False]
+
+    respond(server.service.calls[0])
+
+    await settled(lambda: server.listener.connections == 0)
+    assert [response.error_message for response in responses] == ["broker 1"]
+
+
+async def test_a_timeout_keeps_a_connection_that_has_received_another_response(link, autojump_clock):
+    connection, _, server = link
+    for broker_id in (1, 2):
+        connection.send(unregister(broker_id), lambda _: None, timeout_ms=500)
+    await trio.sleep(0.2)
+    respond(server.service.calls[0])
+    await trio.sleep(1)
+
+    assert (connection.in_flight, connection.is_open) == (0, True)
+
+
+async def test_a_slow_upload_outlasts_its_timeout_and_the_probes_behind_it(link, autojump_clock):
+    connection, uplink, server = link
+    uplink.bytes_per_s = 50_000
+    with pytest.raises(CallFailed):
+        await connection.call(MEGABYTE_REQUEST, 2_000)
+    await trio.sleep(17)
+
+    assert connection.is_open
+    assert server.listener.connections == 1
+
+
+@pytest.mark.parametrize("bytes_per_s", [1, 1_000_000], ids=["stalled", "swallowed"])
+async def test_an_upload_that_no_longer_moves_is_no_progress(link, autojump_clock, bytes_per_s):
+    connection, uplink, _ = link
+    uplink.bytes_per_s, uplink.drops = bytes_per_s, True
+    with pytest.raises(CallFailed):
+        await connection.call(MEGABYTE_REQUEST, 2_000)
+
+    assert not connection.is_open
+
+
+async def test_a_response_that_this_process_has_not_read_yet_is_progress():
+    ours, theirs = socket_pair()
+    async with ours, theirs:
+        progress, sent_at = Progress(ours), trio.current_time()
+        assert not progress.has_progressed_since(sent_at)
+        await theirs.send_all(b"response")
+
+        assert progress.has_progressed_since(sent_at)
+
+
+async def test_a_probe_detects_a_dead_idle_connection(link, autojump_clock):
+    connection, uplink, _ = link
+    await trio.sleep(100)
+    assert connection.is_open
+    uplink.drops = True
+    await trio.sleep(PROBE_AFTER_S + PROBE_TIMEOUT_MS / 1000 + 1.5)
+
+    assert not connection.is_open
+
+
+async def test_an_unused_connection_is_closed_although_its_probes_succeed(link, autojump_clock):
+    connection, _, server = link
+    await trio.sleep(MAX_UNUSED_S - 1)
+    assert connection.is_open
+    await trio.sleep(PROBE_AFTER_S + 2)
+
+    assert server.listener.connections == 0
+
+
+@pytest.mark.parametrize(
+    ("retransmissions", "since_ack_s", "stays_open"), [(5, 10, False), (5, 1, True), (1, 10, True)]
+)
+async def test_unanswered_retransmissions_end_a_long_request(
+    link, autojump_clock, monkeypatch, retransmissions, since_ack_s, stays_open
+):
+    connection, _, _ = link
+    monkeypatch.setattr(Progress, "_backlog", lambda _: system.TcpBacklog(retransmissions, since_ack_s))
+    failures = []
+    connection.send(unregister(1), failures.append, timeout_ms=60_000)
+    await trio.sleep(2)
+
+    assert connection.is_open is stays_open
+    assert [failure.kind for failure in failures] == ([] if stays_open else [FailureKind.TIMED_OUT])
+
+
+async def test_correlation_ids_wrap_around_past_pending_and_late_requests(link, autojump_clock):
+    connection, _, server = link
+    responses = []
+    connection.send(unregister(0), responses.append)
+    connection._last_id = 2**31 - 2
+    connection.send(unregister(1), lambda _: None, timeout_ms=100)
+    connection.send(unregister(2), responses.append)
+    await trio.sleep(1)
+    for call in server.service.calls:
+        respond(call)
+    await trio.testing.wait_all_tasks_blocked()
+
+    assert [call.correlation_id for call in server.service.calls] == [1, 2**31 - 1, 2]
+    assert [response.error_message for response in responses] == ["broker 0", "broker 2"]
+
+
+async def test_both_ends_have_keepalive_with_explicit_intervals(nursery):
+    sources = await listen(Address("127.0.0.1", 0))
+    listener = Listener("CONTROLLER", RecordingService())
+    await nursery.start(listener.serve, sources)
+    connection = await connect(Address(*sources[0].socket.getsockname()), timeout_ms=60_000)
+    nursery.start_soon(connection.run)
+    (accepted,) = listener._connections
+
+    idle = getattr(socket, "TCP_KEEPIDLE", None) or socket.TCP_KEEPALIVE
+    for stream in (connection._stream, accepted._stream):
+        assert stream.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        options = (idle, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT)
+        assert [stream.getsockopt(socket.IPPROTO_TCP, option) for option in options] == [15, 5, 3]
