@@ -14,7 +14,7 @@ from quorate.broker.lifecycle import BrokerLifecycle, LifecycleSettings
 from quorate.broker.loader import Cause, Publication
 from quorate.broker.state_machine import BrokerMachine
 from quorate.lab.sim.images import ImageLaws
-from quorate.lab.sim.network import CLUSTER_ID
+from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT
 from quorate.lab.sim.node import Exit, SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.parcels import Parcels, ReadTopic, code_of, read_topic
@@ -45,7 +45,7 @@ class SimBroker(BrokerMachine):
         rng: random.Random,
     ) -> None:
         self._node, self._images, self._parcels, self._wires = node, images, parcels, wires
-        self._incarnation_id = random_uuid(rng)
+        self.incarnation_id = random_uuid(rng)
         directory_id = node.key.directory_id
         self._directories = () if directory_id is None else (directory_id,)
         super().__init__(publish=self._published, leader_changed=self._on_leader)
@@ -53,7 +53,7 @@ class SimBroker(BrokerMachine):
             LifecycleSettings(
                 heartbeat_interval_ms=options.heartbeat_ms, session_timeout_ms=options.session_ms
             ),
-            incarnation_id=self._incarnation_id,
+            incarnation_id=self.incarnation_id,
             rng=random.Random(rng.getrandbits(64)),
         )
         self._forwarder = Forwarding()
@@ -174,15 +174,19 @@ class SimBroker(BrokerMachine):
                 name=SNAPSHOT_FORMAT, min_supported_version=0, max_supported_version=PACKED_FORMAT
             ),
         )
+        listener = brokers.Listener(
+            name="PLAINTEXT", host="host", port=FIRST_PORT + self._node.id, security_protocol=0
+        )
         return brokers.BrokerRegistrationRequest(
             broker_id=self._node.id,
             cluster_id=CLUSTER_ID,
-            incarnation_id=self._incarnation_id,
+            incarnation_id=self.incarnation_id,
             features=(
                 brokers.Feature(name=ELR_VERSION, min_supported_version=0, max_supported_version=1),
                 brokers.Feature(name="metadata.version", min_supported_version=1, max_supported_version=25),
                 *(() if self._node.is_kafka else marks),
             ),
+            listeners=(listener,) if self._node.options.has_early_fencing else (),
             log_dirs=self._directories,
         )
 

@@ -37,6 +37,7 @@ from quorate.metadata.server.startup import registered_features
 
 TIMEOUT_MS: Final = 30_000
 HEARTBEAT_TIMEOUT_MS: Final = 1_000
+CLIENT_HOST: Final = "192.0.2.1"
 WALL_CLOCKS_APART_MS: Final = 60_000
 
 
@@ -169,6 +170,8 @@ class SimController(ControllerMachine):
             token=_Call(respond),
             deadline_ms=deadline_ms,
             api_version=99,
+            client_host=CLIENT_HOST,
+            direct=isinstance(request, brokers.BrokerHeartbeatRequest),
             connected=connected,
         )
         self.submit(pending)

@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from quorate.lab.sim import minority, options
+from quorate.lab.sim.failover.worlds import draw_failover
 from quorate.lab.sim.mixed.worlds import draw_drift, draw_mixed
 from quorate.lab.sim.options import WorldOptions
 
@@ -18,6 +19,7 @@ KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
     "moving": options.draw_moving,
     "eligible": options.draw_eligible,
     "steady": options.steady_brokers,
+    "failover": draw_failover,
     "ensemble": options.draw_ensemble,
     "overload": options.draw_overload,
     "minority": minority.draw_minority,

@@ -83,6 +83,7 @@ class Network:
         """The bytes of log and snapshots that directed links carry in a second."""
         self.clients: list[NodeId] = []
         """The ids of the clients, which partitions also affect."""
+        self.on_arrival: Callable[[Call], None] = lambda call: None
         self.on_reset: Callable[[NodeId, NodeId], None] = lambda source, target: None
         self.on_node_exit: Callable[[NodeId], None] = lambda node_id: None
         self.ordered = options.ordered
@@ -192,6 +193,7 @@ class Network:
         if refusal is not None:
             self._fail(call, refusal)
             return
+        self.on_arrival(call)
         call.target.deliver(RequestReceived(call.token, call.request, CLUSTER_ID))
 
     def _refusal(self, call: Call) -> PeerFailure | None:

@@ -103,6 +103,8 @@ class WorldOptions:
 
     eligible_leaders: bool = False
     """The cluster is formatted with eligible leader replicas (KIP-966): an ISR may be empty."""
+    has_early_fencing: bool = False
+    """Controllers see the brokers' fetches, connections and ports (`failover`)."""
     brokers_are_well: bool = False
     """Faults affect only controllers, so no broker may be fenced."""
 

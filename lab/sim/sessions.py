@@ -148,6 +148,8 @@ class Sessions:
         self.history = History()
         self.active = True
         self.topics = options.topics
+        self.other_topics: set[str] = set()
+        """Topics that a scenario creates. They are not part of the clients' history."""
         self.acknowledged: list[Operation] = []
         self._options, self._images, self._wires = options, images, wires
         self._schedule, self._trace, self._marks, self._rng = schedule, trace, marks, rng
@@ -241,5 +243,8 @@ class Sessions:
                     self._images.changes.written[operation.value] == 0,
                     f"{operation}: rejected, but in the committed log",
                 )
-        problem = self.history.problem(self._images.changes.effects)
+        effects = self._images.changes.effects
+        problem = self.history.problem(
+            {topic: effects[topic] for topic in effects if topic not in self.other_topics}
+        )
         check(problem is None, f"the history is not linearizable: {problem}")

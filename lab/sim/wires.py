@@ -79,6 +79,7 @@ class Wires:
         self._exchanges: dict[int, Exchange] = {}
         self._resets: Counter[tuple[NodeId, NodeId]] = Counter()
         self._last = 0
+        self.connection_of: Callable[[Exchange], Connected] = self._connection
         network.on_reset = self.reset
         network.on_node_exit = self.died
 
@@ -125,7 +126,7 @@ class Wires:
             lambda: target.serve(
                 exchange.request,
                 lambda response: self._send_response(exchange, response),
-                self._connection(exchange),
+                self.connection_of(exchange),
             ),
             f"{name} of {exchange.source.id}",
         )

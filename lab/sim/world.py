@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from quorate.lab.sim.availability import AvailabilityPhase
     from quorate.lab.sim.controllers import SimController
     from quorate.lab.sim.ensemble.ensemble import Ensemble
+    from quorate.lab.sim.failover.scenario import FailoverScenario
     from quorate.lab.sim.sessions import Sessions
 
 FIRST_SPARE: Final = 150
@@ -138,6 +139,7 @@ class World:
 
     def _begin(self) -> None:
         self._availability = self._availability_phase() if self.options.has_config_drift else None
+        self.failover = self._failover() if self.options.has_early_fencing else None
         self._slow_links()
         self._narrow_links()
         for node in self.nodes:
@@ -193,6 +195,11 @@ class World:
         from quorate.lab.sim.ensemble.ensemble import Ensemble
 
         return Ensemble(self.options, self.network, self.schedule, self.marks, self._fork())
+
+    def _failover(self) -> "FailoverScenario":
+        from quorate.lab.sim.failover.scenario import FailoverScenario
+
+        return FailoverScenario(self)
 
     def _fork(self) -> random.Random:
         return random.Random(self.rng.getrandbits(64))
@@ -274,6 +281,8 @@ class World:
         made = _controller_class(node)(node, config, self.images, self.parcels, self._fork())
         if self.options.eligible_leaders:
             made.active.step(BootstrapRead(_WITH_ELIGIBLE_LEADERS), 0)
+        if self.failover is not None:
+            self.failover.hosts.attach(node, made)
         return made
 
     def _node(self, key: ReplicaKey, *, durable: bool, formatted: bool) -> SimNode:
@@ -428,6 +437,8 @@ class World:
         if self.options.move_every_ms is not None:
             self._restart_lost_observers()
         self._format_stranded_observers()
+        if self.failover is not None:
+            self.failover.check_fast_failover()
         if self.options.lasting_fault is not None:
             LastingFault(self).run(self.options.lasting_fault)
         if self.ensemble is not None:
@@ -508,8 +519,11 @@ def _network_class(options: WorldOptions) -> type[Network]:
 
 def _controller_class(node: SimNode) -> "type[SimController]":
     from quorate.lab.sim.controllers import SimController
+    from quorate.lab.sim.failover.hosts import ProbingController
     from quorate.lab.sim.mixed.controllers import KafkaController, MixedController
 
+    if node.options.has_early_fencing:
+        return ProbingController
     if node.is_kafka:
         return KafkaController
     return MixedController if node.options.is_mixed else SimController

@@ -6,8 +6,9 @@
     quorum.py             the real engine, with commits and failovers
     deployment.py         brokers that send what Apache Kafka's would, and the comparison
     histories.py          the events, and how a seed draws them
+    early_fencing.py      crashes that the controller can detect, and when it must fence early
 
-Only `quorum.py` knows the engine. The others use requests and records alone, so they outlive its data structures.
+Only `quorum.py` and `early_fencing.py` know the engine. The others use requests and records alone.
 
 `python -m tests.controller.model --count 5000` runs fresh histories; `--seed N --trace` narrates one.
 """

@@ -14,17 +14,25 @@ def main() -> int:
     parser.add_argument("--count", type=int, default=1, help="the number of histories")
     parser.add_argument("--trace", action="store_true", help="print every event, request and record")
     parser.add_argument("--mixed", action="store_true", help="in a quorum with one of Kafka's controllers")
+    parser.add_argument(
+        "--early-fencing", action="store_true", help="with crashes that the controller detects"
+    )
     arguments = parser.parse_args()
     first = random.SystemRandom().randrange(10**9) if arguments.seed is None else arguments.seed
+    flags = " --mixed" * arguments.mixed + " --early-fencing" * arguments.early_fencing
     marks, failed = Counter(), 0
     for seed in range(first, first + arguments.count):
         try:
             histories.run(
-                seed, marks, _print if arguments.trace else lambda *_: None, is_mixed=arguments.mixed
+                seed,
+                marks,
+                _print if arguments.trace else lambda *_: None,
+                is_mixed=arguments.mixed,
+                has_early_fencing=arguments.early_fencing,
             )
         except Exception as error:  # noqa: BLE001  the other seeds still run
             failed += 1
-            _print(f"{parser.prog} --seed {seed}{' --mixed' * arguments.mixed} --trace: {error!r:.600}")
+            _print(f"{parser.prog} --seed {seed}{flags} --trace: {error!r:.600}")
     for mark, count in sorted(marks.items()):
         _print(f"{count:>9,}  {mark}")
     _print(f"{arguments.count} histories from seed {first}, {failed} failed")

@@ -21,6 +21,7 @@ from tests.controller.model.cluster import Cluster, Partition
 from tests.controller.model.laws import Laws
 from tests.controller.model.plain_controller import PlainController
 from tests.controller.model.quorum import SESSION_MS, Quorum
+from tests.controller.probed_brokers import ports_of, with_ports
 from tests.controller.stepped_controller import registration
 
 _MAX_ROUNDS = 30
@@ -131,7 +132,7 @@ class Deployment:
             if key in self.cluster.partitions
         }
 
-    def _tell_model(self, what: Callable, *arguments) -> None:
+    def tell_model(self, what: Callable, *arguments) -> None:
         """Only the laws judge a step whose result depends on the slices. There are two such steps.
 
         As in Kafka, the replicas of partition 0 cap min.insync.replicas for its whole topic, and a step may change
@@ -163,7 +164,7 @@ class Deployment:
         for token in [*self._unanswered]:
             if (response := quorum.response(token)) is not None:
                 request, on_response = self._unanswered.pop(token)
-                self._tell_model(self.plain.handle, request, response)
+                self.tell_model(self.plain.handle, request, response)
                 on_response(response)
         assert self.is_turbulent or not self._unanswered, "a request gets no response"
 
@@ -175,7 +176,7 @@ class Deployment:
         self.quorum.fail_over(from_snapshot=self.rng.random() < 0.3)
         if not self.is_turbulent:
             self.quorum.finish()
-            self._tell_model(self.plain.fail_over)
+            self.tell_model(self.plain.fail_over)
 
     def send_heartbeats(self) -> None:
         for host in self.hosts.values():
@@ -190,13 +191,13 @@ class Deployment:
             self.quorum.pass_time(SESSION_MS * 2 // 3)
         self._proceed()
         for id in silent:
-            self._tell_model(self.plain.fence, id)
+            self.tell_model(self.plain.fence, id)
 
     def run_periodic_elections(self) -> None:
         self.quorum.pause_until_the_scans_are_due()
         self.quorum.turn()
         self._proceed()
-        self._tell_model(self.plain.run_periodic_elections)
+        self.tell_model(self.plain.run_periodic_elections)
 
     # ---- brokers
 
@@ -237,7 +238,7 @@ class Deployment:
             host.stop(cleanly=not host.failed)
 
     def _registration(self, host: Host):
-        request = registration(host.id)
+        request = with_ports(registration(host.id), ports_of(host.id))
         lightweight = brokers.Feature(name=LIGHTWEIGHT, min_supported_version=1, max_supported_version=1)
         return attrs.evolve(
             request,

@@ -16,6 +16,7 @@ from quorate.metadata.image import topics as image_topics
 from quorate.metadata.protocol import brokers, configs, features, topics
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.features import ELR_VERSION, METADATA_VERSION
+from tests.controller.model import early_fencing
 from tests.controller.model.cluster import ALL_TOPICS, MIN_ISR, UNCLEAN, Partition
 from tests.controller.model.deployment import Deployment, Host, directory
 from tests.controller.model.plain_controller import without
@@ -38,7 +39,12 @@ def small_pages(seed: int):
 
 
 def run(
-    seed: int, marks: Counter | None = None, say: Callable = lambda *_: None, *, is_mixed: bool = False
+    seed: int,
+    marks: Counter | None = None,
+    say: Callable = lambda *_: None,
+    *,
+    is_mixed: bool = False,
+    has_early_fencing: bool = False,
 ) -> list[RecordBatch]:
     """Runs a history, and returns its log. `is_mixed`: the controller takes one of the voters for Kafka's.
 
@@ -47,6 +53,8 @@ def run(
     """
     with small_pages(seed):
         history = History(seed, Counter() if marks is None else marks, say, is_mixed=is_mixed)
+        if has_early_fencing:
+            history.weights[History.lose_probed_broker] = 15
         history.run()
     return history.deployment.quorum.committed_log
 
@@ -124,6 +132,12 @@ class History:
             if not host.is_lightweight:
                 self.deployment.laws.lose_messages(host.id)
         return host
+
+    def lose_probed_broker(self) -> None:
+        if not self.deployment.is_turbulent:
+            self.fence_the_silent()
+            self.deployment.settle()
+            early_fencing.lose_broker(self.deployment)
 
     def crash_and_expire(self) -> None:
         self.crash()

@@ -39,8 +39,8 @@ class Quorum:
             leader_imbalance_check_interval_ms=SCANS_MS,
             unclean_leader_election_interval_ms=SCANS_MS,
         )
-        self._node = SteppedController(self._config, limits=self._limits, fetchers=self._fetchers)
-        self._node.elect(self._epoch)
+        self.node = SteppedController(self._config, limits=self._limits, fetchers=self._fetchers)
+        self.node.elect(self._epoch)
         self._activate()
         if is_mixed:
             features = registration().features
@@ -56,29 +56,29 @@ class Quorum:
     @property
     def offset(self) -> int:
         """Of the last committed record."""
-        return self._node.controller.committed_end - 1
+        return self.node.controller.committed_end - 1
 
     @property
     def committed_log(self) -> list[RecordBatch]:
-        return self._node.log[: self._node.committed]
+        return self.node.log[: self.node.committed]
 
     @property
     def uncommitted_batches(self) -> int:
-        return len(self._node.log) - self._node.committed
+        return len(self.node.log) - self.node.committed
 
     def submit(self, request, connected: Callable[[], bool] = lambda: True) -> int:
-        return self._node.submit(request, connected=connected)
+        return self.node.submit(request, connected=connected)
 
     def response(self, token: int):
         """None while there is none."""
-        return self._node.responses.get(token)
+        return self.node.responses.get(token)
 
     def turn(self) -> None:
-        effects = self._node.turn()
+        effects = self.node.turn()
         assert not effects.faults, effects.faults
 
     def commit(self, batches: int | None = None) -> None:
-        node = self._node
+        node = self.node
         first = node.committed
         node.commit(batches)
         for batch in node.log[first : node.committed]:
@@ -86,7 +86,7 @@ class Quorum:
 
     def finish(self) -> None:
         """Takes turns until no work is due soon."""
-        node = self._node
+        node = self.node
         for _ in range(_MAX_TURNS):
             self.commit()
             due_ms = node.controller.next_deadline()
@@ -98,7 +98,7 @@ class Quorum:
 
     def pass_time(self, ms: int) -> None:
         """Turns are taken on time, but their records are not committed."""
-        node, end_ms = self._node, self._node.now_ms + ms
+        node, end_ms = self.node, self.node.now_ms + ms
         while (due_ms := node.controller.next_deadline()) <= end_ms:
             node.now_ms = max(node.now_ms, due_ms)
             self.turn()
@@ -108,12 +108,12 @@ class Quorum:
 
     def pause_until_the_scans_are_due(self) -> None:
         """The controller does not count its own pause against the brokers' sessions."""
-        self._node.now_ms += SCANS_MS
+        self.node.now_ms += SCANS_MS
 
     def fail_over(self, *, from_snapshot: bool) -> None:
         """Another node leads. It has the committed batches; the others are lost, and no request gets a response."""
-        old = self._node
-        self._node = node = SteppedController(
+        old = self.node
+        self.node = node = SteppedController(
             self._config,
             limits=self._limits,
             fetchers=self._fetchers,
@@ -133,4 +133,4 @@ class Quorum:
 
     def _activate(self) -> None:
         self.commit()
-        self._node.activate()
+        self.node.activate()

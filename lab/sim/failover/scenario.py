@@ -1,0 +1,171 @@
+"""A replicated topic, correlated faults of its brokers, and the final check that a failover is fast."""
+
+import random
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from quorate.controller.engine.early_fencing.availability import Availability
+from quorate.lab.sim.brokers import SimBroker
+from quorate.lab.sim.controllers import SimController
+from quorate.lab.sim.failover.hosts import Hosts
+from quorate.lab.sim.node import SimNode
+from quorate.metadata.image.topics import TopicImage
+from quorate.metadata.protocol import brokers, topics
+
+if TYPE_CHECKING:
+    from quorate.lab.sim.world import World
+
+FENCED_WITHIN_MS: Final = 500
+_READY_WITHIN_MS: Final = 120_000
+"""Allows for the longest backoff between two probes."""
+_REPLICATE_EVERY_MS: Final = 400
+_TOPIC: Final = "replicated"
+
+
+class FailoverScenario:
+    """Runs beside the ordinary clients and faults of a simulation."""
+
+    def __init__(self, world: "World") -> None:
+        self.hosts = Hosts(world)
+        self._world = world
+        self._rng = rng = random.Random(f"failover scenario {world.seed}")
+        are_kafka_brokers = rng.random() < 0.8
+        for broker in world.brokers:
+            broker.is_kafka = are_kafka_brokers
+        assert world.sessions is not None
+        world.sessions.other_topics.add(_TOPIC)
+        self._topic = topics.CreatableTopic(
+            name=_TOPIC, num_partitions=rng.choice([1, 2, 5]), replication_factor=rng.choice([2, 3, 3, 3])
+        )
+        world.schedule.after(_REPLICATE_EVERY_MS, self._replicate)
+        world.schedule.after(rng.randint(3_000, 5_000), self._inject_fault)
+
+    # ---- the topic -----------------------------------------------------------------------------------------
+
+    def _replicate(self) -> None:
+        """Creates the topic, and lets its leaders add the followers that have returned to their ISRs."""
+        world = self._world
+        world.schedule.after(_REPLICATE_EVERY_MS, self._replicate)
+        controller, epochs = world.leader(), self._serving_brokers()
+        if controller is None:
+            return
+        topic = world.images.image.topics.by_name(_TOPIC)
+        for broker in world.brokers:
+            if broker.id not in epochs:
+                continue
+            if topic is None:
+                world.wires.ask(
+                    broker, controller, topics.CreateTopicsRequest(topics=(self._topic,)), lambda _: None
+                )
+                return
+            if broker.is_kafka and (request := _isr_expansion(topic, broker.id, epochs)) is not None:
+                world.wires.ask(broker, controller, request, lambda _: None)
+
+    def _serving_brokers(self) -> dict[int, int]:
+        """Returns the broker epochs of the running processes that are registered and active, by broker id."""
+        machines = [node.machine for node in self._world.brokers if node.up and not node.paused]
+        running = {machine.incarnation_id for machine in machines if isinstance(machine, SimBroker)}
+        registered = self._world.images.image.cluster.brokers.values()
+        return {
+            broker.id: broker.epoch
+            for broker in registered
+            if broker.is_active and broker.incarnation_id in running
+        }
+
+    # ---- faults --------------------------------------------------------------------------------------------
+
+    def _inject_fault(self) -> None:
+        world, rng = self._world, self._rng
+        if not world.nemesis.active:
+            return
+        world.schedule.after(rng.randint(1_500, 7_000), self._inject_fault)
+        victim, *others = rng.sample(world.brokers, len(world.brokers))
+        controller = world.leader()
+        fault = rng.choice(["kill", "two kills", "power loss and kill", "power loss and kill", "disconnect"])
+        world.marks[f"broker fault: {fault}"] += 1
+        world.trace.fault(victim.name, fault)
+        if controller is not None and rng.random() < 0.2:
+            controller.pause()
+            world.schedule.after(rng.randint(50, 1_500), controller.resume)
+        if fault == "disconnect":
+            self._disconnect(victim)
+            return
+        self._crash_after(rng.randint(0, 600), victim, loses_power=False)
+        if fault == "two kills":
+            self._crash_after(rng.randint(0, 1_500), others[0], loses_power=False)
+        elif fault == "power loss and kill":
+            delay_ms = rng.randint(0, 400)
+            for broker in others[: rng.choice([1, 1, len(others)])]:
+                self._crash_after(delay_ms, broker, loses_power=True)
+
+    def _crash_after(self, delay_ms: int, broker: SimNode, *, loses_power: bool) -> None:
+        schedule = self._world.schedule
+
+        def crash() -> None:
+            if self._world.nemesis.active:
+                self.hosts.crash(broker, loses_power=loses_power)
+                schedule.after(self._rng.choice([20, 500, 2_000, 4_000]), broker.start_unless_up)
+
+        schedule.after(delay_ms, crash)
+
+    def _disconnect(self, broker: SimNode) -> None:
+        """Resets the connections of a live broker, which then cannot reconnect for a while."""
+        network = self._world.network
+        for controller in self._world.nodes:
+            if not controller.is_broker:
+                link = broker.id, controller.id
+                network.reset(*link)
+                network.undialable.add(link)
+                self._world.schedule.after(1_000, partial(network.undialable.discard, link))
+
+    # ---- liveness ------------------------------------------------------------------------------------------
+
+    def check_fast_failover(self) -> None:
+        """Kills a broker of the healed cluster, which must be fenced long before its session expires."""
+        world = self._world
+        # Requests that were lost before the healing still have to time out.
+        world.run_until(world.schedule.now_ms + world.options.session_ms)
+        world.run_while(lambda: not self._is_ready(), _READY_WITHIN_MS, "early fencing for all brokers")
+        victim = self._rng.choice(world.brokers)
+        self.hosts.crash(victim, loses_power=False)
+        world.run_while(
+            lambda: world.images.image.cluster.is_active(victim.id), FENCED_WITHIN_MS, "early fence"
+        )
+        victim.start_unless_up()
+
+    def _is_ready(self) -> bool:
+        world = self._world
+        leader, topic = world.leader(), world.images.image.topics.by_name(_TOPIC)
+        if leader is None or topic is None or len(self._serving_brokers()) < len(world.brokers):
+            return False
+        if any(len(partition.isr) < len(partition.replicas) for _, partition in topic.partitions()):
+            return False
+        assert isinstance(leader.machine, SimController)
+        engine = leader.machine.active
+        return set(engine.early_fencing().values()) == {Availability.AVAILABLE} and not engine.refused_brokers
+
+
+def _isr_expansion(
+    topic: TopicImage, leader_id: int, epochs: dict[int, int]
+) -> brokers.AlterPartitionRequest | None:
+    changes = []
+    for index, partition in topic.partitions():
+        members = [replica for replica in partition.replicas if replica in epochs]
+        if partition.leader != leader_id or not set(members) > set(partition.isr):
+            continue
+        changes.append(
+            brokers.AlterPartitionRequestPartitionData(
+                partition_index=index,
+                leader_epoch=partition.leader_epoch,
+                partition_epoch=partition.partition_epoch,
+                new_isr_with_epochs=tuple(
+                    brokers.BrokerState(broker_id=id, broker_epoch=epochs[id]) for id in members
+                ),
+            )
+        )
+    if not changes:
+        return None
+    altered = brokers.AlterPartitionRequestTopicData(topic_id=topic.id, partitions=tuple(changes))
+    return brokers.AlterPartitionRequest(
+        broker_id=leader_id, broker_epoch=epochs[leader_id], topics=(altered,)
+    )

@@ -1,0 +1,63 @@
+"""The simulator and the controller model run early fencing, and both notice if one of its checks is removed."""
+
+from collections import Counter
+
+import pytest
+
+from quorate.controller.engine.early_fencing import detector, evidence, isr_check
+from quorate.lab.sim.failover.worlds import draw_failover
+from quorate.lab.sim.world import World
+from tests.controller.model import histories
+from tests.controller.model.planted_bugs import Bug
+from tests.rigs.sizes import size
+
+pytestmark = pytest.mark.slow
+
+SEARCHED_SEEDS = range(60)
+REMOVED_CHECKS = {
+    "port": (Bug(detector._all_refuse, "states.get(port) is PortState.REFUSED", "True", 0), "is alive"),
+    "peer": (
+        Bug(evidence.BrokerEvidence.has_fetched, "self.fetch_offset > offset", "True", 0),
+        "did not outlive",
+    ),
+    "rebooted peer": (
+        Bug(evidence.BrokerEvidence.has_fetched, "self.owns_fetch_connection", "True", 0),
+        "did not outlive",
+    ),
+    "ISR": (Bug(isr_check.is_too_small, "isr_size < replica_count", "False", 0), "leaves only"),
+}
+"""Each bug, with the words of the simulator's invariant that it violates."""
+
+
+def test_simulated_clusters_keep_the_invariants():
+    marks, seeds = Counter(), range(size(6, full=60))
+    for seed in seeds:
+        outcome = World(seed, draw_failover(seed)).run()
+        assert outcome.violation is None, f"python -m tests.sim --kind failover --seed {seed}"
+        marks += outcome.marks
+    assert marks["a broker is fenced early"] > len(seeds)
+    assert marks["a broker host loses power"]
+
+
+@pytest.mark.parametrize("is_mixed", [False, True])
+def test_the_controller_fences_early_exactly_when_the_model_does(is_mixed):
+    marks = Counter()
+    for seed in range(size(15, full=500)):
+        histories.run(seed, marks, is_mixed=is_mixed, has_early_fencing=True)
+    assert marks["a broker is fenced early"]
+    assert marks["an early fence is withheld"]
+
+
+@pytest.mark.parametrize("name", REMOVED_CHECKS)
+def test_removing_a_check_fails_a_simulation(name):
+    bug, words = REMOVED_CHECKS[name]
+    with bug.planted():
+        outcomes = (World(seed, draw_failover(seed)).run() for seed in (bug.seed, *SEARCHED_SEEDS))
+        assert any(words in (outcome.violation or "") for outcome in outcomes)
+
+
+@pytest.mark.parametrize("name", REMOVED_CHECKS)
+def test_removing_a_check_fails_a_history_of_the_model(name):
+    bug, _ = REMOVED_CHECKS[name]
+    with bug.planted(), pytest.raises(AssertionError, match="is fenced early"):
+        [histories.run(seed, has_early_fencing=True) for seed in SEARCHED_SEEDS]
