@@ -81,6 +81,7 @@ def matrix(
         Run((*simulator, "--count", str(seeds))),
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "ensemble")),
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "minority")),
+        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "failover")),
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "mixed")),
         Run(
             (

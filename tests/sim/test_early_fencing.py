@@ -15,16 +15,16 @@ pytestmark = pytest.mark.slow
 
 SEARCHED_SEEDS = range(60)
 REMOVED_CHECKS = {
-    "port": (Bug(detector._all_refuse, "states.get(port) is PortState.REFUSED", "True", 0), "is alive"),
+    "port": (Bug(detector._all_refuse, "states.get(port) is PortState.REFUSED", "True", 3), "is alive"),
     "peer": (
-        Bug(evidence.BrokerEvidence.has_fetched, "self.fetch_offset > offset", "True", 0),
+        Bug(evidence.BrokerEvidence.has_fetched, "self.fetch_offset > offset", "True", 2),
         "did not outlive",
     ),
     "rebooted peer": (
-        Bug(evidence.BrokerEvidence.has_fetched, "self.owns_fetch_connection", "True", 0),
+        Bug(evidence.BrokerEvidence.has_fetched, "self.owns_fetch_connection", "True", 12),
         "did not outlive",
     ),
-    "ISR": (Bug(isr_check.is_too_small, "isr_size < replica_count", "False", 0), "leaves only"),
+    "ISR": (Bug(isr_check.is_too_small, "isr_size < replica_count", "False", 1), "leaves only"),
 }
 """Each bug, with the words of the simulator's invariant that it violates."""
 
