@@ -83,6 +83,7 @@ def matrix(
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "minority")),
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "failover")),
         Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "mixed")),
+        Run((*simulator, "--count", str(max(1, seeds // 5)), "--kind", "drift")),
         Run(
             (
                 sys.executable,

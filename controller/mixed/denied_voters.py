@@ -46,11 +46,11 @@ class DeniedVoters:
         decision = authorizer.decide(
             self._machine.image, principal, host, Operation.CLUSTER_ACTION, Resource.CLUSTER, CLUSTER_NAME
         )
-        if self._may_be_denied(voter_id) and not decision.allowed:
+        if self._may_be_denied(voter_id) and voter_id in self._kafka_voters() and not decision.allowed:
             yield denied_voters(self._config.node_id, f"a Kafka voter, {one_line(principal)}")
 
     def _may_be_denied(self, voter_id: int) -> bool:
-        return voter_id not in self._authorized and voter_id in self._kafka_voters()
+        return voter_id not in self._authorized and voter_id in self._machine.node.voters.last.ids
 
     def _senders(self, request: object) -> list[int]:
         """Returns the id of the sender of an election request, if that request names this voter's directory."""
