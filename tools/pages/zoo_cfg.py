@@ -99,6 +99,12 @@ SECTIONS: Final[Mapping[str, tuple[Row, ...]]] = {
         Row("maxSessionTimeout", "the longest session timeout, in milliseconds", "20 ticks"),
         Row("maxClientCnxns", "most connections from one address; 0 is no limit", "`60`"),
         Row("maxCnxns", "most connections of all clients; 0 is no limit", "`0`"),
+        Row("clientTcpKeepAlive", "TCP keepalive for clients; off by default in Apache ZooKeeper", "`true`"),
+        Row(
+            "tcpKeepAlive",
+            "TCP keepalive on all other connections; off by default in Apache ZooKeeper",
+            "`true`",
+        ),
         Row("jute.maxbuffer", "the [largest request](limits.md#large-writes), in bytes", str(JUTE_MAXBUFFER)),
         Row(
             "znode.container.checkIntervalMs",

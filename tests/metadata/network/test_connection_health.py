@@ -1,6 +1,9 @@
 """A client connection retires itself when it is dead, and stays open while it is only slow or idle."""
 
+import array
 import socket
+import struct
+import sys
 
 import pytest
 import trio
@@ -23,6 +26,7 @@ from quorate.metadata.network.progress import Progress
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from tests.metadata.network.listener_rig import RecordingService, respond, serving, unregister
 from tests.metadata.network.streams import settled, socket_pair
+from tests.rigs.waiting import until
 
 MEGABYTE_REQUEST = CreateTopicsRequest(
     topics=(CreatableTopic(name="t" * 10_000, num_partitions=1, replication_factor=1),) * 100
@@ -183,3 +187,26 @@ async def test_both_ends_have_keepalive_with_explicit_intervals(nursery):
         assert stream.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         options = (idle, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT)
         assert [stream.getsockopt(socket.IPPROTO_TCP, option) for option in options] == [15, 5, 3]
+
+
+def drop_incoming_packets(tcp_socket):
+    so_attach_filter, bpf_return = 26, 6
+    program = array.array("B", struct.pack("HBBI", bpf_return, 0, 0, 0))
+    tcp_socket.setsockopt(socket.SOL_SOCKET, so_attach_filter, struct.pack("HP", 1, program.buffer_info()[0]))
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports retransmissions")
+async def test_the_kernel_reports_dropped_packets_and_is_told_to_discard_them():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        async with await trio.open_tcp_stream(*server.getsockname()) as stream:
+            with server.accept()[0] as accepted:
+                progress, sent_at = Progress(stream), trio.current_time()
+                assert system.tcp_backlog(stream.socket) is None
+                drop_incoming_packets(accepted)
+                await stream.send_all(b"request")
+                await until(lambda: system.tcp_backlog(stream.socket).retransmissions, every_s=0.05)
+
+                assert system.tcp_backlog(stream.socket).since_ack_s >= 0.2
+                assert not progress.has_progressed_since(sent_at + 0.1)
+                progress.discard_backlog_on_close()
+                assert stream.getsockopt(socket.SOL_SOCKET, socket.SO_LINGER, 8) == struct.pack("ii", 1, 0)
