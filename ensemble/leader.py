@@ -62,7 +62,7 @@ from quorate.metadata.zookeeper.transactions import (
     SessionResumed,
     Transaction,
 )
-from quorate.metadata.zookeeper.tree import Node, signed_32
+from quorate.metadata.zookeeper.tree import Node, version_after
 from quorate.metadata.zookeeper.znodes import (
     CONTAINER,
     JUTE_MAXBUFFER,
@@ -510,7 +510,7 @@ class Leader:
         lines = lines_to_publish(self._settings, voters, self._published_lines())
         pending = self._pending_write(_NO_SESSION)
         if not self._has_published(lines) and (node := pending.find(CONFIG)) is not None:
-            node.version = signed_32(node.version + 1)
+            node.version = version_after(node.version)
             data = b"%b%b%x" % (lines, _VERSION_LINE, self._next_zxid()) if lines else b""
             changes.append(DataSet(CONFIG, data, node.version))
         if changes:

@@ -31,6 +31,7 @@ from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     encode_controller,
     encode_migration,
 )
+from quorate.metadata.zookeeper.tree import version_after
 from quorate.metadata.zookeeper.znodes import (
     MAX_ZNODE_BYTES,
     Check,
@@ -127,7 +128,7 @@ class Claim:
             (self._fence.check, SetData(paths.MIGRATION, encode_migration(migration), self._version))
         )
         self.migration = migration
-        self._version += 1
+        self._version = version_after(self._version)
 
     async def require(self) -> None:
         """
@@ -238,7 +239,7 @@ async def claim(
         ops.append(Create(paths.MIGRATION, data))
     else:
         ops.append(SetData(paths.MIGRATION, data, found.migration.stat.version))
-        version = found.migration.stat.version + 1
+        version = version_after(found.migration.stat.version)
     try:
         fence = await Fence(zk_epoch, found.epoch.stat.version).take_over(zk, epoch, ops)
     except MultiFailed as failed:

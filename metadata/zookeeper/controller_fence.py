@@ -11,6 +11,7 @@ import attrs
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes.nodes import encode_controller_epoch
 from quorate.metadata.zookeeper.kafka_znodes.paths import CONTROLLER_EPOCH
+from quorate.metadata.zookeeper.tree import version_after
 from quorate.metadata.zookeeper.znodes import Check, Op, SetData
 
 
@@ -37,7 +38,7 @@ class Fence:
             ZooKeeperError: a `MultiFailed` if another claim came first; otherwise the outcome may be unknown.
         """
         await zookeeper.multi([self.raise_to(epoch), *ops])
-        return Fence(epoch, self.version + 1)
+        return Fence(epoch, version_after(self.version))
 
     async def holds(self, zookeeper: ZooKeeper) -> bool:
         """Whether no other claim was made up to this call.

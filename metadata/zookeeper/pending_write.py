@@ -31,7 +31,7 @@ from quorate.metadata.zookeeper.paths import (
     why_invalid,
 )
 from quorate.metadata.zookeeper.transactions import AclSet, Change, Checked, Created, DataSet, Deleted
-from quorate.metadata.zookeeper.tree import ZnodeTree, signed_32
+from quorate.metadata.zookeeper.tree import ZnodeTree, signed_32, version_after
 from quorate.metadata.zookeeper.znodes import (
     ANY_VERSION,
     Check,
@@ -279,5 +279,4 @@ def _check_path(path: str) -> None:
 def _next_version(version: int, expected: int, path: str) -> int:
     if expected not in (ANY_VERSION, version):
         raise ZooKeeperError(ErrorCode.BAD_VERSION, path)
-    # -1 is skipped: as an expected version it means any (ZOOKEEPER-4743)
-    return signed_32(version + 1) if version != -2 else 0
+    return version_after(version)

@@ -242,6 +242,11 @@ def all_znodes(tree: ZnodeTree) -> Iterator[Znode]:
             yield Znode(path, node.data, node.stat())
 
 
+def version_after(version: int) -> int:
+    """A znode's next version. It wraps around and skips -1, which as an expected version means any (ZOOKEEPER-4743)."""
+    return signed_32(version + 1) if version != -2 else 0
+
+
 def signed_32(number: int) -> int:
     """Overflows like Java's int."""
     return (number + 0x8000_0000) % 0x1_0000_0000 - 0x8000_0000

@@ -8,6 +8,8 @@ from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey
 
 BEGAN_UNKNOWN: Final = -1
 """A log from before history ids is older than all that have one."""
+MAX_EPOCH: Final = 2**31 - 1
+"""Epochs are sent and stored in 32 bits. They order the log, so they cannot wrap around."""
 NOT_BEGUN: Final = 2**63 - 1
 """A log without a commit is younger than all that have one."""
 

@@ -23,7 +23,7 @@ from quorate.metadata.errors import ErrorCode, LogSetBack, check
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.raft.core import addresses, duplicates, replication, resignation, takeover
 from quorate.metadata.raft.core.effects import Peer
-from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.election_state import MAX_EPOCH, ElectionState
 from quorate.metadata.raft.core.events import Correlation, Fitness, PeerFailure, Token
 from quorate.metadata.raft.core.messages import (
     BeginQuorumEpochRequest,
@@ -155,7 +155,9 @@ def _poll_resigned(core: CoreState, role: Resigned, now_ms: int) -> None:
     over = role.election_deadline_ms <= now_ms
     if core.shutting_down:
         core.handed_over = core.handed_over or over or not role.unacknowledged
-    if over and not core.is_electable:
+    if over and core.election.epoch == MAX_EPOCH:
+        role.election_deadline_ms = now_ms + core.election_timeout()
+    elif over and not core.is_electable:
         # With a new epoch, this replica is no longer reported as its leader.
         _to_unattached(core, Why.NO_LONGER_VOTER, core.next_epoch(), now_ms)
     elif over and core.may_stand:
@@ -222,6 +224,9 @@ def _maybe_stand(core: CoreState, role: Prospective, now_ms: int) -> None:
 
 def _stand(core: CoreState, why: Why, now_ms: int) -> None:
     """Raises the epoch, votes for itself, and requests the other votes."""
+    if core.election.epoch == MAX_EPOCH and isinstance(core.role, Prospective):  # it lost the last election
+        _pre_votes_lost(core, core.role, now_ms)
+        return
     role = Candidate(now_ms + core.election_timeout() * core.election_patience, core.own_votes)
     election = ElectionState(core.next_epoch(), None, core.config.replica)
     core.become(why, role, election, now_ms)

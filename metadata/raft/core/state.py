@@ -23,7 +23,7 @@ from quorate.metadata.ids import (
     quorum_name,
 )
 from quorate.metadata.raft.core.effects import Effects, Peer, ReadResult, SendRequest, SendResponse
-from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.election_state import MAX_EPOCH, ElectionState
 from quorate.metadata.raft.core.epochs import EpochHistory
 from quorate.metadata.raft.core.events import (
     Correlation,
@@ -215,7 +215,7 @@ class CoreState:
         if self.stands_aside_until_ms is not None:
             return False
         is_hindered = self.disk_low or self.flush_overdue or self.shutting_down or self.duplicate.is_passive
-        return self.is_electable and not is_hindered
+        return self.is_electable and not is_hindered and self.election.epoch < MAX_EPOCH
 
     @property
     def leads(self) -> bool:
@@ -309,6 +309,8 @@ class CoreState:
         check(
             election.epoch >= self.election.epoch, f"epoch {election.epoch} is behind {self.election.epoch}"
         )
+        if election.epoch == MAX_EPOCH:
+            self.warn_once(f"has reached the highest epoch, {MAX_EPOCH}: no later leader can be elected")
         for pending in self.outstanding.values():
             if now_ms - pending.sent_ms >= self.config.election_timeout_ms:
                 self.try_next_address(pending.peer)  # the role ends before the request times out

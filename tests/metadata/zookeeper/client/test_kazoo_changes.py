@@ -79,6 +79,16 @@ async def test_connect_attempt_is_repeated_after_an_unexpected_error(settings, m
     assert not errors
 
 
+async def test_xids_wrap_around_without_reaching_the_reserved_negative_ones(settings):
+    async with connected(settings) as zookeeper:
+        connection = zookeeper._client._connection
+        connection._xid = 2**31 - 2
+        for _ in range(3):
+            assert await zookeeper.exists("/")
+
+        assert 0 < connection._xid < 100
+
+
 async def test_connect_notes_the_granted_timeout_and_continues_the_numbers_of_requests(settings):
     async with connected(attrs.evolve(settings, session_timeout_ms=100 * TICK_MS)) as zookeeper:
         connection = zookeeper._client._connection
