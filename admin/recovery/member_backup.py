@@ -20,6 +20,7 @@ from quorate.admin.directories.new_directory import check_is_empty
 from quorate.admin.directories.salvage import UNKNOWN_CLUSTER, salvage
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.new_quorum import SourceChanged
+from quorate.admin.recovery.takeover import check_member_takeover
 from quorate.admin.text.wording import plural
 from quorate.ensemble.agreement import ask_peers, login_failures, responses
 from quorate.ensemble.config.member_config import MemberConfig
@@ -194,9 +195,15 @@ def _successor_of(source_id: str) -> str:
     return successor_id(source_id, wall_ms(), random.SystemRandom())
 
 
-def warnings_about_peers(config: MemberConfig) -> list[str]:
-    """Names the running peers that would not join a restored member: any with a log, even an empty ensemble's."""
+def check_peers(config: MemberConfig, cluster_id: str, *, ignores_live_voters: bool) -> list[str]:
+    """Returns a warning for each running peer that would not join a restored member: any with a log.
+
+    Raises:
+        Refused: the restored member would stop such a peer.
+    """
     answers = trio.run(ask_peers, config, PeerSecurity(config).login)
+    if not ignores_live_voters:
+        trio.run(check_member_takeover, config, cluster_id, answers)
     with_log = [
         f"member {peer} at {config.address(peer)} responds: it has the log of another ensemble. "
         "Stop it, and run `quorate storage set-aside` for it"

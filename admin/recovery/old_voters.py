@@ -1,6 +1,6 @@
 """Asks whether a voter of the old quorum still runs, before a new quorum is created."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import trio
@@ -22,10 +22,6 @@ from quorate.metadata.records import Voter
 
 _PROBE_TIMEOUT_MS: Final = 2_000
 """Timeout of the check whether a voter responds."""
-_BESIDE_A_QUORUM: Final = (
-    "Stop it before you start this controller: otherwise there are two quorums. If it has a majority, replace the "
-    "lost voter instead (docs/recovery.md): at a voter's address, this controller STOPS Quorate's other voters"
-)
 
 
 def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
@@ -64,18 +60,6 @@ def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
         remedy="if you can start a majority of the voters, do so: nothing is lost, and you can replace single disks\n"
         f"{replace}. Otherwise stop all {role}s first",
     )
-
-
-def warnings_about_running(servers: Sequence[Address], cluster_id: str) -> Iterator[str]:
-    """Asks the servers after a restore. It has no login, so any that accepts the connection may be a controller."""
-    addresses = {server: (server, IDENTITY_REQUEST) for server in servers}
-    responses = trio.run(call_nodes, addresses, RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS))
-    for server, response in responses.items():
-        if not isinstance(response, Failure):
-            if response.cluster_id == cluster_id:
-                yield f"{server} responds: a quorum of this cluster is running. {_BESIDE_A_QUORUM}"
-        elif response.kind in ACCEPTED_CONNECTION:
-            yield f"{server} accepts connections: a quorum of this cluster may be running. {_BESIDE_A_QUORUM}"
 
 
 def _check_no_kafka_controller(responses: Mapping[NodeId, Any], addresses: Mapping[NodeId, Address]) -> None:

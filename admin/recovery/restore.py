@@ -4,7 +4,7 @@ import hashlib
 import pathlib
 import random
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import attrs
@@ -57,8 +57,11 @@ def restore(
     initial: Sequence[InitialVoter],
     cluster_id: str | None,
     rng: random.Random,
+    check: Callable[[MetaProperties, VotersRecord], None] = lambda meta, voters: None,
 ) -> Restored:
     """Creates the directory of one of the new voters. All of them get the same bytes.
+
+    `check` sees the new quorum before anything is written, and may raise.
 
     Raises:
         StorageRefused, StorageFailed: see `new_quorum.restore_directory`.
@@ -84,6 +87,7 @@ def restore(
         directory_id=directory_id,
         recovery_id=record.recovery_id,
     )
+    check(meta, voters)
     image = with_recovery(beginning.image, record)
     restore_directory(
         Restoration(target=directory, meta=meta, snapshot_id=snapshot_id, voters=voters, image=image)

@@ -46,6 +46,14 @@ def replaces(cluster_id: str, other_id: str) -> bool:
     return one.family == other.family and one.generation > other.generation
 
 
+def are_related(cluster_id: str, other_id: str) -> bool:
+    """Whether both ensembles are the same, or descend from the same one."""
+    first, second = _lineage(cluster_id), _lineage(other_id)
+    if first is None or second is None:
+        return cluster_id == other_id
+    return first.family == second.family
+
+
 def is_successor(cluster_id: str) -> bool:
     """Whether a recovery or a restore has created this ensemble. Those of release 0.3 are not recognized."""
     lineage = _lineage(cluster_id)

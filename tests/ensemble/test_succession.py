@@ -44,7 +44,7 @@ async def succeed(m: Members, how: str, keys) -> None:
         return
     backup = m.directory("backup")
     await document("snapshot", "save", backup, "--directory", move_aside(m.directory(1)))
-    await document("storage", "restore", backup, m.write(1, keys))
+    await document("storage", "restore", backup, m.write(1, keys), "--ignore-live-voters")
 
 
 async def until_replaced(m: Members, member: int) -> None:

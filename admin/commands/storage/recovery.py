@@ -40,10 +40,10 @@ from quorate.admin.recovery import old_voters, plan, recover, recovered_controll
 from quorate.admin.recovery.beginning import Beginning, Uncompared
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.member_backup import (
+    check_peers,
     recover_member,
     replay_tree_backup,
     restore_member,
-    warnings_about_peers,
 )
 from quorate.admin.recovery.next_steps import FirstController, next_steps, step_lines
 from quorate.admin.recovery.recovery_text import (
@@ -55,6 +55,7 @@ from quorate.admin.recovery.recovery_text import (
     loss_warnings,
 )
 from quorate.admin.recovery.running import Running
+from quorate.admin.recovery.takeover import TakeoverCheck
 from quorate.admin.text.table import Table
 from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
@@ -295,6 +296,7 @@ def restore_storage(
     cluster_id: _NewClusterIdOption = None,
     epoch_above: EpochAboveOption = 0,
     zookeeper: ZooKeeperOption = None,
+    ignore_live_voters: _IgnoreVotersOption = False,
 ) -> None:
     """Restores a controller or a member from a backup.
 
@@ -308,13 +310,10 @@ def restore_storage(
     file = read_backup_file(backup)
     if file.is_of_ensemble:
         if initial_controllers or cluster_id is not None:
-            raise WrongUsage(
-                "--initial-controllers and --cluster-id do not apply to the backup of an ensemble.",
-                remedy="restore it on one member, and start the others empty. The ensemble gets a new cluster id",
-            )
+            raise _not_for_an_ensemble()
         refuse_for_ensemble(inventory=inventory, lost_broker=lost_broker, topic_id=topic_id, dry_run=dry_run)
         refuse_for_ensemble(absent_broker=absent_broker)
-        _restore_member(printer, backup, file, config, epoch_above)
+        _restore_member(printer, backup, file, config, epoch_above, ignores_live_voters=ignore_live_voters)
         return
     if cluster_id is not None:
         check_cluster_id(cluster_id, printer.warn)
@@ -336,20 +335,29 @@ def restore_storage(
         set_aside=sources.logs_set_aside([node.metadata_log_dir]),
         is_one_of_several=len(initial) > 1,
     )
-    _restore_controller(printer, found, beginning, node, initial, cluster_id=cluster_id, order=order)
+    takeover = TakeoverCheck(choice.chosen, node, ignore_live_voters)
+    _restore_controller(printer, found, beginning, takeover, initial, cluster_id=cluster_id, order=order)
     printer.warn(beginning.warnings())
+
+
+def _not_for_an_ensemble() -> WrongUsage:
+    return WrongUsage(
+        "--initial-controllers and --cluster-id do not apply to the backup of an ensemble.",
+        remedy="restore it on one member, and start the others empty. The ensemble gets a new cluster id",
+    )
 
 
 def _restore_controller(
     printer: Printer,
     backup: Backup,
     beginning: Beginning,
-    node: ControllerConfig,
+    takeover: TakeoverCheck,
     initial: Sequence[InitialVoter],
     *,
     cluster_id: str | None,
     order: _Order,
 ) -> None:
+    node = takeover.node
     report = restore.report(backup, beginning, wall_ms())
     if order.dry_run:
         printer.show({"dry_run": True, "backup": backup.document(), **beginning.document()}, *report)
@@ -368,6 +376,7 @@ def _restore_controller(
         initial=initial,
         cluster_id=cluster_id,
         rng=random.SystemRandom(),
+        check=takeover.run,
     )
     warn_about_voters(initial, node)
     document = {"dry_run": False, **restore.document(done), **beginning.document()}
@@ -382,7 +391,7 @@ def _restore_controller(
     steps = next_steps(beginning, first, order.inventories)
     document["next_steps"] = [one.document() for one in steps]
     printer.show(document, *report, *restore.lines(done), *step_lines(steps))
-    printer.warn(old_voters.warnings_about_running(node.bootstrap_servers, done.meta.cluster_id))
+    printer.warn(takeover.warnings)
 
 
 def _recover_member(printer: Printer, choice: recover.Choice, tree: ServerState[Any], order: _Order) -> None:
@@ -400,15 +409,22 @@ def _recover_member(printer: Printer, choice: recover.Choice, tree: ServerState[
 
 
 def _restore_member(
-    printer: Printer, path: pathlib.Path, file: BackupFile, zoo_cfg: pathlib.Path, epoch_above: int
+    printer: Printer,
+    path: pathlib.Path,
+    file: BackupFile,
+    zoo_cfg: pathlib.Path,
+    epoch_above: int,
+    *,
+    ignores_live_voters: bool,
 ) -> None:
     config = read_zoo_cfg(zoo_cfg, {})[0]
+    warnings = check_peers(config, file.cluster_id, ignores_live_voters=ignores_live_voters)
     with printer.progress("Restoring"):
         backup, state = replay_tree_backup(path, file)
         new = restore_member(backup, state, config, epoch_above)
     document = {**new.document(), "cluster_id": new.meta.cluster_id, "backup": backup.document()}
     printer.show(document, *backup.lines(), *new.lines())
-    printer.warn(warnings_about_peers(config))
+    printer.warn(warnings)
 
 
 def _require_current(printer: Printer, zookeeper: str, backup: Backup) -> None:

@@ -5,8 +5,6 @@ import pathlib
 import random
 import re
 import shutil
-import socketserver
-import threading
 
 import attrs
 import pytest
@@ -473,16 +471,6 @@ def test_recover_refuses_if_an_unidentified_process_listens_at_a_voters_address(
         old_voters.check_no_unidentified_process(responses, {NodeId(1): Address("h", 1)})
     assert "it wants TLS" in str(caught.value)
     assert "--command-config" in str(caught.value)
-
-
-def test_restore_warns_of_a_server_that_hangs_up_as_one_with_tls_does() -> None:
-    with socketserver.TCPServer(("127.0.0.1", 0), socketserver.BaseRequestHandler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        address = Address("127.0.0.1", server.server_address[1])
-        warnings = list(old_voters.warnings_about_running([address], CLUSTER))
-        server.shutdown()
-
-    assert ["STOPS Quorate's other voters" in one for one in warnings] == [True]
 
 
 @pytest.mark.parametrize("kind", [FailureKind.REFUSED, FailureKind.UNREACHABLE, FailureKind.TIMED_OUT])

@@ -1,0 +1,184 @@
+"""Keeps `storage restore` from taking over the address of a voter whose quorum still runs.
+
+Voters stop when a restored quorum responds at the address of one of them (`controller.succession`). So restoring a
+backup on a voter that has lost its disk would stop the healthy majority. A restore at any other address, such as the
+test of a backup, stops nobody and only gets a warning.
+"""
+
+import contextlib
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from quorate.admin.client.quorum_view import voters_known
+from quorate.admin.errors import Refused
+from quorate.admin.recovery.old_voters import voters_of
+from quorate.admin.recovery.sources import Source
+from quorate.controller.config import ControllerConfig
+from quorate.controller.founder_check import is_own_address
+from quorate.ensemble.agreement import Answers, responses, servers_of
+from quorate.ensemble.config.member_config import MemberConfig
+from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, call_node
+from quorate.metadata.ids import is_quorum_of, quorum_name
+from quorate.metadata.network.addresses import Address
+from quorate.metadata.network.connection import Failure
+from quorate.metadata.network.security.tls import TlsConfigError
+from quorate.metadata.raft.log.identity import MetaProperties
+from quorate.metadata.records import Voter, VotersRecord
+from quorate.metadata.server.bootstrap_check import API_VERSIONS, DESCRIBE_CLUSTER
+from quorate.metadata.server.node_certificates import NodeCertificates
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from quorate.metadata.zookeeper.lineage import are_related
+
+_TIMEOUT_MS: Final = 2_000
+_BESIDE_A_QUORUM: Final = (
+    "Stop it before you start this controller: otherwise there are two quorums. If it has a majority, replace the "
+    "lost voter instead (docs/recovery.md): at a voter's address, this controller STOPS Quorate's other voters"
+)
+
+
+@attrs.frozen
+class _Server:
+    """A process that has accepted a connection."""
+
+    address: Address
+    quorum_name: str | None = None
+    """None if it could not be identified."""
+    may_vote: bool = True
+    voters: Sequence[Address] = ()
+    """Empty if it does not report them, as Kafka's followers do not."""
+
+    def __str__(self) -> str:
+        if self.quorum_name is None:
+            return f"{self.address} accepts connections: a quorum of this cluster may be running"
+        return f"{self.address} responds: a quorum of this cluster is running"
+
+
+@attrs.define
+class TakeoverCheck:
+    """Looks for running controllers before a backup is restored."""
+
+    backup: Source
+    node: ControllerConfig
+    ignores_live_voters: bool
+    warnings: list[str] = attrs.Factory(list)
+
+    def run(self, meta: MetaProperties, voters: VotersRecord) -> None:
+        """Checks the quorum that is about to be created, and fills `warnings`.
+
+        Raises:
+            Refused: one of its voters has the address of a voter of a running quorum.
+        """
+        affected = trio.run(self._affected_servers, meta, _addresses(voters.voters))
+        if affected and not self.ignores_live_voters:
+            raise _refusal(
+                map(str, affected),
+                "format it with --no-initial-controllers, start it, and run `quorate quorum replace-controller`",
+            )
+
+    async def _affected_servers(self, meta: MetaProperties, new: Sequence[Address]) -> list[_Server]:
+        former = _addresses(voters_of([self.backup]).voters.values())
+        listed = self.node.bootstrap_servers
+        was_voter = await _overlap(former, new)
+        affected = []
+        for server in await _probe([*listed, *(former if was_voter else ())], self._options()):
+            if not self._may_be_of_old_quorum(server, meta):
+                continue
+            if server.quorum_name is None or is_quorum_of(server.quorum_name, meta.cluster_id):
+                self.warnings.append(f"{server}. {_BESIDE_A_QUORUM}")
+            if server.voters:
+                is_taken_over = await _overlap(server.voters, new)
+            else:
+                is_taken_over = was_voter or (server.quorum_name is not None and await _overlap(listed, new))
+            if is_taken_over and server.may_vote:
+                affected.append(server)
+        return affected
+
+    def _may_be_of_old_quorum(self, server: _Server, meta: MetaProperties) -> bool:
+        if server.quorum_name is None:
+            return True
+        if server.quorum_name == quorum_name(meta.cluster_id, meta.recovery_id):
+            return False  # another of the --initial-controllers, which was restored and started first
+        source = self.backup.info
+        cluster_ids = [meta.cluster_id] if source is None else [meta.cluster_id, source.meta.cluster_id]
+        return any(is_quorum_of(server.quorum_name, cluster_id) for cluster_id in cluster_ids)
+
+    def _options(self) -> RequestOptions:
+        with contextlib.suppress(TlsConfigError):  # the key stores may not be installed yet
+            security = NodeCertificates(self.node).login()
+            return RequestOptions(timeout_ms=_TIMEOUT_MS, security=security)
+        return RequestOptions(timeout_ms=_TIMEOUT_MS)
+
+
+async def check_member_takeover(config: MemberConfig, cluster_id: str, answers: Answers) -> None:
+    """Raises: Refused: running members of the backup's ensemble list this member's address."""
+    reasons = []
+    for peer, response in responses(answers).items():
+        if not are_related(response.cluster_id, cluster_id):
+            continue
+        own, servers = config.address(config.member_id), servers_of(response)
+        if config.has_wildcard_host:
+            is_listed = config.member_id in servers and servers[config.member_id].port == own.port
+        else:
+            is_listed = await _overlap(
+                [Address(server.host, server.port) for server in servers.values()], [own]
+            )
+        if is_listed:
+            reasons.append(f"member {peer} at {config.address(peer)} responds")
+    if reasons:
+        raise _refusal(reasons, "start it with an empty dataDir")
+
+
+def _refusal(reasons: Iterable[str], how_to_replace: str) -> Refused:
+    return Refused(
+        "This restore would take over a voter's address while other voters are running. Nothing was changed.",
+        why="\n".join(
+            [*reasons, "A restored node stops the old voters, which loses all changes since the backup"]
+        ),
+        remedy="if a majority of the voters has its data, this node needs no backup:\n"
+        f"{how_to_replace}.\n"
+        "To go back to the backup, stop all voters first, or add --ignore-live-voters",
+    )
+
+
+def _addresses(voters: Iterable[Voter]) -> list[Address]:
+    return [Address(endpoint.host, endpoint.port) for voter in voters for endpoint in voter.endpoints[:1]]
+
+
+async def _overlap(addresses: Iterable[Address], new: Collection[Address]) -> bool:
+    """Tells whether one of the addresses is among the new ones, also under another host name."""
+    for address in addresses:
+        if address in new or await is_own_address(address, new, _TIMEOUT_MS):
+            return True
+    return False
+
+
+async def _probe(addresses: Sequence[Address], options: RequestOptions) -> list[_Server]:
+    servers: dict[Address, _Server | None] = dict.fromkeys(addresses)
+
+    async def probe_one(address: Address) -> None:
+        servers[address] = await _identify(address, options)
+
+    async with trio.open_nursery() as nursery:
+        for address in list(servers):
+            nursery.start_soon(probe_one, address)
+    return [server for server in servers.values() if server is not None]
+
+
+async def _identify(address: Address, options: RequestOptions) -> _Server | None:
+    identity = await call_node(address, API_VERSIONS, options)
+    if isinstance(identity, Failure):
+        return _Server(address) if identity.kind in ACCEPTED_CONNECTION else None
+    name = identity.quorum_name
+    if not name:
+        cluster = await call_node(address, DESCRIBE_CLUSTER, options)
+        name = None if isinstance(cluster, Failure) else cluster.cluster_id
+    quorum = await call_node(address, DESCRIBE_QUORUM, options)
+    voters = [] if isinstance(quorum, Failure) else voters_known([quorum])
+    if voters and identity.replica_id >= 0:
+        may_vote = any(voter.id == identity.replica_id for voter, _ in voters)
+    else:
+        may_vote = identity.quorum_epoch != 0  # otherwise it is newly formatted, and waits for a quorum
+    return _Server(address, name or None, may_vote, [voter_address for _, voter_address in voters])
