@@ -1,6 +1,7 @@
 """Passes results from kazoo's thread to the event loop, so that neither waits for the other (shell)."""
 
 import contextlib
+import copy
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
@@ -42,7 +43,7 @@ class Response:
             raise KazooTimeoutError
         value, error = self._outcomes[0]
         if error is not None:
-            raise error
+            raise copy.copy(error)  # the stored error would form a reference cycle with its traceback
         return value
 
     def _call_back(self) -> None:
