@@ -10,15 +10,18 @@ replicas, so each batch is checked before and after its request.
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
+import attrs
 import trio
 
+from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.partitions import read_partitions
 from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.client.session import Session
 from quorate.admin.errors import TimedOut
 from quorate.admin.replicas.checks import broker_names, partition_names
-from quorate.admin.replicas.reading import Replicas, read_cluster, read_replicas
+from quorate.admin.replicas.disks import read_disks
+from quorate.admin.replicas.reading import Replicas, read_replicas
 from quorate.admin.replicas.requests import read_reassignments, reassign
 from quorate.admin.text.partition_files import Assignments, Place
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -27,6 +30,8 @@ from quorate.metadata.protocol.cluster import MetadataResponsePartition
 REASSIGNING: Final = "it is being reassigned"
 _CHANGED: Final = "its replicas have just changed"
 _BATCH_SIZE: Final = 1_000
+_CORDON_TIMEOUT_MS: Final = 2_000
+"""Short, because the broker that is to be demoted may hang."""
 _FIRST_PAUSE_S: Final = 0.05
 _LONGEST_PAUSE_S: Final = 2.0
 
@@ -49,13 +54,16 @@ async def predict_failures(session: Session, orders: Assignments) -> dict[Place,
     """Returns the failures that `reorder` would report, for a dry run."""
     if not orders:
         return {}
-    reading = await read_cluster(session, (topic for topic, _ in orders))
-    all_cordoned = reading.view.cordoned
+    current = await read_replicas(session, (topic for topic, _ in orders))
+    brokers = await read_brokers(session)
+    impatient = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _CORDON_TIMEOUT_MS))
+    disks = await read_disks(impatient, brokers.running_with_data, with_replicas=False)
+    all_cordoned = {id for id, directories in disks.items() if directories.is_cordoned}
     failures = {}
     for place, order in orders.items():
-        if reason := _conflict(reading.replicas, place, order):
+        if reason := _conflict(current, place, order):
             failures[place] = reason
-        elif unregistered := {*order} - reading.view.brokers.keys():
+        elif brokers.has_fenced and (unregistered := {*order} - brokers.by_id.keys()):
             failures[place] = f"broker {broker_names(unregistered)} is not registered"
         elif cordoned := all_cordoned.intersection(order):
             failures[place] = f"broker {broker_names(cordoned)} is cordoned"

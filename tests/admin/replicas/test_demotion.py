@@ -11,7 +11,7 @@ from quorate.admin.replicas.reorder import reorder
 from quorate.admin.replicas.requests import reassign
 from quorate.metadata import system
 from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
-from quorate.metadata.records import RemoveTopicRecord
+from quorate.metadata.records import FeatureLevelRecord, RemoveTopicRecord
 from tests.admin.replicas.rig import Killed, LaggingCluster
 from tests.controller.cluster_state import ClusterState, directory
 
@@ -113,6 +113,15 @@ async def test_partitions_that_cannot_change_are_reported_and_the_others_change(
     assert (result.left.keys(), result.changes) == (planned.left.keys(), planned.changes)
     assert layout(cluster, "lagging") == [(3, (3, 2, 1))]
     assert cluster.state.partition("moving").removing_replicas == (2,)
+
+
+async def test_a_dry_run_predicts_that_a_cordon_blocks_the_new_order(cluster):
+    cluster.state.replay([FeatureLevelRecord(name="metadata.version", feature_level=30)])
+    cluster.cordon(3)
+    planned = await demoter(cluster, 1).preview()
+    assert {*planned.left.values()} == {"broker 3 is cordoned"}
+    assert (await demoter(cluster, 1).run()).left.keys() == planned.left.keys()
+    assert not (await demoter(cluster, 1, undo=True).run()).left
 
 
 async def test_an_undo_keeps_later_assignments(cluster):

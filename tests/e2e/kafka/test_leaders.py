@@ -95,7 +95,7 @@ async def test_demotion_longest_log_and_wait_move_leaders(
         controllers=1,
         brokers=3,
         level=level,
-        controller_settings={"auto.leader.rebalance.enable": "false"},
+        controller_settings={"auto.leader.rebalance.enable": "false", "broker.session.timeout.ms": "18000"},
         broker_settings={"offsets.topic.num.partitions": "1", "offsets.topic.replication.factor": "3"},
     )
     async with Cluster(tmp_path, layout) as cluster:
