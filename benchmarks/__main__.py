@@ -20,6 +20,7 @@ from benchmarks.mixed import report as mixed_report
 from benchmarks.options import InvalidOptions
 from benchmarks.peers import options as peer_options
 from benchmarks.peers import report as peer_report
+from benchmarks.stall import options as stall_options
 
 Results = dict[str, Any]
 
@@ -86,6 +87,12 @@ BENCHMARKS: Final = {
         failover.add_options,
         lambda directory, arguments: failover.run(directory, times=arguments.times),
         _outline,
+    ),
+    "stall": Benchmark(
+        "how long producers stall when a Kafka broker crashes, shuts down or stops responding",
+        stall_options.add_to,
+        stall_options.run,
+        lambda results: stall_options.table(results["cases"]),
     ),
     "handoff": Benchmark(
         "how often a lock passes between processes, with quorate.Coordinator and with kazoo's Lock",

@@ -55,7 +55,7 @@ def failures(runs: Iterable[Row]) -> list[str]:
 
 def line(figures: Mapping[str, float]) -> str:
     """The figures of one phase in one round."""
-    return "  ".join(f"{key} {_number(value)}" for key, value in figures.items())
+    return "  ".join(f"{key} {number(value)}" for key, value in figures.items())
 
 
 def tables(rows: Sequence[Row]) -> str:
@@ -96,14 +96,14 @@ def _brokers(row: Row) -> str:
 def with_ratios(values: Sequence[float | None]) -> list[str]:
     first, *others = values
     ratios = [f"{first / other:.2f}" if first and other else "" for other in others]
-    return ["" if value is None else _number(value) for value in values] + ratios
+    return ["" if value is None else number(value) for value in values] + ratios
 
 
 def _costs(row: Row) -> str:
-    return " / ".join(_number(row[key]) for key in _COSTS) if row else ""
+    return " / ".join(number(row[key]) for key in _COSTS) if row else ""
 
 
-def _number(value: float) -> str:
+def number(value: float) -> str:
     if isinstance(value, int) or value >= 100:
         return f"{value:,.0f}"
     return f"{value:.1f}" if value >= 1 else f"{value:.2f}"

@@ -1,0 +1,106 @@
+"""The options of `python -m benchmarks stall`, and the table of its results."""
+
+import argparse
+import functools
+import pathlib
+import statistics
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import attrs
+
+from benchmarks import machine
+from benchmarks.controllers import report
+from benchmarks.controllers.options import chosen_sides
+from benchmarks.controllers.quorums import Kafka, Side
+from benchmarks.mixed.report import Rounds, say
+from benchmarks.options import InvalidOptions, add_kafkas_controllers, add_sides, count
+from benchmarks.stall import rounds
+from benchmarks.stall.cluster import CRASH, REPLICA_ORDERS, SHUTDOWN, SILENT
+from quorate.admin.clusters.kafka_distribution import from_maven
+
+_TIMES: Final = {CRASH: 5, SHUTDOWN: 3, SILENT: 1}
+
+
+def add_to(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--partitions",
+        nargs="+",
+        type=count,
+        default=[6, 3000],
+        metavar="N",
+        help="the sizes of the clusters, each a multiple of 6 (6 3000)",
+    )
+    parser.add_argument(
+        "--faults",
+        nargs="+",
+        type=_fault,
+        default=list(_TIMES.items()),
+        metavar="FAULT[=ROUNDS]",
+        help="SIGKILL, SIGTERM, or a host that stops responding (crash=5 shutdown=3 silent=1)",
+    )
+    add_sides(parser, peer="kafka")
+    parser.add_argument(
+        "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of all sides"
+    )
+    add_kafkas_controllers(parser)
+
+
+def _fault(text: str) -> tuple[str, int]:
+    name, _, times = text.partition("=")
+    if name not in _TIMES:
+        raise argparse.ArgumentTypeError(f"choose from {', '.join(_TIMES)}")
+    return name, count(times) if times else _TIMES[name]
+
+
+async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[str, Any]:
+    """Returns the stalls of every round, in seconds. Raises: InvalidOptions, LoadFailed."""
+    if any(partitions % len(REPLICA_ORDERS) for partitions in arguments.partitions):
+        raise InvalidOptions(f"--partitions must be multiples of {len(REPLICA_ORDERS)}")
+    if not all("=" in text for text in arguments.set):
+        raise InvalidOptions("--set: give each setting as KEY=VALUE")
+    times = dict(arguments.faults)
+    plan = rounds.Plan(
+        sides={name: _with_dynamic_voters(side) for name, side in chosen_sides(arguments).items()},
+        class_path=from_maven(arguments.kafka),
+        settings=dict(text.split("=", 1) for text in arguments.set),
+        # The silent host comes last, because it adds producers.
+        times={fault: times[fault] for fault in _TIMES if fault in times},
+    )
+    results: dict[str, Any] = {"machine": machine.describe(directory), "cases": []}
+
+    def add_case(partitions: int, fault: str, measured: Rounds) -> None:
+        case = {"partitions": partitions, "fault": fault, "rounds": measured}
+        results["cases"].append(case)
+        say(table([case]))
+
+    for partitions in dict.fromkeys(arguments.partitions):
+        await rounds.run(
+            directory / str(partitions), plan, partitions, functools.partial(add_case, partitions)
+        )
+    return results
+
+
+def _with_dynamic_voters(side: Side) -> Side:
+    """Brokers can find only a dynamic quorum through bootstrap servers."""
+    return attrs.evolve(side, is_dynamic=True) if isinstance(side, Kafka) else side
+
+
+def table(cases: Sequence[Mapping[str, Any]]) -> str:
+    """Returns the median stalls and their ranges in Markdown, with the first side's ratio to each other side."""
+    first, *others = sides = list(cases[0]["rounds"])
+    rows = []
+    for case in cases:
+        clients = [name for name in case["rounds"][first][0] if name != rounds.NO_FAULT]
+        for client in clients:
+            stalls = [[figures[client] for figures in case["rounds"][side]] for side in sides]
+            first_median, *other_medians = map(statistics.median, stalls)
+            ratios = [f"{first_median / median:.2f}" for median in other_medians]
+            rows.append([case["fault"], f"{case['partitions']:,}", client, *map(_cell, stalls), *ratios])
+    head = ["fault", "partitions", "producer", *(f"{side}, s" for side in sides)]
+    return report.table([*head, *(f"{first} / {side}" for side in others)], rows)
+
+
+def _cell(stalls: Sequence[float]) -> str:
+    median, shortest, longest = (report.number(pick(stalls)) for pick in (statistics.median, min, max))
+    return median if len(stalls) == 1 else f"{median} ({shortest} to {longest})"

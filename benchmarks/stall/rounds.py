@@ -1,0 +1,148 @@
+"""The rounds of the benchmark, in which the sides take turns to lose a broker.
+
+All clusters run throughout. While one is measured, the others get no messages and restart no broker.
+"""
+
+import contextlib
+import pathlib
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from benchmarks.controllers.quorums import Side
+from benchmarks.mixed.report import Rounds, add_round, say
+from benchmarks.stall import producers
+from benchmarks.stall.cluster import CRASH, SILENT, Cluster, open_cluster
+from benchmarks.stall.producers import DEFAULT_CLIENTS, TUNED_CLIENTS, Client, Producer
+
+NO_FAULT: Final = "before-fault"
+"""The figure for the longest gap of any producer just before the fault, which shows the noise."""
+_SHORT_INTERVAL_S: Final = 0.05
+_LONG_INTERVAL_S: Final = 0.25
+"""For a large topic, where each write costs the brokers a pass over all partitions of their fetch sessions."""
+_HEARTBEAT_INTERVAL_S: Final = 2.0
+_MARGIN_S: Final = 1.5
+"""How long producers write before the fault at least, and after they have recovered."""
+
+
+@attrs.frozen(kw_only=True)
+class Plan:
+    sides: Mapping[str, Side]
+    class_path: str
+    settings: Mapping[str, str]
+    times: Mapping[str, int]
+    """The number of rounds for each fault."""
+
+
+class Workload:
+    """A cluster with its producers."""
+
+    def __init__(self, name: str, cluster: Cluster, nursery: trio.Nursery, partitions: int) -> None:
+        self.name = name
+        self._cluster = cluster
+        self._nursery = nursery
+        self._partitions = partitions
+        self._written = producers.written_partitions(partitions)
+        self._interval_s = _SHORT_INTERVAL_S if len(self._written) == partitions else _LONG_INTERVAL_S
+        self._producers: list[Producer] = []
+
+    async def warm_up(self) -> None:
+        """Starts the cluster, and runs a crash that does not count."""
+        await self._cluster.start(self._partitions)
+        await self._cluster.restore()
+        await self.add_producers(DEFAULT_CLIENTS)
+        await self.restore()
+        await self.restore()  # ISRs can shrink while the brokers create thousands of logs
+        await self.measure(CRASH)
+
+    async def add_producers(self, clients: Sequence[Client]) -> None:
+        for client in clients:
+            producer = Producer(client, self._written)
+            await self._nursery.start(producer.run, self._cluster)
+            self._producers.append(producer)
+
+    async def restore(self) -> None:
+        """Returns when the cluster is healthy, and every producer has reached every leader."""
+        await self._cluster.restore()
+        async with self._writing():
+            await self._wait_for_progress()
+
+    async def measure(self, fault: str) -> dict[str, float]:
+        """Injects a fault at a random moment between two heartbeats, and returns each producer's stall."""
+        async with self._writing():
+            began = trio.current_time()
+            await trio.sleep(_MARGIN_S + random.Random().uniform(0, _HEARTBEAT_INTERVAL_S))
+            await self._wait_for_progress()
+            noise_s = max(producer.stall_s(began) for producer in self._producers)
+            failed_at = trio.current_time()
+            async with self._cluster.failed_broker(fault):
+                await self._wait_for_progress()
+                await trio.sleep(_MARGIN_S)
+                await self._wait_for_progress()
+        stalls = {producer.client.name: producer.stall_s(failed_at) for producer in self._producers}
+        return stalls | {NO_FAULT: noise_s}
+
+    async def check_messages(self) -> None:
+        servers = self._cluster.bootstrap_servers
+        acknowledged = [message for producer in self._producers for message in producer.acknowledged]
+        stored = await trio.to_thread.run_sync(producers.read_messages, servers, self._written)
+        producers.check_stored_once(acknowledged, stored)
+        say(f"{self.name}: all {len(acknowledged):,} acknowledged messages are stored exactly once")
+
+    @contextlib.asynccontextmanager
+    async def _writing(self) -> AsyncIterator[None]:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._send_forever)
+            yield
+            nursery.cancel_scope.cancel()
+
+    async def _send_forever(self) -> None:
+        while True:
+            for producer in self._producers:
+                await producer.send()
+            await trio.sleep(self._interval_s)
+
+    async def _wait_for_progress(self) -> None:
+        async with trio.open_nursery() as nursery:
+            for producer in self._producers:
+                nursery.start_soon(producer.wait_for_progress)
+
+
+async def run(
+    directory: pathlib.Path, plan: Plan, partitions: int, report: Callable[[str, Rounds], None]
+) -> None:
+    """Measures all faults on new clusters. Calls `report` for each fault, once its messages have been checked."""
+    async with contextlib.AsyncExitStack() as stack:
+        workloads = []
+        for name, side in plan.sides.items():
+            opened = open_cluster(side, directory / name, plan.class_path, plan.settings)
+            cluster, nursery = await stack.enter_async_context(opened)
+            workloads.append(Workload(name, cluster, nursery, partitions))
+        say(f"{partitions:,} partitions: warming up")
+        await _on_all(workloads, Workload.warm_up)
+        for fault, times in plan.times.items():
+            say(f"{partitions:,} partitions: {fault}")
+            report(fault, await _run_fault(workloads, fault, times))
+
+
+async def _run_fault(workloads: Sequence[Workload], fault: str, times: int) -> Rounds:
+    if fault == SILENT:
+        await _on_all(workloads, lambda workload: workload.add_producers(TUNED_CLIENTS))
+    rounds: Rounds = {}
+    order = list(workloads)
+    for _ in range(times):
+        await _on_all(workloads, Workload.restore)
+        for workload in order:
+            add_round(rounds, workload.name, await workload.measure(fault))
+        order.reverse()
+    await _on_all(workloads, Workload.check_messages)
+    return rounds
+
+
+async def _on_all(workloads: Sequence[Workload], step: Callable[[Workload], Awaitable[None]]) -> None:
+    async with trio.open_nursery() as nursery:
+        for workload in workloads:
+            nursery.start_soon(step, workload)
