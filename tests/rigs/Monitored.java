@@ -1,4 +1,5 @@
 // A node of Kafka that prints "counter NAME VALUE" for each change of its metadata error counters: java Monitored FILE
+// It also prints "metric failed-authentication-total VALUE", summed over its listeners.
 import java.lang.management.ManagementFactory;
 import java.util.HashMap;
 import java.util.List;
@@ -24,11 +25,25 @@ public class Monitored {
             for (String name : List.of("metadata-load-error-count", "metadata-apply-error-count")) {
                 sample(name, "kafka.server:type=broker-metadata-metrics", name);
             }
+            sumOverListeners("failed-authentication-total");
             try {
                 Thread.sleep(250);
             } catch (InterruptedException interrupted) {
                 return;
             }
+        }
+    }
+
+    static void sumOverListeners(String name) {
+        try {
+            Long sum = 0L;
+            var processors = new ObjectName("kafka.server:type=socket-server-metrics,listener=*,networkProcessor=*");
+            for (ObjectName bean : SERVER.queryNames(processors, null)) {
+                sum += ((Number) SERVER.getAttribute(bean, name)).longValue();
+            }
+            if (!sum.equals(PRINTED.put(name, sum))) System.out.println("metric " + name + " " + sum);
+        } catch (JMException missing) {
+            // A listener is starting or stopping.
         }
     }
 
