@@ -240,6 +240,9 @@ class ControllerServer:
 
     def _add_voter(self, call: Call, request: raft.AddRaftVoterRequest) -> None:
         """Passes the request to Raft, which knows neither brokers nor what Kafka's controllers cannot do."""
+        if request.cluster_id not in (None, self._cluster_id, self._node.quorum_name):
+            self._change_voters(call)  # Raft rejects it, and its voter must not count as joining
+            return
         voter = ReplicaKey(NodeId(request.voter_id), request.voter_directory_id)
         wait_ms = max(request.timeout_ms, self._request_timeout_ms)
         rejection = self._voter_id_conflict(voter) or self._machine.on_add_voter(voter, wait_ms)
