@@ -5,6 +5,7 @@ import pytest
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.protocol.brokers import AllocateProducerIdsRequest
 from tests.controller.stepped_controller import create
 
 
@@ -70,11 +71,16 @@ def test_the_leader_of_a_bare_majority_hands_over_only_if_it_would_keep_fetching
 
 
 def test_a_low_leader_pauses_its_writes_for_followers_that_never_catch_up():
-    world = started(idle_ms=20, flush_ms=(60, 60))
+    world = started(delay_ms=(40, 40))
     leader = world.leader()
+    broker = leader.machine.image.cluster.broker(world.brokers[0].core.id)
+    request = AllocateProducerIdsRequest(broker_id=broker.id, broker_epoch=broker.epoch)
 
-    leader.set_disk_low(is_low=True)
-    run_for(world, 5_000)
+    for number in range(200):
+        leader.machine.serve(request, lambda _: None, lambda: True)
+        run_for(world, 20)
+        if number == 10:
+            leader.set_disk_low(is_low=True)
 
     assert world.leader() not in (None, leader)
 
