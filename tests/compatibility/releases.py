@@ -43,7 +43,7 @@ def since(release: str) -> tuple[str, ...]:
 
 
 def archive(kind: str, release: str) -> pathlib.Path:
-    """Returns the files that a release has written: its `release`, `ensemble` or `operations`."""
+    """Returns the files that a release has written: its `release`, `ensemble`, `operations` or `interrupted`."""
     return ROOT / f"tests/artefacts/quorate/{kind}-{release}.tar.xz"
 
 

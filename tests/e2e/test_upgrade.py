@@ -7,6 +7,7 @@ import sys
 import pytest
 import trio
 
+from quorate import __version__
 from quorate.admin.clusters.cluster import Cluster, NodeProcess
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.directories.offline_log import LogFiles
@@ -18,7 +19,8 @@ from quorate.metadata.network.addresses import parse_servers
 from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
 from quorate.metadata.server.snapshot_formats import stored_format
-from tests.e2e.conftest import WITHIN_S
+from tests.compatibility.releases import check_out, since
+from tests.e2e.conftest import WITHIN_S, needs
 from tests.e2e.releases import release
 from tests.rigs.commands import quorate_async
 from tests.rigs.waiting import until
@@ -107,6 +109,7 @@ async def fetches_a_snapshot(cluster, node, writer):
 
 async def upgrade_and_return(cluster, writer, release, scratch):
     first, second, last = cluster.controllers
+    assert "an earlier release" not in await first.run_command("storage", "--help")
     for node in (first, second, *cluster.brokers):
         await restart(cluster, node, None)
         await writer.more()
@@ -130,6 +133,31 @@ async def upgrade_and_return(cluster, writer, release, scratch):
 
 
 async def test_a_rolling_upgrade_under_writes_loses_nothing_and_has_a_way_back(tmp_path, release):
+    await check_under_writes(tmp_path, release, upgrade_and_return)
+
+
+@pytest.mark.parametrize("number", since("0.5.0"))
+async def test_all_nodes_upgrade_and_roll_back_without_a_conversion(tmp_path, number):
+    needs("git")
+    await check_under_writes(tmp_path, check_out(number, tmp_path / "source"), roll_forward_and_back)
+
+
+async def roll_forward_and_back(cluster, writer, release, _scratch):
+    """In each direction, the last controller also gets a snapshot from a leader of the other release."""
+    last = cluster.controllers[-1]
+    assert __version__ not in await last.run_command("--version")
+    for target in (None, release):
+        for node in (*cluster.controllers, *cluster.brokers):
+            if node is last:
+                await fetches_a_snapshot(cluster, node, writer)
+            await restart(cluster, node, target)
+            await writer.more()
+            watch = ("quorum", "watch", "--until-healthy", "--timeout", "60")
+            await node.run_command(*watch, "--bootstrap", cluster.files.bootstrap_controllers)
+
+
+async def check_under_writes(tmp_path, release, steps):
+    """Starts a cluster of the release, runs the steps, and checks that all nodes have every acknowledged write."""
     spec = ClusterSpec(controllers=3, brokers=1, controller_settings=SETTINGS, broker_settings=SETTINGS)
     with HeldPorts() as ports:
         cluster = Cluster(lay_out(tmp_path / "cluster", ports, random.Random(), spec), EitherRelease)
@@ -137,13 +165,12 @@ async def test_a_rolling_upgrade_under_writes_loses_nothing_and_has_a_way_back(t
         try:
             for node in cluster.nodes.values():
                 node.release = release
-            assert "an earlier release" not in await cluster.controllers[0].run_command("storage", "--help")
             await cluster.start()
             await cluster.ready(within_s=2 * WITHIN_S)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(writer.run)
                 await writer.more()
-                await upgrade_and_return(cluster, writer, release, tmp_path)
+                await steps(cluster, writer, release, tmp_path)
                 writer.stopping = True
             await wait_for_nodes(lambda: len({end_of(node) for node in cluster.nodes.values()}) == 1)
             offset = end_of(cluster.controllers[0])
