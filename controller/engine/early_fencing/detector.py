@@ -100,6 +100,8 @@ class CrashDetector:
         self._on_contact(broker, evidence, now_ms)
         if not evidence.is_fenced_early:
             return
+        if not pending.connected():
+            return  # the process may have sent this heartbeat before it crashed
         evidence.is_fenced_early = False
         self._falsely_fenced.add(broker.id)
         self._leadership.counters.false_early_fences += 1

@@ -368,6 +368,15 @@ def test_a_false_fence_disables_early_fencing_for_that_broker():
     assert cluster.node.controller.early_fencing() == {1: "false-fence", 2: "available", 3: "available"}
 
 
+def test_a_delayed_heartbeat_on_a_closed_connection_proves_no_false_fence():
+    cluster = running()
+    cluster.kill(1)
+    cluster.run()
+    cluster.heartbeat(1)
+    counters = cluster.node.controller.counters
+    assert (counters.early_fences, counters.false_early_fences) == (1, 0)
+
+
 def test_the_setting_disables_fences_and_probes():
     cluster = running(early_fencing_enabled=False)
     cluster.kill(1)
