@@ -5,6 +5,7 @@ machine's noise and the hourly allowance, so that a single step fails neither a 
 """
 
 from collections.abc import Iterable, Sequence
+from itertools import pairwise
 from statistics import linear_regression, median
 
 import attrs
@@ -58,7 +59,7 @@ TITLES = ("PROCESS", "WHAT", "SAMPLES", "FIRST", "LAST", "HIGHEST", "SLOPE", "VE
 
 
 def judge(who: str, bound: Bound, series: Sequence[tuple[float, float]], warm_up_s: float) -> Verdict | None:
-    """`series`: (seconds since the process started, value). None: too short to say anything."""
+    """`series`: (seconds since the load began, value). None: too short to say anything."""
     kept = [(at, value) for at, value in series if at >= warm_up_s]
     if len(kept) < 2 * _ENDS:
         return None
@@ -83,6 +84,12 @@ def judge(who: str, bound: Bound, series: Sequence[tuple[float, float]], warm_up
         per_hour=per_hour,
         problem=problem,
     )
+
+
+def profile(series: Sequence[tuple[float, float]], parts: int) -> list[float]:
+    """Returns the median of each equal part of the series. Unlike a slope, this tells a step from steady growth."""
+    edges = sorted({len(series) * part // parts for part in range(parts + 1)})
+    return [median(value for _, value in series[start:end]) for start, end in pairwise(edges)]
 
 
 def table(rows: Iterable[Sequence[str]]) -> str:

@@ -1,110 +1,83 @@
-"""Clients that change metadata all the time, while the state stays the same size: configs, topics that come and go."""
+"""What the soak's two workloads share: the rate limit, the counts, and connections that end with a reset."""
 
+import abc
+import collections
+import contextlib
 import itertools
+import socket
+import struct
+from collections.abc import Iterator
+from typing import Final
 
-import attrs
 import trio
 
-from quorate.admin.clusters.cluster_files import ClusterFiles
-from quorate.metadata.configs.codes import AlterOperation, ResourceType
-from quorate.metadata.errors import ErrorCode
-from quorate.metadata.network.addresses import parse_servers
-from quorate.metadata.network.cluster_client import ClusterClient, NoResponse, open_client
-from quorate.metadata.protocol.cluster import MetadataRequest
-from quorate.metadata.protocol.configs import (
-    IncrementalAlterableConfig,
-    IncrementalAlterConfigsRequest,
-    IncrementalAlterConfigsResource,
-)
-from quorate.metadata.protocol.topics import (
-    CreatableTopic,
-    CreateTopicsRequest,
-    DeleteTopicsRequest,
-    DeleteTopicState,
-)
-
-KEPT = "kept"
-_ALIVE = 20
-"""The number of short-lived topics that exist at one time."""
-_TIMEOUT_MS = 10_000
+TIMEOUT_S: Final = 30.0
+_HELD_CONNECTIONS: Final = 400
+_WRITES_PER_CONNECTION: Final = 12
+"""A held connection lives for about 5,000 writes, after which a node freezes its objects (`old_objects.py`).
+The garbage collector would hide the leak of a connection with a shorter life."""
 
 
-@attrs.define(eq=False)
-class Load:
-    """The clients and their counts. Failed requests are tolerated, because servers restart."""
+class Load(abc.ABC):
+    """Clients that keep changing a state of constant size. Requests may fail, because servers restart."""
 
-    writes: int = 0
-    topics: int = 0
-    reads: int = 0
-    failures: int = 0
-    longest_gap_s: float = 0.0
-    _last_s: float = 0.0
+    def __init__(self, rate: float) -> None:
+        self.counts: collections.Counter[str] = collections.Counter()
+        self.longest_gap_s = 0.0
+        self._interval_s = 1 / rate
+        self._next_write_s = 0.0
+        self._last_write_s: float | None = None
+        self._connections_due = trio.Semaphore(0)
 
-    async def run(self, files: ClusterFiles, writers: int) -> None:
-        """Until cancelled."""
-        async with open_client(parse_servers(files.bootstrap.split(","))) as client:
-            await self._create(client, KEPT)
-            self._last_s = trio.current_time()
-            async with trio.open_nursery() as nursery:
-                for number in range(writers):
-                    nursery.start_soon(self._write, client, number)
-                nursery.start_soon(self._churn, client)
+    @abc.abstractmethod
+    async def write(self) -> None:
+        """Creates a large state, and then changes it until cancelled."""
 
-    async def look(self, files: ClusterFiles) -> None:
-        """A new client each time: it connects, reads all metadata, and leaves."""
-        while True:
-            try:
-                async with open_client(parse_servers(files.bootstrap.split(","))) as client:
-                    await client.call_any(MetadataRequest(topics=None), _TIMEOUT_MS)
-                self.reads += 1
-            except NoResponse:
-                self.failures += 1
-            await trio.sleep(0.2)
+    @abc.abstractmethod
+    async def connect(self, slot: int, stack: contextlib.ExitStack) -> None:
+        """Opens a connection with `open_until_reset`, and uses it. It replaces the previous one of this slot."""
 
-    async def _write(self, client: ClusterClient, number: int) -> None:
-        for value in itertools.count(1_000_000 + number):
-            change = IncrementalAlterableConfig(
-                name="retention.ms", config_operation=AlterOperation.SET, value=str(value)
-            )
-            resource = IncrementalAlterConfigsResource(
-                resource_type=ResourceType.TOPIC, resource_name=KEPT, configs=(change,)
-            )
-            if await self._ask(client, IncrementalAlterConfigsRequest(resources=(resource,))):
-                self.writes += 1
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.write)
+            nursery.start_soon(self._churn_connections)
 
-    async def _churn(self, client: ClusterClient) -> None:
-        for number in itertools.count():
-            await self._create(client, f"churn-{number}")
-            if number >= _ALIVE:
-                await self._ask(
-                    client,
-                    DeleteTopicsRequest(
-                        topics=(DeleteTopicState(name=f"churn-{number - _ALIVE}"),), timeout_ms=_TIMEOUT_MS
-                    ),
-                )
-            await trio.sleep(0.05)
+    async def wait_for_turn(self) -> None:
+        """Limits the rate of writes. No burst makes up for a stall."""
+        self._next_write_s = max(self._next_write_s + self._interval_s, trio.current_time())
+        await trio.sleep_until(self._next_write_s)
 
-    async def _create(self, client: ClusterClient, name: str) -> None:
-        """Retries until the topic exists, because its later deletion expects it."""
-        topic = CreatableTopic(name=name, num_partitions=3, replication_factor=1)
-        request = CreateTopicsRequest(topics=(topic,), timeout_ms=_TIMEOUT_MS)
-        while not await self._ask(client, request):  # noqa: ASYNC110  it is asked, not awaited
-            await trio.sleep(0.1)
-        self.topics += 1
-
-    async def _ask(self, client: ClusterClient, request: object) -> bool:
-        """Whether the request succeeded, now or in an earlier attempt."""
-        try:
-            response = await client.call_controller(request, _TIMEOUT_MS)
-        except NoResponse:  # its outcome may be unknown: then the next one finds out
-            self.failures += 1
-            return False
-        results = response.topics if isinstance(request, CreateTopicsRequest) else response.responses
-        if results[0].error_code not in (ErrorCode.none, ErrorCode.topic_already_exists):
-            self.failures += 1
-            await trio.sleep(0.05)
-            return False
+    def count_write(self) -> None:
         now_s = trio.current_time()
-        self.longest_gap_s = max(self.longest_gap_s, now_s - self._last_s) if self._last_s else 0.0
-        self._last_s = now_s
-        return True
+        self.longest_gap_s = max(self.longest_gap_s, now_s - (self._last_write_s or now_s))
+        self._last_write_s = now_s
+        self.counts["writes"] += 1
+        if self.counts["writes"] % _WRITES_PER_CONNECTION == 0:
+            self._connections_due.release()
+
+    @contextlib.contextmanager
+    def tolerating_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, trio.BrokenResourceError, trio.TooSlowError):
+            self.counts["failed requests"] += 1
+
+    async def open_until_reset(self, port: int, stack: contextlib.ExitStack) -> trio.SocketStream:
+        """Returns a connection that is reset when `stack` closes."""
+        stream = await trio.open_tcp_stream("127.0.0.1", port)
+        stack.enter_context(stream.socket)
+        stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        stack.callback(self.counts.update, ["reset connections"])
+        return stream
+
+    async def _churn_connections(self) -> None:
+        """Each round resets the oldest connection and a brand-new one, and holds another."""
+        with contextlib.ExitStack() as all_slots:
+            slots = [all_slots.enter_context(contextlib.ExitStack()) for _ in range(_HELD_CONNECTIONS)]
+            for slot, stack in itertools.cycle(enumerate(slots)):
+                await self._connections_due.acquire()
+                for _ in range(2):
+                    stack.close()
+                    with self.tolerating_failure(), trio.fail_after(TIMEOUT_S):
+                        await self.connect(slot, stack)

@@ -1,115 +1,106 @@
-"""Runs a cluster under load, restarts some nodes in turn, and samples their resources.
-
-Clients set configs all the time, topics come and go while twenty are there, and a new client reads all metadata five
-times a second. The last controller and the last broker are restarted in turn, in order and by SIGKILL; the other nodes
-live through all of it.
-
-The first minutes of a run do not judge memory. The cache of the log's newest 10,000 batches fills: with 16 writers for
-five and a half minutes a broker grew by 12 MiB. The number of Python's objects stands still after 20,000 writes.
-"""
+"""Runs servers under load, restarts some of them in turn, and samples their resources."""
 
 import itertools
-import pathlib
-import random
+import math
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Final
 
 import attrs
 import trio
 
-from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
-from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
-from quorate.admin.ports import HeldPorts
-from tests.soak.judgement import Bound, Verdict, judge
+from quorate.admin.clusters.cluster import QuorateProcess
+from tests.soak.judgement import Bound, Verdict, judge, profile
 from tests.soak.load import Load
-from tests.soak.sampling import DIRECTORY, FILES, MEMORY, MIB, THREADS, Lives
+from tests.soak.sampling import DIRECTORY, FILES, MEMORY, MIB, THREADS, Samples
 
-RETENTION_BYTES = 32 * MIB
-SETTINGS = {
-    "metadata.max.retention.bytes": str(RETENTION_BYTES),
-    "metadata.log.segment.bytes": str(8 * MIB),
-    "metadata.log.max.record.bytes.between.snapshots": str(2 * MIB),
-}
-"""Small, so that minutes give as many snapshots and deleted segments as hours would."""
-BOUNDS = (
-    Bound(quantity=MEMORY, unit="MiB", per_hour=16, noise=8),
+RETENTION_BYTES: Final = 16 * MIB
+SEGMENT_BYTES: Final = 8 * MIB
+SNAPSHOT_BYTES: Final = 1 * MIB
+"""These three are small, so that minutes give as many snapshots and deleted segments as hours would."""
+FETCH_TIMEOUT_MS: Final = 10_000
+"""Long, so that a leader stays on a busy machine. Some leaks last only as long as its leadership."""
+WARM_UP_WRITES: Final = 15_000
+"""Until then nodes grow by design, because they cache the log's newest 10,000 batches."""
+BOUNDS: Final = (
+    Bound(quantity=MEMORY, unit="MiB", per_hour=4, noise=3),
     Bound(quantity=FILES, unit="files", per_hour=6, noise=6),
     Bound(quantity=THREADS, unit="threads", per_hour=2, noise=3),
     # Beside what retention counts: 8 MiB of reserve, 16 MiB preallocated, a snapshot interval, what is being written.
-    Bound(quantity=DIRECTORY, unit="MiB", per_hour=float("inf"), noise=0, at_most=RETENTION_BYTES / MIB + 40),
+    Bound(quantity=DIRECTORY, unit="MiB", per_hour=math.inf, noise=0, at_most=RETENTION_BYTES / MIB + 40),
 )
-_SAMPLE_S = 2.0
-_READY_S = 60.0
+_SAMPLE_S: Final = 5.0
+_RESTARTS: Final = 10
+_READY_S: Final = 300.0
 
 
 @attrs.frozen(kw_only=True)
-class Plan:
-    minutes: float
-    writers: int = 4
+class Target:
+    """Running servers and their workload. Only the nodes that are never restarted are judged."""
 
-    @property
-    def warm_up_s(self) -> float:
-        """Caches fill, and the allocator finds its size: a quarter of the time, ten minutes at most."""
-        return min(self.minutes * 60 / 4, 600)
-
-    @property
-    def restart_every_s(self) -> float:
-        return max(20.0, self.minutes * 60 / 20)
+    nodes: Sequence[QuorateProcess[Any]]
+    restarted: Sequence[QuorateProcess[Any]]
+    ready: Callable[..., Awaitable[object]]
+    load: Load
 
 
 @attrs.define(eq=False)
 class Result:
     load: Load
-    restarts: int = 0
+    warm_up_s: float = math.inf
     verdicts: list[Verdict] = attrs.Factory(list)
+    memory: dict[str, list[float]] = attrs.Factory(dict)
+    """Each node's MiB in each twelfth of the run."""
 
     @property
     def problems(self) -> list[str]:
+        if not self.verdicts:
+            return [f"the run is too short to judge: its warm-up takes {WARM_UP_WRITES} writes"]
         return [
-            f"{one.who}: {one.bound.quantity}: {one.problem}"
-            for one in self.verdicts
-            if one.problem is not None
+            f"{verdict.who}: {verdict.bound.quantity}: {verdict.problem}"
+            for verdict in self.verdicts
+            if verdict.problem is not None
         ]
 
 
-async def soak(directory: pathlib.Path, plan: Plan) -> Result:
-    """Three controllers and two brokers. One of each kind lives through all of it; the others are restarted in turn."""
-    result, lives = Result(load=Load()), Lives()
-    with HeldPorts() as ports:
-        wanted = ClusterSpec(controllers=3, brokers=2, controller_settings=SETTINGS, broker_settings=SETTINGS)
-        files = lay_out(directory / "cluster", ports, random.Random(), wanted)
-        async with running(files) as cluster:
-            await cluster.ready(within_s=_READY_S)
-            with trio.move_on_after(plan.minutes * 60):
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(result.load.run, files, plan.writers)
-                    nursery.start_soon(result.load.look, files)
-                    nursery.start_soon(_restart, cluster, plan, result)
-                    nursery.start_soon(_sample, cluster, lives)
-            await cluster.ready(within_s=_READY_S)
-    for (name, life), series in sorted(lives.series.items()):
-        for bound in BOUNDS:
-            verdict = judge(f"{name} ({life})", bound, series[bound.quantity], plan.warm_up_s)
-            if verdict is not None:
-                result.verdicts.append(verdict)
+async def soak(target: Target, minutes: float) -> Result:
+    """Raises Refused if a node exits by itself."""
+    result, samples = Result(target.load), Samples()
+    await target.ready(within_s=_READY_S)
+    with trio.move_on_after(minutes * 60):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(target.load.run)
+            nursery.start_soon(_restart, target, max(20.0, minutes * 60 / _RESTARTS))
+            nursery.start_soon(_sample, target, samples, result)
+    await target.ready(within_s=_READY_S)
+    for name, series in samples.series.items():
+        result.memory[name] = profile(series[MEMORY], 12)
+        verdicts = (judge(name, bound, series[bound.quantity], result.warm_up_s) for bound in BOUNDS)
+        result.verdicts += filter(None, verdicts)
     return result
 
 
-async def _sample(cluster: Cluster[NodeProcess], lives: Lives) -> None:
+async def _sample(target: Target, samples: Samples, result: Result) -> None:
+    began_s = trio.current_time()
     while True:
-        for node in cluster.nodes.values():
-            lives.sample(node, trio.current_time())
+        elapsed_s = trio.current_time() - began_s
+        if target.load.counts["writes"] >= WARM_UP_WRITES:
+            result.warm_up_s = min(result.warm_up_s, elapsed_s)
+        for node in target.nodes:
+            if node not in target.restarted:
+                samples.take(node, elapsed_s)
         await trio.sleep(_SAMPLE_S)
 
 
-async def _restart(cluster: Cluster[NodeProcess], plan: Plan, result: Result) -> None:
-    """Restarts the last controller and the last broker, by SIGTERM and SIGKILL in turn."""
-    victims = (cluster.controllers[-1], cluster.brokers[-1])
-    for number, node in enumerate(itertools.cycle(victims)):
-        await trio.sleep(plan.restart_every_s)
-        if number // len(victims) % 2:
-            node.kill()
-            await node.wait()
-        else:
-            await node.stop()
-        await node.start()
-        await cluster.ready(within_s=_READY_S)
-        result.restarts += 1
+async def _restart(target: Target, every_s: float) -> None:
+    """Restarts each of `target.restarted`, by SIGTERM and SIGKILL in turn."""
+    for is_killed, node in itertools.cycle(itertools.product((False, True), target.restarted)):
+        await trio.sleep(every_s)
+        await target.ready(within_s=_READY_S)
+        with trio.CancelScope(shield=True):
+            if is_killed:
+                node.kill()
+                await node.wait()
+            else:
+                await node.stop()
+            await node.start()
+        target.load.counts["restarts"] += 1

@@ -2,10 +2,11 @@
 
 import pathlib
 from collections import defaultdict
+from typing import Any
 
 import attrs
 
-from quorate.admin.clusters.cluster import NodeProcess
+from quorate.admin.clusters.cluster import QuorateProcess
 
 MIB = 1024 * 1024
 MEMORY, FILES, THREADS, DIRECTORY = "memory", "open files", "threads", "directory"
@@ -28,7 +29,7 @@ def measure(pid: int, directory: pathlib.Path) -> dict[str, float]:
 
 def _bytes_in(directory: pathlib.Path) -> int:
     found = 0
-    for path in directory.iterdir():
+    for path in directory.rglob("*"):
         try:
             found += path.stat().st_blocks * 512
         except FileNotFoundError:
@@ -37,23 +38,14 @@ def _bytes_in(directory: pathlib.Path) -> int:
 
 
 @attrs.define(eq=False)
-class Lives:
-    """The samples of each run of each process, timed from its start."""
+class Samples:
+    """The series of (seconds, value), by node and quantity."""
 
-    series: dict[tuple[str, int], dict[str, list[tuple[float, float]]]] = attrs.Factory(
+    series: dict[str, dict[str, list[tuple[float, float]]]] = attrs.Factory(
         lambda: defaultdict(lambda: defaultdict(list))
     )
-    _began: dict[int, float] = attrs.Factory(dict)
-    _number: dict[str, list[int]] = attrs.Factory(lambda: defaultdict(list))
 
-    def sample(self, node: NodeProcess, now_s: float) -> None:
-        pid = node.pid
-        taken = {} if pid is None else measure(pid, node.files.data)
-        if pid is None or not taken:
-            return
-        pids = self._number[node.name]
-        if pid not in pids:
-            pids.append(pid)
-            self._began[pid] = now_s
-        for quantity, value in taken.items():
-            self.series[node.name, len(pids)][quantity].append((now_s - self._began[pid], value))
+    def take(self, node: QuorateProcess[Any], elapsed_s: float) -> None:
+        values = {} if node.pid is None else measure(node.pid, node.files.data)
+        for quantity, value in values.items():
+            self.series[node.name][quantity].append((elapsed_s, value))

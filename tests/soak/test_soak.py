@@ -6,9 +6,10 @@ import random
 
 import pytest
 
-from tests.e2e.conftest import full
-from tests.soak.judgement import Bound, Verdict, judge, table
-from tests.soak.running import Plan, soak
+from tests.soak.controllers import controllers
+from tests.soak.ensemble import ensemble
+from tests.soak.judgement import Bound, Verdict, judge, profile, table
+from tests.soak.running import soak
 from tests.soak.sampling import FILES, MEMORY, THREADS, measure
 
 MEMORY_BOUND = Bound(quantity=MEMORY, unit="MiB", per_hour=16, noise=8)
@@ -80,11 +81,17 @@ def test_sampling_measures_memory_threads_files_and_directory_size(tmp_path: pat
     assert 0.09 < taken["directory"] < 0.2
 
 
-if full():  # it takes minutes
+def test_the_profile_shows_a_step_and_ignores_a_spike() -> None:
+    assert profile(list(enumerate([1, 9, 1, 1, 1, 1, 4, 4, 4])), 3) == [1, 1, 4]
 
-    @pytest.mark.e2e
-    async def test_two_minutes_of_load_leave_nothing_behind(tmp_path: pathlib.Path) -> None:
-        result = await soak(tmp_path, Plan(minutes=2))
-        assert result.load.writes > 100
-        assert result.restarts >= 2
-        assert result.problems == []
+
+@pytest.mark.e2e
+@pytest.mark.full
+@pytest.mark.parametrize("launch", [controllers, ensemble])
+async def test_five_minutes_of_load_leave_nothing_behind(tmp_path: pathlib.Path, launch) -> None:
+    async with launch(tmp_path, rate=100) as target:
+        result = await soak(target, minutes=5)
+
+    assert result.load.counts["restarts"] >= 2
+    assert result.load.counts["reset connections"] >= 1000
+    assert result.problems == []
