@@ -69,6 +69,11 @@ class Server:
     def address(self) -> str:
         return f"{LOOPBACK}:{self.port}"
 
+    @property
+    def pid(self) -> int:
+        assert self._process is not None
+        return self._process.pid
+
     def start(self) -> None:
         """Returns when it listens. It may still wait for its peers."""
         with self.log.open("ab") as log:

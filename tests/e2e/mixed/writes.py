@@ -14,7 +14,8 @@ from quorate.library.cluster.node_client import connected_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.connection import CallFailed, ConnectFailed
 from quorate.metadata.protocol import acls
-from tests.e2e.mixed.cluster import MixedCluster, background
+from tests.e2e.mixed.cluster import background
+from tests.rigs.cluster import Cluster
 from tests.rigs.nodes import Kind, Node
 
 _PRINCIPAL: Final = "User:writer"
@@ -27,7 +28,7 @@ _PAUSE_S: Final = 0.2
 
 
 class Writes:
-    def __init__(self, cluster: MixedCluster) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._numbers = itertools.count()
         self.acknowledged: dict[str, Kind] = {}
