@@ -31,6 +31,8 @@ from tests.e2e.contest.history import (
 from tests.e2e.contest.program import BUGS
 from tests.e2e.contest.run import HEAVY_ROUNDS, Plan, contest
 from tests.e2e.contest.stage import SERVERS
+from tests.e2e.java.artifacts import CURATOR, CURATOR_POM, class_path
+from tests.rigs.namespaces import restart_in_own_namespace
 
 
 def _arguments() -> argparse.Namespace:
@@ -69,6 +71,7 @@ def _print_summary(history: History) -> None:
     print(f"least time from its last successful check to the successor: {smallest_margin_s(history):.2f} s")
     longest_s = max((recovery_s(history, fault) for fault in history.faults), default=0)
     print(f"longest time from the end of a fault to a new holder: {longest_s:.1f} s")
+    print(*history.recoveries.lines(), sep="\n")
     orderly = orderly_ends(history)
     pairs = {(runtime_of(history.kinds[end.pid]), end.how) for end in orderly}
     print(f"ends of programs: {len(history.ends)}; orderly ones: {_counts(end.how for end in orderly)}")
@@ -89,6 +92,9 @@ def _why_inconclusive(history: History) -> str | None:
 
 def main() -> int:
     arguments = _arguments()
+    if arguments.server == "apache":
+        class_path(CURATOR, CURATOR_POM)  # downloads it
+    restart_in_own_namespace()
     began = time.monotonic()
     logging.getLogger("kazoo").setLevel(logging.ERROR)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that no server stays behind

@@ -8,6 +8,8 @@ from typing import Final
 
 import attrs
 
+from tests.rigs.firewall import Recoveries
+
 TOLD_WITHIN_S: Final = 3.0
 """The event must be set before a successor has the lock. A busy machine may run the waiting thread this much later."""
 CLOSE_TIMEOUT_S: Final = 30.0
@@ -78,6 +80,7 @@ class End:
 @attrs.define
 class History:
     tenures: list[Tenure] = attrs.Factory(list)
+    recoveries: Recoveries = attrs.Factory(Recoveries)
     faults: list[Fault] = attrs.Factory(list)
     kinds: dict[int, str] = attrs.Factory(dict)
     """The kind of each contender, by pid."""

@@ -26,6 +26,15 @@ from tests.e2e.contest.history import (
 )
 from tests.e2e.contest.processes import Contenders, contending
 from tests.e2e.contest.stage import MEMBERS, Stage, staged
+from tests.e2e.ensemble_faults.clients import kazoo
+from tests.rigs.firewall import (
+    FORGOTTEN,
+    OUTAGE,
+    OUTAGE_FACTOR,
+    POWER_LOSS,
+    SILENT_FAULTS,
+    firewall_if_possible,
+)
 from tests.testing.kazoo_client import client_of
 
 FAULTS: Final = {
@@ -39,6 +48,7 @@ FAULTS: Final = {
     "cut members": 3,
     "flap holder": 2,
     "burst": 1,
+    **dict.fromkeys(SILENT_FAULTS, 4),
 }
 """How often each kind is drawn."""
 RETURNS_WITHIN_S: Final = 60.0
@@ -133,6 +143,7 @@ class _Nemesis:
         self._plan = plan
         self._say = say
         self._rng = random.Random(plan.seed)
+        self._firewall = firewall_if_possible()
         self._drawn_endings = drawn_endings(random.Random(plan.seed), plan.session_s)
         self._endings = list(plan.first_endings)
         """The next ones. A program must know its end when it starts."""
@@ -205,7 +216,8 @@ class _Nemesis:
 
     def _draw(self) -> Round:
         rng = self._rng
-        (kind,) = rng.choices(list(FAULTS), list(FAULTS.values()))
+        kinds = [kind for kind in FAULTS if self._firewall or kind not in SILENT_FAULTS]
+        (kind,) = rng.choices(kinds, [FAULTS[kind] for kind in kinds])
         lasts_until_successor = kind in (*SILENCING, "kill holder") and rng.random() < 0.75
         hits_heavy = self._plan.has_heavy and rng.random() < _HEAVY_SHARE
         return Round(
@@ -240,17 +252,23 @@ class _Nemesis:
             self._say(
                 f"{planned.kind}{whom}; {name} holds, {planned.order}s{', is busy' if bursting else ''}"
             )
+            if planned.kind in (FORGOTTEN, POWER_LOSS):
+                self._time_recovery(planned.kind)
             if planned.sessions is None:
                 contenders.wait_for(lambda: self._history.tenures[-1] is not holder, 6 * session_s)
                 self._let_pass(0.3)  # a wrong holder gets time to show itself
             elif planned.kind == "flap holder":
                 self._flap(name, planned.sessions * session_s)
+            elif planned.kind == OUTAGE:
+                self._let_pass(planned.sessions * self._plan.session_s * OUTAGE_FACTOR)
             else:
                 self._let_pass(planned.sessions * session_s)
             ended = now()
         self._history.faults.append(Fault(kind=planned.kind, began=began, ended=ended, holder=holder))
         contenders.order("calm")
         contenders.order("go")
+        if planned.kind == OUTAGE:
+            self._time_recovery(OUTAGE)
         self._wait_for_shards(planned.kind)
         self._wait_for_holder(lambda tenure: bool(tenure.passed), since=ended)
         for member in self._stage.members.values():
@@ -259,6 +277,12 @@ class _Nemesis:
         if bursting:
             self.look_for_orphans(OTHER_LOCKS)
         self._let_pass(0.2)
+
+    def _time_recovery(self, kind: str) -> None:
+        """Opens a session, which is a write. The next holder would also wait for an old session's expiry."""
+        since = now()
+        with kazoo(self._stage.direct_hosts):
+            self._say(self._history.recoveries.add(kind, now() - since))
 
     def _flap(self, holder: str, seconds: float) -> None:
         """Resets the holder's connection again and again, often just after it has reconnected."""
@@ -322,11 +346,25 @@ class _Nemesis:
                     for victim in victims:
                         self._stage.members[victim].send_signal(signal.SIGSTOP)
                         undo.callback(self._stage.members[victim].send_signal, signal.SIGCONT)
+                case _ if kind in SILENT_FAULTS:
+                    self._drop_packets(kind, victims, undo)
             yield "".join(f" {victim}" for victim in victims)
+
+    def _drop_packets(self, kind: str, victims: list[str], undo: contextlib.ExitStack) -> None:
+        if kind == OUTAGE:
+            undo.enter_context(self._firewall.dropping())
+        elif kind == FORGOTTEN:
+            self._firewall.forget()
+        else:
+            (victim,) = victims
+            member = self._stage.members[victim]
+            undo.callback(member.start)
+            undo.enter_context(self._firewall.silencing(member.pid, self._stage.links.proxy_ports[victim]))
+            member.kill()
 
     def _victims(self, kind: str) -> list[str]:
         """Returns the members that the fault hits: mostly one, and mostly the leader."""
-        if kind != "strand holder" and not kind.endswith("members"):
+        if kind not in ("strand holder", POWER_LOSS) and not kind.endswith("members"):
             return []
         members = self._rng.sample(MEMBERS, len(MEMBERS))
         if self._rng.random() < 0.5:

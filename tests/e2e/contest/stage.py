@@ -28,6 +28,8 @@ class Links:
         self._token = token
         self._ports = ports
         self._networks: list[Network] = []
+        self.proxy_ports: dict[str, list[int]] = {}
+        """The ports of all proxies in front of each member."""
 
     def free_port(self) -> int:
         return self._ports.reserve(random.Random())
@@ -38,6 +40,7 @@ class Links:
         self._networks.append(network)
         ports = {member: self.free_port() for member in real_ports}
         for member, port in ports.items():
+            self.proxy_ports.setdefault(member, []).append(port)
             arguments = (network.serve, Party(member), port, real_ports[member])
             trio.from_thread.run(self._nursery.start, *arguments, trio_token=self._token)
         return ports

@@ -1,4 +1,4 @@
-"""`python -m tests.e2e.ensemble_faults --minutes M`: a ZooKeeper ensemble under kills, pauses and cuts.
+"""`python -m tests.e2e.ensemble_faults --minutes M`: a ZooKeeper ensemble under process and network faults.
 
 Clients count under a lock, write and read a register, and come and go with ephemeral znodes. The seed fixes their
 choices and the faults, but not the timing. On a violation the exit code is 1, and the directory is kept.
@@ -18,6 +18,7 @@ from collections.abc import Iterable
 
 from tests.e2e.ensemble_faults.history import violations
 from tests.e2e.ensemble_faults.run import Plan, under_faults
+from tests.rigs.namespaces import restart_in_own_namespace
 
 
 def _arguments() -> argparse.Namespace:
@@ -44,6 +45,7 @@ def _counts(items: Iterable[str]) -> str:
 
 def main() -> int:
     arguments, began = _arguments(), time.monotonic()
+    restart_in_own_namespace()
     logging.getLogger("kazoo").setLevel(logging.ERROR)
 
     def say(line: str) -> None:
@@ -72,6 +74,7 @@ def main() -> int:
         silent = [one.ended - one.fell_silent for one in history.tenures if one.fell_silent is not None]
         print(f"holders: {len(history.tenures)}; seconds until a silent one's znode was gone:", end=" ")
         print(*[f"{one:.1f}" for one in sorted(silent)])
+    print(*result.recoveries.lines(), sep="\n")
     found = violations(history)
     for name, texts in found.items():
         print("\n  ".join([f"{'VIOLATED' if texts else 'holds'}: {name}", *texts]))

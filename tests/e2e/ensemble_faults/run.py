@@ -24,8 +24,18 @@ from tests.e2e.ensemble_faults.clients import (
 )
 from tests.e2e.ensemble_faults.history import Final, History
 from tests.e2e.ensemble_faults.overload import TIMEOUT_S, overloading
+from tests.rigs.firewall import (
+    FORGOTTEN,
+    OUTAGE,
+    OUTAGE_FACTOR,
+    SILENT_FAULTS,
+    Recoveries,
+    firewall_if_possible,
+)
+from tests.rigs.waiting import wait_until
 
-FAULTS = ("kill", "pause", "cut", "stop", "expire")
+FAULTS = {"kill": 3, "pause": 4, "cut": 4, "stop": 1, "expire": 2} | dict.fromkeys(SILENT_FAULTS, 2)
+"""The weight of each kind."""
 _OFTEN_SNAPSHOTS = {
     "quorate.snapshot.after.bytes": 16_384,
     "quorate.segment.bytes": 8192,
@@ -54,6 +64,7 @@ class Plan:
 class Result:
     history: History
     faults: Counter[str]
+    recoveries: Recoveries
 
 
 def under_faults(directory: pathlib.Path, plan: Plan, say: Callable[[str], None]) -> Result:
@@ -72,7 +83,7 @@ def under_faults(directory: pathlib.Path, plan: Plan, say: Callable[[str], None]
             _wait_for_progress(clients.history)
         clients.history.finals = {one: _final(running.address(one)) for one in running.members}
         running.wait_until_ready()
-        return Result(clients.history, nemesis.counts)
+        return Result(clients.history, nemesis.counts, nemesis.recoveries)
 
 
 @contextlib.contextmanager
@@ -148,14 +159,18 @@ class _Nemesis:
     ) -> None:
         self.counts: Counter[str] = Counter()
         self._running, self._clients, self._plan, self._say = running, clients, plan, say
+        self.recoveries = Recoveries()
+        self._firewall = firewall_if_possible()
         self._rng = plan.rng("faults")
 
     def run(self) -> None:
         """At least one round of each kind."""
         rng, deadline, rounds = self._rng, time.monotonic() + self._plan.seconds, 0
-        while rounds < len(FAULTS) or time.monotonic() < deadline:
+        kinds = [kind for kind in FAULTS if self._firewall or kind not in SILENT_FAULTS]
+        weights = [FAULTS[kind] for kind in kinds]
+        while rounds < len(kinds) or time.monotonic() < deadline:
             began = time.monotonic()
-            self._round(FAULTS[rounds] if rounds < len(FAULTS) else rng.choices(FAULTS, (3, 4, 4, 1, 2))[0])
+            self._round(kinds[rounds] if rounds < len(kinds) else rng.choices(kinds, weights)[0])
             self._running.wait_until_ready()
             self._clients.history.fault_rounds.append((began, time.monotonic()))
             # With overload, there is often time for a dead holder's session to expire.
@@ -167,6 +182,9 @@ class _Nemesis:
     def _round(self, kind: str) -> None:
         if kind == "expire":
             self._expire_holder()
+            return
+        if kind in SILENT_FAULTS:
+            self._drop_packets(kind)
             return
         rng, leader = self._rng, self._running.leader()
         victims = [one for one in self._running.members if one != leader]
@@ -182,6 +200,43 @@ class _Nemesis:
                 kind = rng.choice(("kill", "pause", "cut"))
         for end in endings:
             end()
+
+    def _drop_packets(self, kind: str) -> None:
+        """With overload, the clients' network stays up, because their sessions must not expire."""
+        running, seconds = self._running, self._rng.uniform(0, self._plan.longest_fault_s)
+        processes = {member: running._member(member) for member in running.members}
+        ports, whom = None, "of members and clients"
+        if self._plan.children or self._rng.random() < 0.5:
+            files = [process.files for process in processes.values()]
+            ports = [port for member in files for port in (member.quorum_port, member.hidden_port)]
+            whom = "between members"
+        if kind == OUTAGE:
+            self._note(kind, f"{whom}, for {OUTAGE_FACTOR * seconds:.0f} s")
+            with self._firewall.dropping(ports):
+                time.sleep(OUTAGE_FACTOR * seconds)
+            self._time_recovery(kind)
+        elif kind == FORGOTTEN:
+            self._note(kind, whom)
+            self._firewall.forget(ports)
+            self._time_recovery(kind)
+        else:
+            leader = running.leader()
+            self._note(kind, f"of member {leader}, the leader")
+            with self._firewall.silencing(processes[leader].pid, [processes[leader].files.quorum_port]):
+                running.kill(leader)
+                self._time_recovery(kind)
+                time.sleep(seconds)
+            running.start(leader)
+
+    def _time_recovery(self, kind: str) -> None:
+        """Waits until a client's write that begins from now on is acknowledged."""
+        accesses = self._clients.history.accesses
+        first, since = len(accesses), time.monotonic()
+        wait_until(
+            lambda: any(access.is_write and access.outcome == "done" for access in accesses[first:]),
+            f"no write succeeded after {kind}",
+        )
+        self._say(self.recoveries.add(kind, time.monotonic() - since))
 
     def _begin(self, kind: str, victim: int) -> Callable[[], None]:
         """Returns what ends the fault."""

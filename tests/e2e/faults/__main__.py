@@ -18,6 +18,7 @@ import trio
 from tests.e2e.faults import report
 from tests.e2e.faults.harness import Finding, Plan, under_fault
 from tests.e2e.faults.kinds import FAULTS
+from tests.rigs.namespaces import restart_in_own_namespace
 from tests.rigs.secured import MODES
 
 
@@ -50,6 +51,7 @@ def _arguments() -> argparse.Namespace:
 
 def main() -> int:
     arguments = _arguments()
+    restart_in_own_namespace()
     began = time.monotonic()
 
     def say(line: str) -> None:

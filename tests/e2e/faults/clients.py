@@ -98,6 +98,16 @@ class Record:
                 await trio.sleep(0.05)
         return len(self.acknowledged_s) >= wanted
 
+    async def acknowledges_new_write(self, within_s: float) -> bool:
+        """Whether a write that begins after this call is acknowledged in time."""
+        operations = self.history.operations
+        first = len(operations)
+        with trio.move_on_after(within_s):
+            while not any(new.changes and new.ending is Ending.DONE for new in operations[first:]):
+                await self.acknowledges(1, within_s)
+            return True
+        return False
+
     def topic(self) -> str:
         """One of the topics currently in use."""
         slot = self._rng.randrange(SLOTS)

@@ -34,7 +34,7 @@ async def _slow_fsync(nemesis: Nemesis, hold_s: float) -> None:
     fsync, victims = nemesis.disks.fsync, await nemesis.some()
     if fsync is None:
         return
-    ms = nemesis.rng.choice((20, 100, 400, 1500))
+    ms = nemesis.rng.choice((20, 100, 400, 1000, 1500))
     async with nemesis.doing(f"fsync takes {ms} ms longer", names(victims)):
         try:
             for node in victims:

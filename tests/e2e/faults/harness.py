@@ -4,6 +4,7 @@ Clients record their histories while the nemesis injects faults. Then all faults
 Finally the nodes are stopped and their disks are checked (`verdict`).
 """
 
+import functools
 import os
 import pathlib
 import random
@@ -32,11 +33,14 @@ from tests.e2e.faults.clients import Client, LongWriter, Pace, Record
 from tests.e2e.faults.disk_faults import FSYNC_FAULTS
 from tests.e2e.faults.kafka_broker import KafkaBroker
 from tests.e2e.faults.kinds import FAULTS, possible
-from tests.e2e.faults.nemesis import Disks, Durations, Nemesis, Stuck
+from tests.e2e.faults.nemesis import Deed, Disks, Durations, Nemesis, Stuck
 from tests.e2e.faults.network_faults import NETWORK_FAULTS
 from tests.e2e.faults.nodes import PipedNode
 from tests.e2e.faults.parties import party_of
 from tests.e2e.faults.settings import Drawn
+from tests.rigs.firewall import (
+    SILENT_FAULTS,
+)
 from tests.rigs.secured import Secured, secured
 
 HEALED_WITHIN_S: Final = 90.0
@@ -342,16 +346,25 @@ async def _ask_under_fault(cluster: Cluster[PipedNode], finding: Finding, say: S
 
 async def _inject_faults(nemesis: Nemesis, plan: Plan) -> None:
     """Injects the scripted or random faults: of processes and disks, and concurrently of the network."""
-    kinds = possible(plan.script or plan.kinds, nemesis.disks)
+    kinds = possible(plan.script or plan.kinds, nemesis)
+    if not plan.script:
+        kinds += [kind for kind in kinds if kind in SILENT_FAULTS] * 2  # or a run would have too few to time
     until_s = trio.current_time() + plan.seconds
     async with trio.open_nursery() as loops:
         for on_network in (False, True):
             deeds = [FAULTS[kind] for kind in kinds if (kind in NETWORK_FAULTS) == on_network]
+            if on_network:
+                deeds = [functools.partial(_in_network_turn, deed) for deed in deeds]
             schedule = plan.rng("network faults" if on_network else "other faults")
             if plan.script:
                 loops.start_soon(nemesis.play, deeds, schedule)
             elif deeds:
                 loops.start_soon(nemesis.run, deeds, until_s, schedule)
+
+
+async def _in_network_turn(deed: Deed, nemesis: Nemesis, hold_s: float) -> None:
+    async with nemesis.network_turn:
+        await deed(nemesis, hold_s)
 
 
 async def _progress(finding: Finding, say: Say) -> None:

@@ -22,6 +22,10 @@ from tests.e2e.faults.archive import Archive
 from tests.e2e.faults.clients import Record
 from tests.e2e.faults.kafka_broker import PARTY as KAFKA_BROKER
 from tests.e2e.faults.nodes import PipedNode
+from tests.rigs.firewall import (
+    Recoveries,
+    firewall_if_possible,
+)
 
 STALLS: Final = Rule(stalled=True)
 SWALLOWS: Final = Rule(swallows=True)
@@ -94,6 +98,10 @@ class Nemesis:
         self.faults: list[Fault] = []
         self.problems: list[str] = []
         self.cluster, self.network, self.disks = cluster, network, disks
+        self.firewall = firewall_if_possible()
+        self.recoveries = Recoveries()
+        self.network_turn = trio.Lock()
+        """Held during a fault of the proxies or of the firewall."""
         self.rng, self.say = rng, say
         self._holding, self._record = holding, record
         self._last_leader: PipedNode | None = None
@@ -168,6 +176,11 @@ class Nemesis:
         """Waits until some more writes are acknowledged."""
         if not await self._record.acknowledges(_MORE_WRITES, _ACKNOWLEDGES_WITHIN_S):
             self.problems.append(f"writes were not acknowledged within {_ACKNOWLEDGES_WITHIN_S:g} s {when}")
+
+    async def acknowledges_new_write(self, when: str) -> None:
+        """Waits until a write that begins from now on is acknowledged."""
+        if not await self._record.acknowledges_new_write(_ACKNOWLEDGES_WITHIN_S):
+            raise Stuck(f"no write was acknowledged within {_ACKNOWLEDGES_WITHIN_S:g} s {when}")
 
     # ---- what the deeds are made of
 

@@ -106,6 +106,7 @@ def document(finding: Finding) -> dict[str, Any]:
         "longest_gaps_of_a_majority": [
             attrs.asdict(gap) for gap in sorted(found, key=lambda gap: -gap.well_s)[:_LONGEST]
         ],
+        "recoveries": finding.nemesis.recoveries.lines(),
         "not_tried": finding.impossible,
         "problems": finding.problems,
     }
@@ -148,6 +149,7 @@ def lines(told: dict[str, Any]) -> Iterator[str]:
     yield "of these the longest stretches in which faults were at work on a minority of the controllers at most:"
     for gap in told["longest_gaps_of_a_majority"]:
         yield f"  {gap['well_s']:8.3f} s within {gap['length_s']:.3f} s from {gap['from_s']:.1f} s on: {_why(gap)}"
+    yield from told["recoveries"]
     yield from (f"not tried: {reason}" for reason in told["not_tried"])
     for problem in told["problems"]:
         yield f"VIOLATION: {problem}"

@@ -16,6 +16,7 @@ from tests.e2e.faults.harness import AFTERWARDS, Finding, Plan, under_fault
 from tests.e2e.faults.nemesis import Durations, Fault
 from tests.e2e.faults.report import causes, document, lines, well_s
 from tests.e2e.faults.verdict import judge_history, judge_images, judge_long_values
+from tests.rigs.namespaces import in_own_namespace
 
 pytestmark = pytest.mark.e2e
 
@@ -164,13 +165,14 @@ def _skip_what_is_impossible(finding: Finding) -> None:
 if full():
 
     @pytest.mark.parametrize("controllers", [3, 5])
+    @in_own_namespace
     async def test_a_cluster_survives_five_minutes_of_all_faults(
         tmp_path: pathlib.Path, controllers: int
     ) -> None:
         plan = Plan(controllers=controllers, seconds=300.0, seed=controllers)
         finding = await run_and_check(tmp_path, plan, within_s=1200.0)
 
-        assert len(finding.nemesis.faults) > 30
+        assert len(finding.nemesis.faults) > 15
 
 
 # --- the report

@@ -16,6 +16,7 @@ from typing import Final
 
 from tests import ROOT
 from tests.e2e.java import artifacts
+from tests.rigs.namespaces import NoNamespaceError, namespace_prefix
 
 _FORKS: Final = pathlib.Path(__file__).with_name("Forks.java")
 _METHOD_WITHIN_S: Final = 1200.0
@@ -27,19 +28,13 @@ class CannotRunError(Exception):
 
 def namespace() -> list[str]:
     """The words before a command that leave it nothing but a loopback interface of its own."""
-    script = 'PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && exec "$@"'
-    problem = "unshare is not installed"
-    if shutil.which("unshare"):
-        user = [] if os.geteuid() == 0 else ["--map-root-user"]
-        words = ["unshare", "--net", *user, "sh", "-c", script, "sh"]
-        done = subprocess.run([*words, "true"], capture_output=True, text=True, timeout=60, check=False)
-        if done.returncode == 0:
-            return words
-        problem = done.stderr.strip()
-    raise CannotRunError(
-        f"cannot make a network namespace ({problem}). These tests listen on every interface, so they do "
-        "not run without one. Use Linux with util-linux and iproute2, as root or with user namespaces"
-    )
+    try:
+        return namespace_prefix()
+    except NoNamespaceError as error:
+        raise CannotRunError(
+            f"cannot make a network namespace ({error}). These tests listen on every interface, so they do "
+            "not run without one. Use Linux with util-linux and iproute2, as root or with user namespaces"
+        ) from error
 
 
 def _compiled(shim: pathlib.Path, jars: str) -> pathlib.Path:

@@ -15,6 +15,9 @@ import traceback
 import trio
 
 from tests.e2e.mixed.faults import Plan, run_faults
+from tests.rigs import jvms
+from tests.rigs.cluster import Layout
+from tests.rigs.namespaces import restart_in_own_namespace
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -33,6 +36,8 @@ def _parser() -> argparse.ArgumentParser:
 
 def main() -> int:
     arguments = _parser().parse_args()
+    jvms.release(Layout().version)  # downloads it
+    restart_in_own_namespace()
     began = time.monotonic()
 
     def say(line: str) -> None:

@@ -1,4 +1,4 @@
-"""Kills, pauses and cuts on a mixed quorum, while brokers with many partitions are fenced and return.
+"""Kills, pauses, cuts and dropped packets on a mixed quorum, while brokers with many partitions are fenced and return.
 
 In each round one broker changes its state, and faults strike while the leader is at that work.
 """
@@ -20,10 +20,20 @@ from tests.e2e.mixed.elections import hand_over
 from tests.e2e.mixed.judge import Judge
 from tests.e2e.mixed.stand_ins import Checkpoint, StandIns
 from tests.e2e.mixed.writes import Writes
+from tests.rigs.firewall import (
+    FORGOTTEN,
+    OUTAGE,
+    OUTAGE_FACTOR,
+    POWER_LOSS,
+    SILENT_FAULTS,
+    Recoveries,
+    firewall_if_possible,
+)
 from tests.rigs.nodes import Kind, Node
 
 _BROKER_IDS: Final = (201, 202, 203, 204)
 _CELL: Final = Cell(has_proxies=True, jvm_options=("-Xmx1g",), settings=stand_ins.SETTINGS)
+_KINDS: Final = ("kill", "kill", "stop", "pause", "cut", "cut inbound", "cut outbound", "cut one link")
 _ROUNDS_OF_A_TURN: Final = 3
 """After so many rounds the lead goes to one of Quorate's voters. A single one wins few elections by itself."""
 
@@ -45,11 +55,9 @@ class Fault:
     duration_s: float
 
 
-def draw_fault(rng: random.Random) -> Fault:
+def draw_fault(rng: random.Random, kinds: tuple[str, ...]) -> Fault:
     return Fault(
-        kind=rng.choice(
-            ("kill", "kill", "stop", "pause", "cut", "cut inbound", "cut outbound", "cut one link")
-        ),
+        kind=rng.choice(kinds),
         hits_leader=rng.random() < 0.75,
         follower_index=rng.randrange(2),
         delay_s=rng.uniform(0.0, 2.0) ** 2,
@@ -68,6 +76,9 @@ class _Run:
         self._brokers = StandIns(cluster, _BROKER_IDS)
         self._checkpoints: list[Checkpoint] = []
         self._struck: collections.Counter[str] = collections.Counter()
+        self._firewall = firewall_if_possible()
+        self._kinds = _KINDS + SILENT_FAULTS * 2 if self._firewall else _KINDS
+        self._recoveries = Recoveries()
 
     async def prepare(self) -> None:
         for voter in self._cluster.voters[: self._plan.ours]:
@@ -94,6 +105,8 @@ class _Run:
         by_kind = collections.Counter(kind.value for kind in self._writes.acknowledged.values())
         report = await self._cluster.report()
         self._say(f"faults: {dict(sorted(self._struck.items()))}")
+        for line in self._recoveries.lines():
+            self._say(line)
         self._say(f"no write is lost of those that each kind acknowledged: {dict(by_kind)}")
         self._say(f"no fenced broker leads after any of the {len(self._checkpoints)} rounds")
         self._say(f"the logs are equal up to offset {report.high_watermark}, in epoch {report.leader_epoch}")
@@ -102,7 +115,7 @@ class _Run:
     async def _round(self) -> None:
         broker_id = self._rng.choice(sorted(self._brokers.fenced) or _BROKER_IDS)
         is_fenced = broker_id not in self._brokers.fenced
-        faults = [draw_fault(self._rng) for _ in range(self._rng.choice((1, 1, 2)))]
+        faults = [draw_fault(self._rng, self._kinds) for _ in range(self._rng.choice((1, 1, 2)))]
         leader = await self._cluster.leader()
         self._say(f"{leader} leads; broker {broker_id} {'is fenced' if is_fenced else 'returns'}")
         async with background() as nursery:
@@ -124,11 +137,38 @@ class _Run:
                 # Kafka closes its log before its controller has replayed it, and reports a fault if that is behind.
                 fault = attrs.evolve(fault, kind="kill")
             await trio.sleep(fault.delay_s)
+            if fault.kind in SILENT_FAULTS:
+                await self._drop_packets(fault, victim)
+                continue
             role = "leader" if fault.hits_leader else "follower"
             self._say(f"  {fault.kind}: the {role} {victim}, for {fault.duration_s:.0f} s")
             self._struck[f"{fault.kind} {victim.kind.value}"] += 1
             await self._inflict(fault, victim)
         is_over.set()
+
+    async def _drop_packets(self, fault: Fault, victim: Node) -> None:
+        await self._writes.settle()  # a voter that is still starting would count towards this fault's time
+        self._struck[fault.kind] += 1
+        if fault.kind == OUTAGE:
+            self._say(f"  {OUTAGE}, for {OUTAGE_FACTOR * fault.duration_s:.0f} s")
+            with self._firewall.dropping():
+                await trio.sleep(OUTAGE_FACTOR * fault.duration_s)
+            await self._time_recovery(OUTAGE)
+        elif fault.kind == FORGOTTEN:
+            self._say(f"  {FORGOTTEN}")
+            self._firewall.forget()
+            await self._time_recovery(FORGOTTEN)
+        else:
+            self._say(f"  {POWER_LOSS}: {victim}")
+            with self._firewall.silencing(victim.pid, [victim.place.advertised_port]):
+                await victim.crash()
+                await self._time_recovery(POWER_LOSS)
+            await victim.start()
+
+    async def _time_recovery(self, kind: str) -> None:
+        since = time.monotonic()
+        await self._writes.write()
+        self._say(self._recoveries.add(kind, time.monotonic() - since))
 
     async def _inflict(self, fault: Fault, victim: Node) -> None:
         assert not victim.ended_by_itself, f"{victim} has exited:\n{self._cluster.trouble()}"

@@ -1,0 +1,138 @@
+"""Drops packets with nftables, inside a namespace of `namespaces.py`: outages, silent hosts, forgotten connections.
+
+A killed process refuses connections, and a proxy that discards bytes still acknowledges them and answers keepalive
+probes. Only dropped packets show what real networks cause: hanging connects, and TCP's exponential backoff.
+"""
+
+import contextlib
+import os
+import pathlib
+import statistics
+import subprocess
+from collections.abc import Collection, Iterator
+from typing import Final, NamedTuple
+
+from tests.rigs.namespaces import is_in_own_namespace
+
+OUTAGE: Final = "outage"
+FORGOTTEN: Final = "forgotten-connections"
+POWER_LOSS: Final = "power-loss"
+SILENT_FAULTS: Final = (OUTAGE, FORGOTTEN, POWER_LOSS)
+"""What the fault runs call `Firewall.dropping`, `Firewall.forget`, and a kill within `Firewall.silencing`."""
+OUTAGE_FACTOR: Final = 3
+"""An outage lasts so many times as long as a run's other faults, so that TCP's backoff exceeds `_AIM_S`."""
+
+_AIM_S: Final = 5.0
+_LISTENING: Final = "0A"
+# The input hook, because a drop on output would be reported to the sender. A new connection may reuse forgotten ports.
+_RULES: Final = """
+table inet faults
+delete table inet faults
+table inet faults {
+    set silent { type inet_service; flags interval; }
+    set forgotten { type inet_service . inet_service; flags dynamic; size 1000000; }
+    chain input {
+        type filter hook input priority 0;
+        tcp dport @silent drop
+        tcp sport @silent drop
+        tcp flags & syn == syn delete @forgotten { tcp sport . tcp dport }
+        tcp sport . tcp dport @forgotten drop
+    }
+}
+"""
+
+
+class Firewall:
+    """The firewall of this process's namespace. A new one passes all packets."""
+
+    def __init__(self) -> None:
+        _nft(_RULES)
+
+    @contextlib.contextmanager
+    def dropping(self, ports: Collection[int] | None = None) -> Iterator[None]:
+        """Drops all packets from and to these ports, or all ports, within the block. Connections can survive it."""
+        elements = "1-65535" if ports is None else ", ".join(map(str, ports))
+        _change_set("add", "silent", elements)
+        try:
+            yield
+        finally:
+            _change_set("delete", "silent", elements)
+
+    def forget(self, ports: Collection[int] | None = None, *, pid: int | None = None) -> int:
+        """Drops the packets of existing connections for good, like a NAT that has lost its table. New ones pass.
+
+        `ports` and `pid` select the connections with such an end. Returns the number of connections.
+        """
+        pairs = {
+            pair
+            for socket in _sockets(pid)
+            if socket.state != _LISTENING and (ports is None or socket.port in ports)
+            for pair in (f"{socket.port} . {socket.peer_port}", f"{socket.peer_port} . {socket.port}")
+        }
+        _change_set("add", "forgotten", ", ".join(pairs))
+        return len(pairs) // 2
+
+    @contextlib.contextmanager
+    def silencing(self, pid: int, proxy_ports: Collection[int] = ()) -> Iterator[None]:
+        """Makes a process that the block kills look like a host without power: no peer gets a reset or a refusal."""
+        ports = {socket.port for socket in _sockets(pid) if socket.state == _LISTENING}
+        with self.dropping({*ports, *proxy_ports}):
+            self.forget(pid=pid)
+            self.forget(proxy_ports)
+            yield
+
+
+class Recoveries:
+    """The seconds until a new write was acknowledged after each silent fault.
+
+    They count from the end of an outage, and from the start of the other faults, which a majority must outlive.
+    """
+
+    def __init__(self) -> None:
+        self.seconds: dict[str, list[float]] = {}
+
+    def add(self, fault: str, seconds: float) -> str:
+        """Records a recovery, and returns a line about it."""
+        self.seconds.setdefault(fault, []).append(seconds)
+        return f"  writes resumed after {seconds:.1f} s, at a load average of {os.getloadavg()[0]:.1f}"
+
+    def lines(self) -> list[str]:
+        return [
+            f"writes resumed after {fault}: median {statistics.median(times):.1f} s, longest {max(times):.1f} s, "
+            f"{sum(seconds <= _AIM_S for seconds in times)} of {len(times)} within {_AIM_S:g} s"
+            for fault, times in sorted(self.seconds.items())
+        ] or ["no packets were dropped"]
+
+
+def firewall_if_possible() -> Firewall | None:
+    return Firewall() if is_in_own_namespace() else None
+
+
+class _Socket(NamedTuple):
+    port: int
+    peer_port: int
+    state: str
+
+
+def _sockets(pid: int | None) -> Iterator[_Socket]:
+    """Yields the TCP sockets of a process, or of the whole namespace. Java's are listed under IPv6."""
+    open_files = set()
+    for link in () if pid is None else pathlib.Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            open_files.add(os.readlink(link))
+    for table in pathlib.Path("/proc/self/net").glob("tcp*"):
+        for line in table.read_text().splitlines()[1:]:
+            _, local, peer, state, *_, inode = line.split()[:10]
+            if pid is None or f"socket:[{inode}]" in open_files:
+                yield _Socket(int(local[-4:], 16), int(peer[-4:], 16), state)
+
+
+def _change_set(verb: str, name: str, elements: str) -> None:
+    if elements:
+        _nft(f"{verb} element inet faults {name} {{ {elements} }}\n")
+
+
+def _nft(script: str) -> None:
+    if not is_in_own_namespace():
+        raise RuntimeError("A firewall needs a namespace of its own; use tests.rigs.namespaces.")
+    subprocess.run(["nft", "-f", "-"], input=script, text=True, check=True)
