@@ -124,7 +124,6 @@ class CoreState:
         self.prompt_until_ms = 0
         """Until then this observer's Fetches are not paced."""
         self.last_joining_note = ""
-        """The last note about joining the voters."""
         self.shutting_down = False
         self.handed_over = False
         """While shutting down: the successors were notified, or the timeout has passed."""
