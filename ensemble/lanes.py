@@ -26,7 +26,13 @@ from quorate.metadata.errors import ErrorCode, RemoteProtocolError
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.accepting import RateLimitedWarnings
 from quorate.metadata.network.addresses import Address
-from quorate.metadata.network.connection import ClientSecurity, Connection, Failure, connect
+from quorate.metadata.network.connection import (
+    LONGEST_TRANSFER_MS,
+    ClientSecurity,
+    Connection,
+    Failure,
+    connect,
+)
 from quorate.metadata.network.link_pool import LinkPool
 from quorate.metadata.protocol.ensemble import (
     DescribeMemberRequest,
@@ -225,7 +231,7 @@ class ForwardLinks:
 
         # A fixed timeout would end every attempt to send a large request over a slow link.
         timeout_ms = self._timeout_ms * (1 + len(request.data) // _MIB)
-        connection.send(request, on_response, timeout_ms=timeout_ms)
+        connection.send(request, on_response, timeout_ms=timeout_ms, longest_ms=LONGEST_TRANSFER_MS)
 
 
 def _kind_of(forward: Forward) -> _Kind:

@@ -372,8 +372,8 @@ class Connection:
     ) -> None:
         """Sends a request in the newest version that both sides support; `on_response` is called exactly once.
 
-        Until `longest_ms`, the timeout starts again whenever a part of this response, or of an earlier one, arrives.
-        `on_arriving` is told of the parts of this response, even after its timeout.
+        Until `longest_ms`, the timeout starts again whenever a part of this response, or of an earlier one, arrives,
+        or an upload moves. `on_arriving` is told of the parts of this response, even after its timeout.
         """
         failure = self._loss or self._too_many()
         if failure is not None:
@@ -576,7 +576,8 @@ class Connection:
 
     def _on_deadline(self, number: int) -> None:
         entry = self._in_flight[number]
-        extended = min(self._progress_at + entry.timeout_s, entry.latest)
+        moved_at = max(self._progress_at, self._progress.uploading_at)
+        extended = min(moved_at + entry.timeout_s, entry.latest)
         if extended > trio.current_time():
             heapq.heappush(self._deadlines, (extended, number))
             return

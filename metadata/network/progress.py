@@ -39,14 +39,19 @@ class Progress:
             self._uploaded_at = trio.current_time()
         self._uploaded_at = -math.inf
 
+    @property
+    def uploading_at(self) -> float:
+        """The last time that an unfinished upload has moved, or minus infinity."""
+        backlog = self._backlog()
+        acknowledged_at = -math.inf if backlog is None else trio.current_time() - backlog.since_ack_s
+        return max(self._uploaded_at, acknowledged_at)
+
     def has_progressed_since(self, sent_at: float) -> bool:
         """Tells whether data has moved in either direction since a request was sent."""
-        if self.received_at > sent_at or self._uploaded_at > sent_at + _BUFFERING_S:
+        if self.received_at > sent_at or self.uploading_at > sent_at + _BUFFERING_S:
             return True
-        if self._socket is not None and system.unread_bytes(self._socket.fileno()):
-            return True  # this process was too busy to read
-        backlog = self._backlog()
-        return backlog is not None and trio.current_time() - backlog.since_ack_s > sent_at + _BUFFERING_S
+        # This process may have been too busy to read.
+        return self._socket is not None and system.unread_bytes(self._socket.fileno()) > 0
 
     @property
     def is_unreachable(self) -> bool:

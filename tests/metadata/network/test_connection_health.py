@@ -103,6 +103,19 @@ async def test_a_slow_upload_outlasts_its_timeout_and_the_probes_behind_it(link,
     assert server.listener.connections == 1
 
 
+async def test_a_timeout_that_counts_only_silence_waits_for_an_upload_until_it_stalls(link, autojump_clock):
+    connection, uplink, _ = link
+    uplink.bytes_per_s = 50_000
+    failures = []
+    connection.send(MEGABYTE_REQUEST, failures.append, timeout_ms=2_000, longest_ms=60_000)
+    await trio.sleep(8)
+    assert not failures
+    uplink.bytes_per_s = 1
+    await trio.sleep(4)
+
+    assert [failure.kind for failure in failures] == [FailureKind.TIMED_OUT]
+
+
 @pytest.mark.parametrize("bytes_per_s", [1, 1_000_000], ids=["stalled", "swallowed"])
 async def test_an_upload_that_no_longer_moves_is_no_progress(link, autojump_clock, bytes_per_s):
     connection, uplink, _ = link
