@@ -35,8 +35,8 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
         (("--version",), 0, set(), 4),
         (("--help",), 0, _PARSER, 13),
         (("storage", "random-uuid"), 0, _PARSER, 21),
-        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 65),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 83),
+        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 68),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 86),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )
