@@ -189,7 +189,7 @@ class ControllerServer:
             # A leader of either kind adds no voter that lacks this feature. As a voter this node could not run.
             supported = tuple(one for one in response.supported_features if one.name != KRAFT_VERSION)
             response = attrs.evolve(response, supported_features=supported)
-        if any(self._denied.findings()):
+        if self._denied.is_blocking_votes():
             response = attrs.evolve(response, denies_voters=True)
         return self._raft.with_identity(response)
 

@@ -88,7 +88,9 @@ class Lockouts:
         self._silent -= {id for id, runs in is_running.items() if not runs}
         is_isolated = self._is_isolated(sessions, successors)
         suspects = self.suspects(cluster, sessions, successors, now_ms)
-        epochs = {broker.id: broker.epoch for broker in suspects if is_isolated or broker.id in is_running}
+        epochs: dict[int, int] = {
+            broker.id: broker.epoch for broker in suspects if is_isolated or broker.id in is_running
+        }
         if epochs:
             self._handed_over |= epochs
             self.locked_out = set(epochs)

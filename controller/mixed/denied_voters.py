@@ -6,6 +6,7 @@ it must never affect elections or readiness.
 """
 
 from collections.abc import Callable, Collection, Iterator
+from typing import Final
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import MixedFinding, denied_voters
@@ -13,6 +14,8 @@ from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import one_line
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.protocol.raft import BeginQuorumEpochRequest, VoteRequest, VoteRequestPartitionData
+
+_RECENT_MS: Final = 60_000
 
 
 class DeniedVoters:
@@ -30,6 +33,7 @@ class DeniedVoters:
         self._authorized: set[int] = set()
         self._last: tuple[int, str, str] | None = None
         """The voter id, the principal and the host of that request."""
+        self._last_ms = 0
 
     def on_authorized(self, request: VoteRequest | BeginQuorumEpochRequest) -> None:
         self._authorized.update(set(self._senders(request)) & set(self._machine.node.voters.last.ids))
@@ -37,6 +41,13 @@ class DeniedVoters:
     def on_denied(self, request: object, principal: str, host: str) -> None:
         for voter_id in filter(self._may_be_denied, self._senders(request)):
             self._last = voter_id, principal, host
+            self._last_ms = self._machine.node.now_ms()
+
+    def is_blocking_votes(self) -> bool:
+        """Tells whether commands should count this voter as failed. Otherwise, a denial only causes a warning."""
+        if self._authorized or not any(self.findings()):
+            return False
+        return self._machine.node.now_ms() < self._last_ms + _RECENT_MS
 
     def findings(self) -> Iterator[MixedFinding]:
         authorizer = self._config.authorizer

@@ -113,9 +113,9 @@ def drifted_voter_yields_to_dead_voter():
         yield
 
 
-@planted("A denied Vote request makes a voter refuse to lead.", within=60, worlds=draw_drift)
+@planted("A denied Vote request makes a voter refuse to lead.", within=20, worlds=draw_drift)
 def denied_vote_makes_voter_unfit():
-    with _refusing_if(lambda preference: any(preference._mixed.denied.findings())):
+    with _refusing_if(lambda preference: preference._mixed.denied._last):
         yield
 
 
