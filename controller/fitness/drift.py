@@ -25,6 +25,8 @@ class Drift:
     preferred_voters: frozenset[int] = frozenset()
     ignores_acls: bool = False
     """The voter has no authorizer, although the log has ACLs that another voter enforces."""
+    drifted_voters: frozenset[int] = frozenset()
+    """The voters that may yield to this one because of their own conflicts, but could serve in its place."""
 
 
 def find_drift(
@@ -32,8 +34,7 @@ def find_drift(
 ) -> Drift:
     """Applies the rule of docs/unfit-voters.md to the last known configuration of each other voter."""
     conflicting = [other for other in others.values() if conflicts(own, other)]
-    if not conflicting:
-        return Drift()
+    able = [other for other in others.values() if not (has_acls and _lacks_authorizer(other, own))]
     voters = [own, *others.values()]
     agreeing = {
         voter.node_id for voter in voters if sum(_agree(voter, other) for other in voters) >= majority
@@ -42,7 +43,7 @@ def find_drift(
     def is_preferred(other: ComparedSettings) -> bool:
         if other.is_kafka:
             return True
-        if has_acls and _lacks_authorizer(other, own):
+        if other not in able:
             return False
         if agreeing:
             return other.node_id in agreeing and own.node_id not in agreeing
@@ -52,6 +53,9 @@ def find_drift(
         conflicts=tuple(conflicts(own, *conflicting)),
         preferred_voters=frozenset(other.node_id for other in conflicting if is_preferred(other)),
         ignores_acls=has_acls and any(_lacks_authorizer(own, other) for other in conflicting),
+        drifted_voters=frozenset(
+            other.node_id for other in able if not other.is_kafka and conflicts(other, own)
+        ),
     )
 
 

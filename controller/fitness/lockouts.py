@@ -21,7 +21,9 @@ class Lockouts:
     def __init__(self, session_timeout_ms: int) -> None:
         self._session_ms = session_timeout_ms
         self.locked_out: set[int] = set()
-        """The brokers of the last handover, until they reach this controller or another leader fences them."""
+        """The brokers of the last handover, until they reach this controller or the next leader fences them too."""
+        self._is_confirmed = False
+        self._has_followed = False
         self._yields_until_ms = 0
         self._served: set[int] = set()
         self._handed_over: dict[int, int] = {}
@@ -50,11 +52,15 @@ class Lockouts:
 
     def on_following(self, leader: LeaderAndEpoch | None, cluster: ClusterImage, now_ms: int) -> None:
         """Records whom another leader serves. It grants each broker one session, so only a longer time shows that."""
+        self._has_followed |= leader is not None
         if leader != self._followed or leader is None or leader.leader_id is None:
             self._followed, self._role_began_ms = leader, now_ms
         elif now_ms - self._role_began_ms >= self._session_ms * 3 // 2:
             unfenced = _unfenced(cluster)
-            self.locked_out &= unfenced
+            if not self._is_confirmed:  # later, a fenced broker may only be restarting
+                self.locked_out &= unfenced
+            self._is_confirmed = True
+            self.locked_out.intersection_update(cluster.brokers)
             self._serving_voters = {*self._serving_voters, leader.leader_id} if unfenced else set()
 
     def suspects(
@@ -94,12 +100,16 @@ class Lockouts:
         if epochs:
             self._handed_over |= epochs
             self.locked_out = set(epochs)
+            self._is_confirmed = False
             is_partial = sessions.has_heard_any_broker()
             self._yields_until_ms = now_ms + (2 * self._session_ms if is_partial else ISOLATION_EXPIRES_MS)
         return bool(epochs)
 
     def _is_isolated(self, sessions: BrokerSessions, successors: Collection[int]) -> bool:
-        return not self._serving_voters.isdisjoint(successors) and not sessions.has_heard_any_broker()
+        """A voter that has just restarted has had no time to see who serves the brokers, so any successor will do."""
+        is_untried = self._has_followed and not self._served and not self._handed_over
+        has_better_voter = is_untried or not self._serving_voters.isdisjoint(successors)
+        return has_better_voter and not sessions.has_heard_any_broker()
 
 
 def _unfenced(cluster: ClusterImage) -> set[int]:

@@ -6,7 +6,6 @@ from quorate.controller.config import LEADS_WHEN_UNFIT, ControllerConfig
 from quorate.controller.findings import Finding
 from quorate.controller.fitness.drift import Drift, find_drift
 from quorate.controller.fitness.lockouts import Lockouts
-from quorate.controller.mixed.compared_settings import AUTHORIZER
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import listed
@@ -51,9 +50,7 @@ class LeaderPreference:
         """
         if self._is_overridden:
             return set()
-        peers = self._mixed.peers
-        enforcing = {id for id, settings in peers.settings().items() if settings.values[AUTHORIZER]}
-        drifted = enforcing.intersection(peers.responding()) if self.drift.conflicts else set()
+        drifted = self.drift.drifted_voters.intersection(self._mixed.peers.responding())
         return {*drifted, *(voter.id for voter in self._node.fit_followers())}
 
     def _other_voters(self) -> frozenset[NodeId]:
@@ -100,9 +97,10 @@ class LeaderPreference:
             is_outage = self.current.fitness is Fitness.UNFIT and not self._willing_voters()
             yield Finding(text, f"{text} Give all voters the same settings.", is_outage=is_outage)
         if self.lockouts.locked_out:
+            verb = "gives" if self.lockouts.is_yielding(self._node.now_ms()) else "gave"
             yield Finding(
                 "lockout",
-                f"{name} gives up the leadership, because broker {listed(sorted(self.lockouts.locked_out))} did not "
+                f"{name} {verb} up the leadership, because broker {listed(sorted(self.lockouts.locked_out))} did not "
                 "reach it. If this warning persists, another voter serves that broker: compare their super.users, "
                 f"TLS, SASL and firewall settings, and restart controller {self._node.id}.",
             )
@@ -115,7 +113,7 @@ class LeaderPreference:
                 ", and refuses to be the active controller, because it would not enforce the ACLs. To turn "
                 f"authorization off, restart it with {LEADS_WHEN_UNFIT}=true"
             )
-        if self.current.preferred_voters:
+        if self.current.preferred_voters and not self.lockouts.is_yielding(self._node.now_ms()):
             preferred = " or ".join(map(str, sorted(self.current.preferred_voters)))
             return f", and declines the leadership while controller {preferred} is available"
-        return ", but may lead"
+        return "" if self.current.preferred_voters else ", but may lead"

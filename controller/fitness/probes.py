@@ -48,7 +48,9 @@ async def probe_brokers(
     async with trio.open_nursery() as nursery:
         for broker_id, listener in targets[:_MAX_DIALLED]:
             nursery.start_soon(probe, broker_id, listener)
-    return {broker_id: True in seen for broker_id, seen in results.items() if seen != {None}}
+    return {
+        broker_id: True in seen for broker_id, seen in results.items() if True in seen or None not in seen
+    }
 
 
 async def _probe_listener(listener: BrokerEndpoint, cluster_id: str, timeout_ms: int) -> bool | None:

@@ -147,10 +147,23 @@ class AvailabilityPhase:
         )
 
     def _must_yield(self, voter: SimNode) -> bool:
-        """Tells whether it conflicts with a healthy Kafka voter. A handover that has failed is retried too late."""
-        processes = self._configurations.processes
+        """Tells whether it conflicts with a healthy Kafka voter, or with a healthy majority with equal settings.
+
+        That is not required after links were cut, because a failed handover is retried only much later.
+        """
+        processes, settings = self._configurations.processes, self._configurations.settings
         own = processes[voter.id]
         if voter.is_kafka or own.config.leads_when_unfit or self._has_cut_links:
             return False
-        kafkas = [processes[other.id].settings for other in self._healthy() if other.is_kafka]
-        return bool(conflicts(own.settings, *kafkas))
+        if self._world.options.kafka_voters:
+            preferred = [other for other in self._healthy() if other.is_kafka]
+        else:
+            known = [settings[other.id] for other in self._healthy()]
+            preferred = [
+                other
+                for other in self._healthy()
+                if known.count(settings[other.id]) >= self._majority
+                and processes[other.id].config.has_authorizer
+                and not other.replica.disk_low
+            ]
+        return bool(conflicts(own.settings, *(processes[other.id].settings for other in preferred)))

@@ -133,8 +133,8 @@ class RaftCore(CoreState):
             deadlines.append(self.log.flush_began_ms + self.flush_timeout_ms)
         if self.duplicate.is_passive:
             deadlines.append(self.duplicate.until_ms)
-        if self.stands_aside_until_ms is not None:
-            deadlines.append(self.stands_aside_until_ms)
+        if self.handover.stands_aside_until_ms is not None:
+            deadlines.append(self.handover.stands_aside_until_ms)
         if self._may_change_voters():
             deadlines += [membership.deadline(self), joining.deadline(self)]
         if not isinstance(role, Leader):

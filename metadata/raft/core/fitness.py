@@ -6,7 +6,7 @@ a preferred voter, and resigns. Every wait is bounded, so a preference cannot ke
 
 Voters report in the BeginQuorumEpoch response whether they yield themselves. Kafka voters never do.
 
-Writes: `fitness`, `handover`, `role`, `stands_aside_until_ms`.
+Writes: `fitness`, `handover`, `role`.
 """
 
 from typing import Final
@@ -28,7 +28,7 @@ _REASON: Final = "another voter is better suited to be the active controller"
 def on_changed(core: CoreState, event: FitnessChanged, now_ms: int) -> None:
     if event.fitness is not core.fitness:
         core.fitness = event.fitness
-        core.stands_aside_until_ms = now_ms + _head_start_ms(core) if _head_start_ms(core) else None
+        core.handover.stands_aside_until_ms = now_ms + _head_start_ms(core) if _head_start_ms(core) else None
     core.handover.preferred_voters = event.preferred_voters
     if not core.handover.preferred_voters:
         core.handover.began_ms = core.handover.yielded_ms = None
@@ -45,7 +45,7 @@ def on_begin_response(core: CoreState, voter_id: NodeId, response: Response) -> 
 def poll(core: CoreState, now_ms: int) -> None:
     """Decides whether a leader serves or resigns, and delays the candidacy of a voter that yields."""
     role = core.role
-    until_ms = core.stands_aside_until_ms or 0
+    until_ms = core.handover.stands_aside_until_ms or 0
     if isinstance(role, Leader):
         until_ms = now_ms + _head_start_ms(core)
         _poll_leader(core, role, now_ms)
@@ -54,7 +54,7 @@ def poll(core: CoreState, now_ms: int) -> None:
         has_lasted = role.heard_ms >= (core.handover.yielded_ms or 0) + 2 * core.config.fetch_timeout_ms
         if role.leader_id in core.handover.preferred_voters and role.has_fetched and has_lasted:
             core.handover.began_ms = core.handover.yielded_ms = None
-    core.stands_aside_until_ms = until_ms if until_ms > now_ms else None
+    core.handover.stands_aside_until_ms = until_ms if until_ms > now_ms else None
 
 
 def fit_followers(core: CoreState, now_ms: int) -> list[Progress]:

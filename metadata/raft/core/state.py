@@ -116,8 +116,6 @@ class CoreState:
         self.replaying = False
         """The state machine is far behind the log."""
         self.fitness = Fitness.FIT
-        self.stands_aside_until_ms: int | None = None
-        """Until then a voter that yields does not stand for election."""
         self.handover = Handover()
         self._approved_endpoints: tuple[Endpoint, ...] | None = None
         """None: the advertised endpoints need no approval."""
@@ -211,7 +209,7 @@ class CoreState:
     @property
     def may_stand(self) -> bool:
         """Whether it may start an election: not with a bad disk, during shutdown, or as a possible copy."""
-        if self.stands_aside_until_ms is not None:
+        if self.handover.stands_aside_until_ms is not None:
             return False
         is_hindered = self.disk_low or self.flush_overdue or self.shutting_down or self.duplicate.is_passive
         return self.is_electable and not is_hindered and self.election.epoch < MAX_EPOCH
@@ -578,6 +576,8 @@ class Handover:
     """The voters that should lead instead of this one, and its attempt to hand over to them (`fitness`)."""
 
     preferred_voters: frozenset[NodeId] = frozenset()
+    stands_aside_until_ms: int | None = None
+    """Until then, this replica does not stand for election."""
     began_ms: int | None = None
     """When the attempt began. It ends when a preferred voter leads, or none responds."""
     yielded_ms: int | None = None

@@ -124,3 +124,11 @@ def test_only_a_lower_connection_limit_is_a_conflict():
 
     assert preferred({}, {}, limited, kafkas=(3,)) == {}
     assert preferred(limited, {}, {}, kafkas=(3,)) == {1: {2, 3}}
+
+
+def test_a_voter_that_yields_can_take_over_after_a_lockout_unless_it_would_ignore_the_acls():
+    missing = MISTAKES["no authorizer"]
+
+    assert drifts({}, {}, MISTAKES["deletes topics"])[1].drifted_voters == {3}
+    assert drifts(missing, missing, missing | MISTAKES["one listener"])[1].drifted_voters == {3}
+    assert drifts({}, {}, missing)[1].drifted_voters == set()

@@ -113,3 +113,16 @@ def test_it_stops_yielding_when_the_brokers_reach_it():
     voter.hands_over(hears=[7, 8])
 
     assert not voter.is_yielding
+
+
+def test_it_keeps_yielding_while_the_brokers_restart_under_the_next_leader():
+    voter = Voter()
+    voter.hands_over()
+    voter.follow(2).register(7, 8, epoch=6, fenced=True)
+
+    assert voter.follow(2).is_yielding
+
+
+def test_a_restarted_voter_behind_a_firewall_hands_over_but_the_first_leader_of_a_quorum_does_not():
+    assert Voter().follow(2, 1_000).hands_over(probe=None)
+    assert not Voter().hands_over(probe=None)
