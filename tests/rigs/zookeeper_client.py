@@ -1,6 +1,7 @@
 """A ZooKeeper client that sends exactly what a test tells it to. `zookeeper_requests` makes the requests."""
 
-from contextlib import AsyncExitStack
+from collections.abc import Sequence
+from contextlib import AsyncExitStack, suppress
 from typing import Any, Final
 
 import trio
@@ -137,3 +138,25 @@ class Port:
         await stream.send_all(word)
         async with stream:
             return b"".join([part async for part in stream]).decode()
+
+
+async def seconds_until_write(ports: Sequence[int]) -> float:
+    """Returns how long it takes until any of these members commits a new session.
+
+    It tries them all at once, and often. A library would add its own connect timeout for each silent member.
+    """
+
+    async def try_member(port: int) -> None:
+        with trio.move_on_after(5), suppress(OSError, trio.BrokenResourceError):
+            async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
+                if await RawClient(stream).connect():
+                    attempts.cancel_scope.cancel()
+
+    began_s = trio.current_time()
+    with trio.fail_after(PATIENCE_S):
+        async with trio.open_nursery() as attempts:
+            while True:
+                for port in ports:
+                    attempts.start_soon(try_member, port)
+                await trio.sleep(0.25)
+    return trio.current_time() - began_s

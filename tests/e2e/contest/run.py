@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 import attrs
+import trio
 from kazoo.exceptions import ConnectionLoss, NoNodeError, SessionExpiredError
 
 from quorate.admin.clusters.proxy import Rule
@@ -26,7 +27,6 @@ from tests.e2e.contest.history import (
 )
 from tests.e2e.contest.processes import Contenders, contending
 from tests.e2e.contest.stage import MEMBERS, Stage, staged
-from tests.e2e.ensemble_faults.clients import kazoo
 from tests.rigs.firewall import (
     FORGOTTEN,
     OUTAGE,
@@ -35,6 +35,7 @@ from tests.rigs.firewall import (
     SILENT_FAULTS,
     firewall_if_possible,
 )
+from tests.rigs.zookeeper_client import seconds_until_write
 from tests.testing.kazoo_client import client_of
 
 FAULTS: Final = {
@@ -279,10 +280,8 @@ class _Nemesis:
         self._let_pass(0.2)
 
     def _time_recovery(self, kind: str) -> None:
-        """Opens a session, which is a write. The next holder would also wait for an old session's expiry."""
-        since = now()
-        with kazoo(self._stage.direct_hosts):
-            self._say(self._history.recoveries.add(kind, now() - since))
+        ports = [member.port for member in self._stage.members.values()]
+        self._say(self._history.recoveries.add(kind, trio.run(seconds_until_write, ports)))
 
     def _flap(self, holder: str, seconds: float) -> None:
         """Resets the holder's connection again and again, often just after it has reconnected."""

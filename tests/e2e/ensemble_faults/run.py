@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 
 import attrs
+import trio
 
 from quorate.testing import ClusterError, LocalEnsemble, ensemble
 from tests.e2e.ensemble_faults.clients import (
@@ -33,6 +34,7 @@ from tests.rigs.firewall import (
     firewall_if_possible,
 )
 from tests.rigs.waiting import wait_until
+from tests.rigs.zookeeper_client import seconds_until_write
 
 FAULTS = {"kill": 3, "pause": 4, "cut": 4, "stop": 1, "expire": 2} | dict.fromkeys(SILENT_FAULTS, 2)
 """The weight of each kind."""
@@ -229,14 +231,15 @@ class _Nemesis:
             running.start(leader)
 
     def _time_recovery(self, kind: str) -> None:
-        """Waits until a client's write that begins from now on is acknowledged."""
+        """Times the ensemble's next write, and then waits until the run's own clients write again."""
         accesses = self._clients.history.accesses
-        first, since = len(accesses), time.monotonic()
+        first = len(accesses)
+        ports = [int(host.rpartition(":")[2]) for host in self._running.hosts.split(",")]
+        self._say(self.recoveries.add(kind, trio.run(seconds_until_write, ports)))
         wait_until(
             lambda: any(access.is_write and access.outcome == "done" for access in accesses[first:]),
             f"no write succeeded after {kind}",
         )
-        self._say(self.recoveries.add(kind, time.monotonic() - since))
 
     def _begin(self, kind: str, victim: int) -> Callable[[], None]:
         """Returns what ends the fault."""
