@@ -57,11 +57,12 @@ def restore(
     initial: Sequence[InitialVoter],
     cluster_id: str | None,
     rng: random.Random,
-    check: Callable[[MetaProperties, VotersRecord], None] = lambda meta, voters: None,
+    check: Callable[[Restoration], None] = lambda restoration: None,
+    dry_run: bool = False,
 ) -> Restored:
     """Creates the directory of one of the new voters. All of them get the same bytes.
 
-    `check` sees the new quorum before anything is written, and may raise.
+    `check` sees the new quorum before anything is written, and may raise. A dry run writes nothing.
 
     Raises:
         StorageRefused, StorageFailed: see `new_quorum.restore_directory`.
@@ -87,11 +88,13 @@ def restore(
         directory_id=directory_id,
         recovery_id=record.recovery_id,
     )
-    check(meta, voters)
     image = with_recovery(beginning.image, record)
-    restore_directory(
-        Restoration(target=directory, meta=meta, snapshot_id=snapshot_id, voters=voters, image=image)
+    restoration = Restoration(
+        target=directory, meta=meta, snapshot_id=snapshot_id, voters=voters, image=image
     )
+    check(restoration)
+    if not dry_run:
+        restore_directory(restoration)
     return Restored(
         backup=backup,
         directory=directory,

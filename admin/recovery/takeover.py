@@ -3,6 +3,10 @@
 Voters stop when a restored quorum responds at the address of one of them (`controller.succession`). So restoring a
 backup on a voter that has lost its disk would stop the healthy majority. A restore at any other address, such as the
 test of a backup, stops nobody and only gets a warning.
+
+The `--initial-controllers` of one restore may be restored and started one after the other. But a voter that has
+already taken part must not repeat that restore: it would keep its directory id, and vote without the records that it
+has acknowledged.
 """
 
 import contextlib
@@ -12,8 +16,11 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.client.quorum_view import voters_known
+from quorate.admin.client.quorum_view import describe_quorum, voters_known
+from quorate.admin.client.session import open_session
+from quorate.admin.directories.live_image import committed_image
 from quorate.admin.errors import Refused
+from quorate.admin.recovery.new_quorum import Restoration
 from quorate.admin.recovery.old_voters import voters_of
 from quorate.admin.recovery.sources import Source
 from quorate.controller.config import ControllerConfig
@@ -21,18 +28,24 @@ from quorate.controller.founder_check import is_own_address
 from quorate.ensemble.agreement import Answers, responses, servers_of
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions, call_node
+from quorate.library.reporting import Reporter
+from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import is_quorum_of, quorum_name
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
 from quorate.metadata.network.security.tls import TlsConfigError
 from quorate.metadata.raft.log.identity import MetaProperties
-from quorate.metadata.records import Voter, VotersRecord
+from quorate.metadata.records import Voter
 from quorate.metadata.server.bootstrap_check import API_VERSIONS, DESCRIBE_CLUSTER
 from quorate.metadata.server.node_certificates import NodeCertificates
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.metadata.zookeeper.lineage import are_related
 
 _TIMEOUT_MS: Final = 2_000
+_LEADER_TIMEOUT_MS: Final = 10_000
+_REPLACE: Final = (
+    "format it with --no-initial-controllers, start it, and run `quorate quorum replace-controller`"
+)
 _BESIDE_A_QUORUM: Final = (
     "Stop it before you start this controller: otherwise there are two quorums. If it has a majority, replace the "
     "lost voter instead (docs/recovery.md): at a voter's address, this controller STOPS Quorate's other voters"
@@ -49,6 +62,7 @@ class _Server:
     may_vote: bool = True
     voters: Sequence[Address] = ()
     """Empty if it does not report them, as Kafka's followers do not."""
+    epoch: int = -1
 
     def __str__(self) -> str:
         if self.quorum_name is None:
@@ -63,20 +77,56 @@ class TakeoverCheck:
     backup: Source
     node: ControllerConfig
     ignores_live_voters: bool
+    reporter: Reporter
     warnings: list[str] = attrs.Factory(list)
 
-    def run(self, meta: MetaProperties, voters: VotersRecord) -> None:
+    def run(self, restoration: Restoration) -> None:
         """Checks the quorum that is about to be created, and fills `warnings`.
 
         Raises:
-            Refused: one of its voters has the address of a voter of a running quorum.
+            Refused: one of its voters has the address of a voter of a running quorum, or it already runs and
+                this voter may have taken part in it.
         """
-        affected = trio.run(self._affected_servers, meta, _addresses(voters.voters))
-        if affected and not self.ignores_live_voters:
-            raise _refusal(
-                map(str, affected),
-                "format it with --no-initial-controllers, start it, and run `quorate quorum replace-controller`",
+        affected = trio.run(self._affected_servers, restoration.meta, _addresses(restoration.voters.voters))
+        if self.ignores_live_voters:
+            return
+        if affected:
+            raise _refusal(map(str, affected), _REPLACE)
+        if (why := trio.run(self._why_not_first_start, restoration)) is not None:
+            raise Refused(
+                "The quorum of this restore is already running. Nothing was changed.",
+                why=f"{why}.\nA voter that is restored twice forgets writes that it has acknowledged",
+                remedy=f"if this controller has lost its disk, start the other voters, then\n{_REPLACE}.\n"
+                "If it has never run since the restore, add --ignore-live-voters",
             )
+
+    async def _why_not_first_start(self, restoration: Restoration) -> str | None:
+        """Returns why this voter may have taken part in the restored quorum, or None."""
+        meta, options = restoration.meta, self._options()
+        others = _addresses(voter for voter in restoration.voters.voters if voter.voter_id != meta.node_id)
+        name = quorum_name(meta.cluster_id, meta.recovery_id)
+        servers = await _probe([*self.node.bootstrap_servers, *others], options)
+        started = [server for server in servers if server.quorum_name == name]
+        if all(0 <= server.epoch <= restoration.snapshot_id.epoch for server in started):
+            return None  # there has been no election
+        try:
+            async with open_session(
+                [server.address for server in started],
+                reporter=self.reporter,
+                timeout_ms=_LEADER_TIMEOUT_MS,
+                security=options.security,
+            ) as session:
+                image = await committed_image(session)
+                _, quorum = await describe_quorum(session, _LEADER_TIMEOUT_MS)
+        except ExplainedError as error:
+            return f"No leader confirms that controller {meta.node_id} is new to it: {error.what.rstrip('.')}"
+        # A leader knows only the fetches of its own epoch. Each start of a controller changes its registration.
+        before, now = (state.cluster.controllers.get(meta.node_id) for state in (restoration.image, image))
+        is_awaited = any(
+            voter.replica_directory_id == meta.directory_id and voter.last_fetch_timestamp < 0
+            for voter in quorum.current_voters
+        )
+        return None if is_awaited and now == before else f"Controller {meta.node_id} has taken part in it"
 
     async def _affected_servers(self, meta: MetaProperties, new: Sequence[Address]) -> list[_Server]:
         former = _addresses(voters_of([self.backup]).voters.values())
@@ -100,7 +150,7 @@ class TakeoverCheck:
         if server.quorum_name is None:
             return True
         if server.quorum_name == quorum_name(meta.cluster_id, meta.recovery_id):
-            return False  # another of the --initial-controllers, which was restored and started first
+            return False  # see `_why_not_first_start`
         source = self.backup.info
         cluster_ids = [meta.cluster_id] if source is None else [meta.cluster_id, source.meta.cluster_id]
         return any(is_quorum_of(server.quorum_name, cluster_id) for cluster_id in cluster_ids)
@@ -181,4 +231,5 @@ async def _identify(address: Address, options: RequestOptions) -> _Server | None
         may_vote = any(voter.id == identity.replica_id for voter, _ in voters)
     else:
         may_vote = identity.quorum_epoch != 0  # otherwise it is newly formatted, and waits for a quorum
-    return _Server(address, name or None, may_vote, [voter_address for _, voter_address in voters])
+    addresses = [voter_address for _, voter_address in voters]
+    return _Server(address, name or None, may_vote, addresses, identity.quorum_epoch)

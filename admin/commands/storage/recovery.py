@@ -335,7 +335,7 @@ def restore_storage(
         set_aside=sources.logs_set_aside([node.metadata_log_dir]),
         is_one_of_several=len(initial) > 1,
     )
-    takeover = TakeoverCheck(choice.chosen, node, ignore_live_voters)
+    takeover = TakeoverCheck(choice.chosen, node, ignore_live_voters, printer)
     _restore_controller(printer, found, beginning, takeover, initial, cluster_id=cluster_id, order=order)
     printer.warn(beginning.warnings())
 
@@ -359,14 +359,11 @@ def _restore_controller(
 ) -> None:
     node = takeover.node
     report = restore.report(backup, beginning, wall_ms())
-    if order.dry_run:
-        printer.show({"dry_run": True, "backup": backup.document(), **beginning.document()}, *report)
-        return
-    if beginning.disks is not None:
+    if beginning.disks is not None and not order.dry_run:
         beginning.check_is_no_broker(node.node_id)
-    if beginning.disks is not None and not order.yes:
-        confirm(report, f"Restore this into {node.metadata_log_dir}?")
-        report = []
+        if not order.yes:
+            confirm(report, f"Restore this into {node.metadata_log_dir}?")
+            report = []
     done = restore.restore(
         backup,
         beginning,
@@ -377,7 +374,12 @@ def _restore_controller(
         cluster_id=cluster_id,
         rng=random.SystemRandom(),
         check=takeover.run,
+        dry_run=order.dry_run,
     )
+    if order.dry_run:
+        printer.show({"dry_run": True, "backup": backup.document(), **beginning.document()}, *report)
+        printer.warn(takeover.warnings)
+        return
     warn_about_voters(initial, node)
     document = {"dry_run": False, **restore.document(done), **beginning.document()}
     endpoints = {one.voter_id: one.endpoints[0] for one in done.voters.voters}
