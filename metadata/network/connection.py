@@ -62,6 +62,7 @@ _HEALTH_CHECK_S: Final = 1.0
 CLIENT_ID: Final = "quorate"
 _SASL_HANDSHAKE: Final = 17
 """The API key. A client that does not log in need not import the messages of SASL."""
+_SASL_API_KEYS: Final = (_SASL_HANDSHAKE, 36)
 _NUMBER_BYTES: Final = 4
 """Of a correlation id."""
 _RENEW_MS: Final = 10_000
@@ -259,6 +260,7 @@ class Connection:
         """Set once it is closed or retired."""
         self._security = security
         self._renew_after_ms = secured.renew_after_ms
+        self._held: list[tuple[_Request, bytes]] | None = None  # requests that wait for a reauthentication
         takes_logins = any(one.api_key == _SASL_HANDSHAKE for one in peer.api_keys)
         self._hint = (
             ". The listener may require SASL authentication (security.protocol, sasl.mechanism)"
@@ -407,6 +409,9 @@ class Connection:
 
     def _put(self, entry: "_Request", data: bytes) -> None:
         """Writes immediately if no other write is running; the writer task writes the rest."""
+        if self._held is not None and entry.api_key not in _SASL_API_KEYS:
+            self._held = [held for held in self._held if not held[0].given_up] + [(entry, data)]
+            return
         if self._idle and not self._unwritten:
             taken = self._direct.write(data)
             entry.written = taken > 0
@@ -436,19 +441,28 @@ class Connection:
         return responses[0]
 
     async def _renew_login(self) -> None:
-        """Reauthenticates before the session ends; other requests may be in flight meanwhile."""
+        """Reauthenticates before the session ends.
+
+        New requests wait meanwhile, because Kafka closes a connection that has one between the SASL steps.
+        """
 
         async def call(request: Any) -> Any:
-            return await self.call(request, _RENEW_MS)
+            # Responses come in order, so a step also waits for the requests before it.
+            ahead_s = max((entry.timeout_s for entry in self._in_flight.values() if entry.written), default=0)
+            return await self.call(request, _RENEW_MS + int(ahead_s * 1000), longest_ms=LONGEST_TRANSFER_MS)
 
         while self._renew_after_ms:
             await trio.sleep(self._renew_after_ms / 1000)
+            self._held = []
             try:
                 self._renew_after_ms = await self._security.renew(call, self.address)
             except AuthenticationFailed as error:
                 self._lose(FailureKind.AUTHENTICATION_FAILED, str(error))
             except CallFailed as error:
                 self._lose(error.failure.kind, error.failure.text)
+            self._unwritten.extend(self._held or ())
+            self._held = None
+            self._to_write.unpark()
 
     def _too_many(self) -> Failure | None:
         if len(self._in_flight) < MAX_IN_FLIGHT:
@@ -611,6 +625,7 @@ class Connection:
         requests = list(self._in_flight.values())
         self._in_flight.clear()
         self._unwritten.clear()
+        self._held = None
         self._on_late_arrival = None  # it may refer to this connection
         for entry in requests:
             entry.on_response(attrs.evolve(self._loss, written=entry.written))

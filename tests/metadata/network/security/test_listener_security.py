@@ -33,7 +33,7 @@ from quorate.metadata.protocol.brokers import UnregisterBrokerRequest
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse
 from quorate.metadata.protocol.sasl import SaslAuthenticateRequest, SaslHandshakeRequest
 from quorate.metadata.protocol.table import API_VERSIONS
-from tests.metadata.network.listener_rig import unregister
+from tests.metadata.network.listener_rig import respond, unregister
 from tests.metadata.network.security.secured_listener import ALL, HERE, RunningListener, sasl, serving
 from tests.metadata.network.streams import Client, settled
 from tests.rigs.secured import Certificates
@@ -316,6 +316,32 @@ async def test_own_client_reauthenticates_repeatedly(autojump_clock: trio.testin
             await connection.call(unregister(number), 1_000)
 
         assert len(served.service.calls) == 20
+
+
+@pytest.mark.parametrize("takes_s", [2, 25])
+async def test_reauthentication_waits_for_earlier_requests_and_holds_back_later_ones(
+    autojump_clock: trio.testing.MockClock, monkeypatch: pytest.MonkeyPatch, takes_s: int
+) -> None:
+    """Kafka's `SaslServerAuthenticator` accepts only SaslAuthenticate after the handshake."""
+    calls: list[Any] = []
+    responses: list[Any] = []
+    async with (
+        serving(sasl(max_session_ms={"PLAIN": 60_000})) as served,
+        connected(served, login=SaslClientSettings(mechanism="PLAIN", login=ALICE)) as connection,
+    ):
+        monkeypatch.setattr(type(served.service), "handle", lambda _, call: calls.append(call))
+        await trio.sleep(50)
+        connection.send(unregister(1), responses.append, timeout_ms=60_000)
+        await trio.sleep(7.5)  # the handshake has been sent
+        connection.send(unregister(2), responses.append, timeout_ms=60_000)
+        await trio.sleep(takes_s)
+        assert connection.is_open
+        assert len(calls) == 1
+        for index in range(2):
+            respond(calls[index])
+            await trio.sleep(1)
+
+        assert [response.error_message for response in responses] == ["broker 1", "broker 2"]
 
 
 @pytest.mark.parametrize(
