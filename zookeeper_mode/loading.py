@@ -44,6 +44,7 @@ from quorate.metadata.zookeeper.kafka_znodes.topics import (
     encode_state,
     encode_topic,
 )
+from quorate.metadata.zookeeper.tree import version_after
 from quorate.metadata.zookeeper.znodes import Create, Delete, Op, SetData, Tree, Znode
 from quorate.zookeeper_mode.writes import KnownZnodes
 
@@ -236,7 +237,7 @@ class _InitialStates:
         if path in self._tree:  # but cannot be decoded
             version = self._tree[path].stat.version
             self.repairs.append((SetData(path, encode_state(state), version),))
-            return attrs.evolve(record, isr=isr, leader=leader, partition_epoch=version + 1)
+            return attrs.evolve(record, isr=isr, leader=leader, partition_epoch=version_after(version))
         parents = (paths.partitions(name), paths.partition(name, record.partition_id))
         self.repairs.append((*self._missing(parents), Create(path, encode_state(state))))
         return attrs.evolve(record, isr=isr, leader=leader, partition_epoch=0)

@@ -17,7 +17,7 @@ from typing import Final
 import attrs
 
 from quorate.metadata.errors import ErrorCode, check
-from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration, epoch_after
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions, partition_state
 from quorate.metadata.zookeeper.kafka_znodes.topics import encode_state
@@ -214,7 +214,7 @@ def _changed_states(
             if before is None or before.partition_epoch == now.partition_epoch:
                 continue
             check(
-                now.partition_epoch == before.partition_epoch + 1,
+                now.partition_epoch == epoch_after(before.partition_epoch),
                 f"one operation changed partition {index} of {topic.name} more than once",
             )
             yield paths.state(topic.name, index), (before, now)

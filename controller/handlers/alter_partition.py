@@ -14,7 +14,7 @@ from quorate.controller.handlers.partition_change import Target
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.image.layout import NEW_ISR, NEW_LEADER, NEW_RECOVERY, FlatChange
-from quorate.metadata.image.partition import PartitionRegistration
+from quorate.metadata.image.partition import PartitionRegistration, epoch_after
 from quorate.metadata.image.runs import in_runs
 from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.protocol.brokers import (
@@ -122,10 +122,12 @@ def _alter(
     return AlterPartitionResponsePartitionData(
         partition_index=index,
         leader_id=partition.leader,
-        leader_epoch=partition.leader_epoch if new_leader is None else partition.leader_epoch + 1,
+        leader_epoch=partition.leader_epoch if new_leader is None else epoch_after(partition.leader_epoch),
         isr=partition.isr if new_isr is None else new_isr,
         leader_recovery_state=partition.leader_recovery_state if new_recovery is None else new_recovery,
-        partition_epoch=partition.partition_epoch if change is None else partition.partition_epoch + 1,
+        partition_epoch=partition.partition_epoch
+        if change is None
+        else epoch_after(partition.partition_epoch),
     )
 
 

@@ -11,6 +11,14 @@ from quorate.metadata.values import value_class
 LAST_EPOCH: Final = 2**31 - 1
 
 
+def epoch_after(epoch: int) -> int:
+    """Returns the next leader epoch or partition epoch.
+
+    It wraps around like Java's int, because Kafka's nodes compute the epochs themselves from the same records.
+    """
+    return epoch + 1 if epoch < LAST_EPOCH else -LAST_EPOCH - 1
+
+
 @value_class
 class PartitionRegistration:
     """The state of one partition.
@@ -80,12 +88,10 @@ def merge(before: PartitionRegistration, change: PartitionChangeRecord) -> Parti
     the same.
 
     Raises:
-        ReplayError: not one directory per replica, an unknown recovery state, or an epoch that overflows.
+        ReplayError: not one directory per replica, or an unknown recovery state.
     """
-    leader_epoch = before.leader_epoch if change.leader is UNCHANGED else before.leader_epoch + 1
-    partition_epoch = before.partition_epoch + 1
-    if max(leader_epoch, partition_epoch) > LAST_EPOCH:
-        raise ReplayError(f"{change} raises an epoch above {LAST_EPOCH}")
+    leader_epoch = before.leader_epoch if change.leader is UNCHANGED else epoch_after(before.leader_epoch)
+    partition_epoch = epoch_after(before.partition_epoch)
     replicas = before.replicas if change.replicas is UNCHANGED else change.replicas
     directories = directories_for(_named_directories(before, change), len(replicas))
     if len(directories) != len(replicas):

@@ -1,7 +1,8 @@
 """The claim on `/controller` and the fence behind it, for a broker in ZooKeeper mode and for a quorum (shell).
 
 The multi that takes `/controller` also raises `/controller_epoch`. Every later write checks the version of that znode,
-so it fails once another controller has made a claim.
+so it fails once another controller has made a claim. That also holds once the epoch has stopped at its maximum:
+no broker could parse a higher one.
 """
 
 from collections.abc import Sequence
@@ -9,6 +10,7 @@ from collections.abc import Sequence
 import attrs
 
 from quorate.metadata.zookeeper.interface import ZooKeeper
+from quorate.metadata.zookeeper.kafka_znodes.formats import INT32_MAX
 from quorate.metadata.zookeeper.kafka_znodes.nodes import encode_controller_epoch
 from quorate.metadata.zookeeper.kafka_znodes.paths import CONTROLLER_EPOCH
 from quorate.metadata.zookeeper.tree import version_after
@@ -29,7 +31,7 @@ class Fence:
 
     def raise_to(self, epoch: int) -> SetData:
         """The op that ends this epoch."""
-        return SetData(CONTROLLER_EPOCH, encode_controller_epoch(epoch), self.version)
+        return SetData(CONTROLLER_EPOCH, encode_controller_epoch(min(epoch, INT32_MAX)), self.version)
 
     async def take_over(self, zookeeper: ZooKeeper, epoch: int, ops: Sequence[Op]) -> "Fence":
         """Begins a new epoch, together with the ops that take `/controller`.
@@ -38,7 +40,7 @@ class Fence:
             ZooKeeperError: a `MultiFailed` if another claim came first; otherwise the outcome may be unknown.
         """
         await zookeeper.multi([self.raise_to(epoch), *ops])
-        return Fence(epoch, version_after(self.version))
+        return Fence(min(epoch, INT32_MAX), version_after(self.version))
 
     async def holds(self, zookeeper: ZooKeeper) -> bool:
         """Whether no other claim was made up to this call.

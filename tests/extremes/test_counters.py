@@ -43,6 +43,7 @@ from quorate.metadata.zookeeper.embedded import EmbeddedServer
 from quorate.metadata.zookeeper.lineage import is_successor, replaces, successor_id
 from quorate.metadata.zookeeper.transactions import Transaction
 from quorate.metadata.zookeeper.znodes import ErrorCode
+from quorate.zookeeper_mode.claim import claim_controller
 from tests.ensemble.cluster import members
 from tests.paper.rig import CoreRig
 from tests.rigs.zookeeper_requests import create
@@ -165,3 +166,13 @@ def test_the_generation_of_a_recovered_ensemble_stops_at_its_maximum():
 
     assert is_successor(successor)
     assert not replaces(last, successor)
+
+
+async def test_the_controller_epoch_in_zookeeper_stops_at_its_maximum_and_still_fences():
+    zookeeper = EmbeddedServer().connect()
+    await zookeeper.create("/controller_epoch", b"%d" % (INT32_MAX - 1))
+
+    claims = [await claim_controller(zookeeper, 1, 0, lambda _: None) for _ in range(3)]
+
+    assert [fence.epoch for fence in claims] == [INT32_MAX] * 3
+    assert [await fence.holds(zookeeper) for fence in claims] == [False, False, True]

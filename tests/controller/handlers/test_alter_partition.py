@@ -211,3 +211,11 @@ def test_alter_partition_rejects_the_second_entry_for_a_partition(cluster: Clust
 
     assert [a.error_code for a in responses] == [ErrorCode.none, ErrorCode.invalid_request]
     assert cluster.partition("t").isr == (1,)
+
+
+def test_the_response_has_the_partition_epoch_that_wrapped_around(cluster: ClusterState) -> None:
+    topic = cluster.add_topic("old", (1, 2), isr=(1,), leader_epoch=3, partition_epoch=2**31 - 1)
+
+    (response,) = alter(cluster, wanted((1, 2), partition_epoch=2**31 - 1), topic_id=topic.id)
+
+    assert response.partition_epoch == cluster.partition("old").partition_epoch == -(2**31)

@@ -389,3 +389,11 @@ def test_broker_gets_no_new_replicas_when_all_its_directories_are_cordoned(newes
     assert {r for replicas in NewPartitions(newest.context()).place(8, 1) for r in replicas} == {1, 2}
     send(newest, cordoned_log_dirs=(directory(1, 0), directory(1, 1)))
     assert {r for replicas in NewPartitions(newest.context()).place(8, 1) for r in replicas} == {2}
+
+
+def test_a_partition_at_its_last_epochs_does_not_prevent_fencing(cluster: ClusterState) -> None:
+    cluster.add_topic("old", (1, 2), leader_epoch=2**31 - 1, partition_epoch=2**31 - 1)
+
+    assert send(cluster, want_fence=True) == (True, True, False)
+
+    assert (cluster.partition("t").leader, cluster.partition("old").leader) == (2, 2)

@@ -272,21 +272,21 @@ def test_patterns_without_a_row_are_freed(monkeypatch):
 
 @pytest.mark.parametrize("form", [list, in_runs])
 @pytest.mark.parametrize("epoch", ["leader_epoch", "partition_epoch"])
-def test_replay_rejects_a_change_after_the_last_epoch(epoch, form):
+def test_an_epoch_wraps_around_as_in_kafka(epoch, form):
     image = image_of(created(1, 1, **{epoch: LAST_EPOCH}))
+    change = PartitionChangeRecord(version=2, topic_id=UUID(int=1_001), partition_id=0, leader=2)
 
-    with pytest.raises(ReplayError, match="raises an epoch above"):
-        image_of(
-            form([PartitionChangeRecord(version=2, topic_id=UUID(int=1_001), partition_id=0, leader=2)]),
-            image,
-        )
+    for expected in (-(2**31), 1 - 2**31):
+        image = image_of(form([change]), image)
+        assert getattr(image.topics.by_id(change.topic_id).partition(0), epoch) == expected
 
 
-def test_replay_rejects_clearing_an_elr_after_the_last_epoch():
+def test_clearing_an_elr_wraps_the_partition_epoch_around():
     image = image_of(created(1, 1, version=2, last_known_elr=(2,), partition_epoch=LAST_EPOCH))
 
-    with pytest.raises(ReplayError, match="raises an epoch above"):
-        image_of([ClearElrRecord(topic_name="")], image)
+    image = image_of([ClearElrRecord(topic_name="")], image)
+
+    assert image.topics.by_id(UUID(int=1_001)).partition(0).partition_epoch == -(2**31)
 
 
 def test_replay_rejects_a_list_that_no_snapshot_could_store():
