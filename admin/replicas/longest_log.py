@@ -4,7 +4,7 @@ The controller elects the first online replica. So the replicas are sorted by th
 their order back afterwards. If the longest fails at that moment, the second longest wins.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 import attrs
 
@@ -12,6 +12,7 @@ from quorate.admin.client import elections
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.checks import grouped_reasons, partition_names
 from quorate.admin.replicas.log_comparison import LogComparison
+from quorate.admin.replicas.reading import read_replicas
 from quorate.admin.replicas.reorder import predict_failures, reorder, wait_until_visible
 from quorate.admin.text.partition_files import Assignments, Place
 from quorate.metadata.errors import ErrorCode
@@ -37,29 +38,28 @@ class LongestLogElection:
 
     async def preview(self) -> ElectionResult:
         """Returns the expected result of `run`, and changes nothing."""
-        refusals = self._refusals(await predict_failures(self.session, self._new_orders()))
+        refusals = await self._refusals(await predict_failures(self.session, self._orders()))
         leaders = {place: self._order(place)[0] for place in self.comparisons if place not in refusals}
         successes: elections.Outcomes = dict.fromkeys(leaders, (ErrorCode.none, None))
         return ElectionResult(outcomes=refusals | successes, leaders=leaders)
 
     async def run(self) -> ElectionResult:
         """Elects the leaders. An interruption leaves the longest log first, as the election may still be under way."""
-        orders = self._new_orders()
+        orders = self._orders()
+        changed = [place for place, order in orders.items() if order != self.assignments[place]]
         try:
             failures = await reorder(self.session, orders)
-            outcomes = self._refusals(failures)
+            outcomes = await self._refusals(failures)
             electable = [place for place in self.comparisons if place not in outcomes]
             outcomes |= await elections.elect(self.session, elections.UNCLEAN, electable)
             led = [place for place, (code, _) in outcomes.items() if code in elections.SUCCESSES]
             partitions = await wait_until_visible(
                 self.session, led, lambda _, partition: partition.leader_id != NO_LEADER
             )
-            await self._restore_orders([place for place in orders if place not in failures], outcomes)
+            await self._restore_orders([place for place in changed if place not in failures], outcomes)
         except BaseException:
-            if orders:
-                self.session.reporter.warn(
-                    [f"the replicas of {partition_names([*orders])} may stay reordered"]
-                )
+            if changed:
+                self.session.reporter.warn([f"the replicas of {partition_names(changed)} may stay reordered"])
             raise
         leaders = {place: partition.leader_id for place, partition in partitions.items()}
         for place, leader in leaders.items():
@@ -84,9 +84,9 @@ class LongestLogElection:
         ranked = [log.broker for log in self.comparisons[place].ranking]
         return (*ranked, *(broker for broker in self.assignments[place] if broker not in ranked))
 
-    def _new_orders(self) -> dict[Place, tuple[int, ...]]:
-        orders = {place: self._order(place) for place in self.comparisons if not self._objection(place)}
-        return {place: order for place, order in orders.items() if order != self.assignments[place]}
+    def _orders(self) -> dict[Place, tuple[int, ...]]:
+        """Returns the orders to request, including those that seem to be in place: the metadata may be outdated."""
+        return {place: self._order(place) for place in self.comparisons if not self._objection(place)}
 
     def _objection(self, place: Place) -> str | None:
         comparison = self.comparisons[place]
@@ -96,17 +96,30 @@ class LongestLogElection:
             return f"{'; '.join(comparison.doubts)}. --allow-uncertain elects broker {comparison.longest.broker} anyway"
         return None
 
-    def _refusals(self, reorder_failures: Mapping[Place, str]) -> elections.Outcomes:
+    async def _refusals(self, reorder_failures: Mapping[Place, str]) -> elections.Outcomes:
+        blocked = reorder_failures.keys() - await self._won_without_reordering(reorder_failures)
         refusals: elections.Outcomes = {}
         for place in self.comparisons:
             if objection := self._objection(place):
                 refusals[place] = (ErrorCode.eligible_leaders_not_available, objection)
-            elif place in reorder_failures and not self._wins_without_reordering(place):
+            elif place in blocked:
                 message = f"broker {self._order(place)[0]} cannot become the first replica: {reorder_failures[place]}"
                 refusals[place] = (ErrorCode.invalid_replica_assignment, message)
         return refusals
 
-    def _wins_without_reordering(self, place: Place) -> bool:
-        offline = {log.broker for log in self.comparisons[place].logs if not log.is_online}
-        online = [broker for broker in self.assignments[place] if broker not in offline]
-        return online[0] == self._order(place)[0]
+    async def _won_without_reordering(self, places: Collection[Place]) -> set[Place]:
+        """Returns the partitions whose first online replica now has the longest log.
+
+        The replicas are read again, because a reassignment may have put an empty one first since the comparison.
+        """
+        if not places:
+            return set()
+        current = await read_replicas(self.session, (topic for topic, _ in places))
+        won = set()
+        for place in current.partitions.keys() & places:
+            moving = current.ongoing.get(place)
+            replicas = current.partitions[place].replica_nodes if moving is None else moving.replicas
+            offline = {log.broker for log in self.comparisons[place].logs if not log.is_online}
+            if next((broker for broker in replicas if broker not in offline), None) == self._order(place)[0]:
+                won.add(place)
+        return won

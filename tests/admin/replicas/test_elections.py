@@ -94,6 +94,27 @@ async def test_a_rejected_order_elects_nobody_until_the_operator_reassigns(tmp_p
     assert cluster.state.partition("a").removing_replicas == (9,)
 
 
+async def reassign_unnoticed(cluster, replicas):
+    """Reassigns the partition, while the next Metadata response still has the longest log first."""
+    await reassign(cluster, {("a", 0): (3, 4, 2, 1)})
+    await read_partitions(cluster)
+    await reassign(cluster, {("a", 0): replicas})
+
+
+async def test_an_outdated_order_does_not_elect_a_shorter_log(cluster):
+    await reassign_unnoticed(cluster, (2, 3, 4, 1))
+    await elect_longest_logs(cluster, None, allows_uncertain=False, dry_run=False)
+    assert cluster.state.partition("a").leader == 3
+
+
+async def test_a_reassignment_that_has_just_begun_does_not_elect_its_empty_replica(cluster):
+    cluster.state.add_broker(5)
+    await reassign_unnoticed(cluster, (5, 3, 4, 2))
+    with pytest.raises(Refused, match="being reassigned"):
+        await elect_longest_logs(cluster, None, allows_uncertain=False, dry_run=False)
+    assert cluster.state.partition("a").leader == -1
+
+
 async def test_the_second_longest_wins_and_is_reported_if_the_longest_is_fenced_meanwhile(cluster):
     def fence(request):
         if isinstance(request, ElectLeadersRequest):
