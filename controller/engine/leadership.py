@@ -226,7 +226,8 @@ class Leadership(Operations[UncommittedState]):
         if known is not None and error.code is ErrorCode.duplicate_broker_registration:
             self.sessions.note_duplicate(broker_id, same_address=has_address_of(request, known))
         address = first_address(request.listeners)
-        is_news = self.refused.add(broker_id, address, error.message, outcome.now_ms)
+        is_foreign = error.code is ErrorCode.inconsistent_cluster_id
+        is_news = self.refused.add(broker_id, address, error.message, outcome.now_ms, is_foreign=is_foreign)
         if is_news:
             outcome.warnings.append(error.message)
 

@@ -21,6 +21,8 @@ class _Rejection:
     why: str
     logged_ms: int
     last_ms: int
+    is_foreign: bool
+    """The process belongs to another cluster."""
 
 
 class RejectedBrokers:
@@ -29,7 +31,7 @@ class RejectedBrokers:
     def __init__(self) -> None:
         self._rejections: dict[tuple[int, str], _Rejection] = {}
 
-    def add(self, broker_id: int, address: str, why: str, now_ms: int) -> bool:
+    def add(self, broker_id: int, address: str, why: str, now_ms: int, *, is_foreign: bool = False) -> bool:
         """Adds a rejected broker; returns whether to log it now."""
         known = self._rejections.get((broker_id, address))
         if known is not None and known.why == why and now_ms < known.logged_ms + LOG_EVERY_MS:
@@ -37,12 +39,20 @@ class RejectedBrokers:
             return False
         if known is None and len(self._rejections) >= MAX_REJECTIONS:
             del self._rejections[min(self._rejections, key=lambda one: self._rejections[one].last_ms)]
-        self._rejections[broker_id, address] = _Rejection(why, now_ms, now_ms)
+        self._rejections[broker_id, address] = _Rejection(why, now_ms, now_ms, is_foreign)
         return True
 
     def accepted(self, broker_id: int) -> None:
         """Removes the reasons for a broker id that was registered."""
         self._rejections = {key: one for key, one in self._rejections.items() if key[0] != broker_id}
+
+    def contested_ids(self, now_ms: int) -> set[int]:
+        """Returns the ids that a rejected process of this cluster still uses, so that it may also fetch with them."""
+        return {
+            broker_id
+            for (broker_id, _), rejection in self._rejections.items()
+            if not rejection.is_foreign and now_ms < rejection.last_ms + FORGET_AFTER_MS
+        }
 
     def recent(self, now_ms: int) -> dict[int, str]:
         """The reasons by id, for brokers that still retry."""

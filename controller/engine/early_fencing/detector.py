@@ -14,7 +14,6 @@ All four conditions must hold. Otherwise the session timeout decides.
 The records are those of any other fence. The session goes on protecting the broker's id against a second process.
 """
 
-from collections import Counter
 from collections.abc import Mapping
 from functools import partial
 from typing import Final
@@ -160,10 +159,21 @@ class CrashDetector:
             accepting = {port for port in probe.ports if event.states.get(port) is PortState.ACCEPTED}
             if accepting:
                 evidence.accepting_ports |= accepting
+                self._note_shared_ports(evidence)
                 self._suspects.pop(probe.broker_id, None)  # these ports have to refuse too
         elif suspect is not None and suspect.probes.in_flight is probe:
             suspect.probes.on_result(now_ms)
             suspect.has_refused = _all_refuse(probe, event.states)
+
+    def _note_shared_ports(self, probed: BrokerEvidence) -> None:
+        """Marks the ports at which another broker may have accepted the probe, as behind a common NAT address."""
+        for broker_id, other in self._evidence.items():
+            if other is probed or other.host != probed.host:
+                continue
+            if self._image.cluster.is_active(broker_id) or not other.is_disconnected:
+                shared = probed.accepting_ports.intersection(other.ports)
+                probed.shared_ports |= shared
+                other.shared_ports |= shared
 
     def _evidence_of(self, broker: BrokerRegistration) -> BrokerEvidence:
         evidence = self._evidence.get(broker.id)
@@ -184,7 +194,7 @@ class CrashDetector:
             self._wake_at(now_ms)
 
     def _is_suspicious(self, broker_id: int, evidence: BrokerEvidence) -> bool:
-        if not evidence.is_disconnected or not evidence.accepting_ports or evidence.is_fenced_early:
+        if not evidence.is_disconnected or not evidence.has_own_port or evidence.is_fenced_early:
             return False
         return self._image.cluster.is_active(broker_id) and broker_id not in self._falsely_fenced
 
@@ -228,12 +238,10 @@ class CrashDetector:
                 )
 
     def _update_suspects(self, now_ms: int) -> None:
-        suspicious = [id for id, evidence in self._evidence.items() if self._is_suspicious(id, evidence)]
-        ambiguous = self._sharing_an_address() if suspicious else ()
         self._suspects = {
             broker_id: self._suspects.get(broker_id) or _Suspect(now_ms, IsrCheck(broker_id))
-            for broker_id in suspicious
-            if broker_id not in ambiguous
+            for broker_id, evidence in self._evidence.items()
+            if self._is_suspicious(broker_id, evidence)
         }
 
     def _start_probes(self, outcome: Outcome) -> None:
@@ -294,7 +302,7 @@ class CrashDetector:
         A broker does not count while a second process tries to register its id, because either may have fetched.
         """
         cluster = self._image.cluster
-        contested = self._leadership.refused.recent(now_ms)
+        contested = self._leadership.refused.contested_ids(now_ms)
         return {
             broker_id
             for broker_id, evidence in self._evidence.items()
@@ -321,16 +329,12 @@ class CrashDetector:
         """Returns for each registered broker whether it can be fenced early, provided that its ISRs allow it."""
         brokers = self._image.cluster.brokers.values()
         suspension = self._suspension()
-        ambiguous = self._sharing_an_address()
         has_peers = sum(broker.is_active for broker in brokers) > 1
         return {
-            broker.id: suspension or self._availability_of(broker, ambiguous, has_peers=has_peers)
-            for broker in brokers
+            broker.id: suspension or self._availability_of(broker, has_peers=has_peers) for broker in brokers
         }
 
-    def _availability_of(
-        self, broker: BrokerRegistration, ambiguous: set[int], *, has_peers: bool
-    ) -> Availability:
+    def _availability_of(self, broker: BrokerRegistration, *, has_peers: bool) -> Availability:
         evidence = self._evidence.get(broker.id)
         if broker.id in self._falsely_fenced:
             return Availability.FALSE_FENCE
@@ -342,7 +346,7 @@ class CrashDetector:
             return Availability.PENDING
         if not evidence.accepting_ports:
             return Availability.UNREACHABLE
-        return Availability.SHARED_ADDRESS if broker.id in ambiguous else Availability.AVAILABLE
+        return Availability.AVAILABLE if evidence.has_own_port else Availability.SHARED_ADDRESS
 
     def _suspension(self) -> Availability | None:
         """Returns why early fencing is off for the whole cluster, or None."""
@@ -354,18 +358,6 @@ class CrashDetector:
         if recovery.is_raising(image) or recovery.holds_kafka_brokers(image) or image.awaited_brokers:
             return Availability.RECOVERY
         return None
-
-    def _sharing_an_address(self) -> set[int]:
-        """Returns the active brokers whose probes all may reach another broker, as behind a common NAT address."""
-        cluster = self._image.cluster
-        known = self._evidence.copy()  # DescribeConfigs may call this from a worker thread
-        active = {id: evidence for id, evidence in known.items() if cluster.is_active(id)}
-        users = Counter((evidence.host, port) for evidence in active.values() for port in evidence.ports)
-        return {
-            broker_id
-            for broker_id, evidence in active.items()
-            if all(users[evidence.host, port] > 1 for port in evidence.accepting_ports)
-        }
 
 
 def _all_refuse(probe: Probe, states: Mapping[int, PortState]) -> bool:

@@ -52,6 +52,9 @@ class BrokerEvidence:
     """The registered ports that may be probed at `host`."""
     accepting_ports: frozenset[int] = frozenset()
     """The ports that have accepted a probe. A refusal by any other port may come from NAT or a firewall."""
+    shared_ports: frozenset[int] = frozenset()
+    """The ports that another broker has also used at `host`. They stay here when that broker stops: they may then
+    refuse although this one is alive."""
     discovery: ProbeSeries = attrs.Factory(_discovery)
     """The probes that look for `accepting_ports`."""
     heartbeat_connection: Callable[[], bool] | None = None
@@ -64,7 +67,7 @@ class BrokerEvidence:
         if host != self.host:
             self.host = host
             self.ports = _ports_to_probe(broker, host)
-            self.accepting_ports = frozenset()
+            self.accepting_ports = self.shared_ports = frozenset()
             self.discovery = _discovery()
         if connection != self.heartbeat_connection and not self.owns_fetch_connection:
             self.heartbeats_since_first_fetch = 0  # each connection may have had a heartbeat in flight
@@ -100,6 +103,11 @@ class BrokerEvidence:
         if self.heartbeat_connection is None or self.fetch_connection is None:
             return False
         return not self.heartbeat_connection() and not self.fetch_connection()
+
+    @property
+    def has_own_port(self) -> bool:
+        """Whether a probe has reached this broker at a port that no other broker uses."""
+        return not self.accepting_ports <= self.shared_ports
 
     @property
     def needs_discovery(self) -> bool:

@@ -174,6 +174,30 @@ def test_brokers_behind_one_address_and_port_are_not_fenced_early():
     assert cluster.fenced == []
 
 
+@pytest.mark.parametrize(("owner", "hidden"), [(1, 4), (4, 1)])
+def test_a_shared_port_proves_nothing_after_its_owner_is_fenced(owner, hidden):
+    cluster = registered()
+    cluster.run()
+    cluster.start(4, ports=ports_of(1))
+    cluster.run()
+    cluster.ports |= dict.fromkeys(ports_of(1), PortState.REFUSED)
+    cluster.disconnect(owner)
+    cluster.run(10, round_ms=1_000)
+
+    cluster.disconnect(hidden)
+    cluster.run()
+    assert (cluster.fenced, availability(cluster, hidden)) == ([owner], "shared-address")
+
+
+def test_a_broker_may_inherit_the_address_of_a_crashed_one():
+    cluster = running()
+    cluster.kill(1)
+    cluster.run()
+    cluster.start(4, ports=ports_of(1))
+    cluster.run()
+    assert availability(cluster, 4) == "available"
+
+
 def test_probes_go_to_the_source_address_and_end():
     cluster = registered(broker_session_timeout_ms=1_000 * SESSION_MS)
     cluster.start(4, ports=range(100, 101 + MAX_PORTS))
@@ -263,6 +287,16 @@ def test_a_fetch_does_not_count_while_two_processes_use_the_id():
     cluster.fetch(2)
     cluster.run()
     assert cluster.fenced == []
+
+
+def test_a_broker_of_another_cluster_with_a_peers_id_does_not_delay_the_fence():
+    cluster = waiting_for_broker_2()
+    foreign = attrs.evolve(registration(2, life=1), cluster_id="another")
+    assert cluster.node.call(foreign).error_code is ErrorCode.inconsistent_cluster_id
+    cluster.fetch(2)
+    cluster.run()
+    assert cluster.fenced == [1]
+    assert "another cluster" in cluster.node.controller.refused_brokers[2]
 
 
 @pytest.mark.parametrize(("killed", "fenced"), [((1, 4), [1, 4]), ((1, 2), []), ((1, 2, 3, 4), [])])
