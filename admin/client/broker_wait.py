@@ -86,11 +86,17 @@ async def _look_at(session: Session, broker: int) -> Look:
     cluster = await session.write(_ALL_TOPICS)
     addresses = {node.node_id: Address(node.host, node.port) for node in cluster.brokers}
     if broker not in addresses:
-        return Look([f"broker {broker} is fenced or not registered"])
+        unfenced = ", ".join(map(str, sorted(addresses))) or "none"
+        return Look([f"broker {broker} is fenced or not registered (unfenced brokers: {unfenced})"])
     partitions = _partitions(cluster)
     adding = await _adding_replicas(session)
     holders = {broker}.union(*(partition.isr_nodes for partition in partitions.values()))
     obstacles = [*replica_obstacles(partitions, adding)]
+    if obstacles:
+        assigned = {replica for partition in partitions.values() for replica in partition.replica_nodes}
+        obstacles += [
+            f"broker {id} is fenced or not registered" for id in sorted(assigned - addresses.keys())
+        ]
     for part in in_parts(sorted(holders & addresses.keys()), _AT_ONCE):
         requests = {id: (addresses[id], _NO_TOPICS) for id in part}
         for id, response in (await call_nodes(requests, session.request_options)).items():

@@ -134,7 +134,9 @@ async def of_election(session: Session, places: Sequence[Place] | None, *, is_un
             missing.append(ItemError(item=item, code=ErrorCode.unknown_topic_or_partition, message=None))
         elif is_unclean and partition.leader_id < 0:
             leaderless.append(place)
-            targets.append(f"ask for any running replica to lead {item}")
+            targets.append(
+                f"elect the first running replica of {item}, however short its log (see --longest-log)"
+            )
         elif not is_unclean and partition.leader_id != partition.replica_nodes[0]:
             targets.append(f"ask for broker {partition.replica_nodes[0]} to lead {item}")
     if leaderless:

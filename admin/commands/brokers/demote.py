@@ -1,7 +1,7 @@
 """`quorate brokers demote`."""
 
 import pathlib
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -18,6 +18,11 @@ from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.records import NO_LEADER
+
+_NOTHING_RESTORED: Final = (
+    "this state file had nothing to restore. If the broker was first demoted with another state file, "
+    "repeat the undo with that --state-file"
+)
 
 
 @cluster_command
@@ -60,6 +65,8 @@ async def demote_brokers(
         success = "restored" if undo else "demoted"
         document = _document(brokers, "incomplete" if result.left else success, result)
         session.printer.show(document, *_result_text(result, state_file))
+        if undo and not result.changes and not result.left:
+            session.printer.warn([_NOTHING_RESTORED])
     if result.left:
         raise Refused(
             f"The {'undo' if undo else 'demotion'} leaves out {plural(len(result.left), 'partition')}.",
@@ -115,6 +122,8 @@ def _result_text(result: DemotionResult, state_file: pathlib.Path) -> list[str]:
         lines.append(
             f"Demoted brokers: {broker_names(result.demoted)}. Keep {state_file.absolute()} for --undo."
         )
+    elif result.changes:
+        lines.append("No broker is demoted any more.")
     return lines
 
 

@@ -56,6 +56,8 @@ async def wait_for_broker(
         session.printer.show(document, *lines)
         return
     elected, errors = await return_leaderships(session, id, seen)
+    if held and all(partition.replica_nodes[0] != id for partition in seen.partitions.values()):
+        lines.insert(0, "It is not the preferred replica of any partition. If it is demoted, undo that.")
     if errors:
         lines = []
         document |= {

@@ -31,7 +31,10 @@ async def elect_longest_logs(
     for place in sorted(places):
         partition = partitions.get(place)
         if partition is None:
-            outcomes[place] = (ErrorCode.unknown_topic_or_partition, None)
+            outcomes[place] = (
+                ErrorCode.unknown_topic_or_partition,
+                "it does not exist: see `quorate topics describe`",
+            )
         elif partition.leader_id == NO_LEADER:
             leaderless[place] = partition.replica_nodes
         else:

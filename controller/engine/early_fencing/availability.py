@@ -30,7 +30,7 @@ REASONS: Final[Mapping[str, str]] = {
     Availability.MIGRATION: "the migration from ZooKeeper is not finalized",
     Availability.RECOVERY: "the quorum was recovered, and is waiting for brokers to rebuild the ISRs",
     Availability.FALSE_FENCE: "the broker was once fenced early while it was alive; look for a proxy or a firewall",
-    Availability.INACTIVE: "the broker is fenced or shutting down",
+    Availability.INACTIVE: "the broker is already fenced or shutting down; the controller's log says why",
     Availability.NO_PEERS: "no other broker is active",
     Availability.PENDING: "the active controller is waiting for the broker's heartbeats and metadata fetches",
     Availability.UNREACHABLE: "no advertised port has accepted a probe at the source address of its heartbeats",
