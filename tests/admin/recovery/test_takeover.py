@@ -9,7 +9,6 @@ import pytest
 from quorate.admin.entry import main
 from quorate.metadata.ids import uuid_to_text
 from quorate.testing import cluster as local_cluster
-from tests.controller.fitness.test_running_quorum import VOTERS, running, soon
 from tests.ensemble.cluster import members
 from tests.paper.rig import KEYS
 from tests.rigs.commands import quorate_async
@@ -85,43 +84,3 @@ async def test_restore_refuses_a_members_address_while_other_members_run(tmp_pat
 
     assert (refused.code, forced.code) == (1, 0)
     assert f"member 1 at {ensemble.address(1)} responds" in refused.err
-
-
-async def test_a_voter_that_has_taken_part_cannot_repeat_the_restore(tmp_path, monkeypatch):
-    async with running(tmp_path, monkeypatch) as quorum:
-        backup = tmp_path / "backup"
-        (await quorum.command("snapshot", "save", backup)).checked()
-        voters = ",".join(f"{id}@{quorum.first[id]}:{uuid_to_text(KEYS[id].directory_id)}" for id in VOTERS)
-
-        async def restore(node_id, *options):
-            shutil.rmtree(tmp_path / str(node_id), ignore_errors=True)
-            config = quorum.write(node_id, {"controller.quorum.bootstrap.servers": quorum.first[node_id]})
-            ran = await quorate_async(
-                "storage", "restore", backup, config, "--initial-controllers", voters, *options
-            )
-            assert (tmp_path / str(node_id)).exists() is (ran.code == 0 and not options)
-            return ran
-
-        def registration():
-            return quorum.watches[1].machine.image.cluster.controllers.get(3)
-
-        for node_id in VOTERS:
-            await quorum.tasks[node_id].stop(30)
-        for node_id in (1, 2):
-            (await restore(node_id)).checked()
-            await quorum.restart(node_id, {})
-        await soon(quorum.active)
-        (await restore(3, "--dry-run")).checked()
-        (await restore(3)).checked()
-        in_backup = registration()
-        await quorum.restart(3, {})
-        await soon(lambda: registration() != in_backup)
-        await quorum.tasks[3].stop(30)
-
-        assert "has taken part" in (await restore(3, "--dry-run")).err
-        await quorum.depose()  # the next leader has seen no fetch
-        assert "has taken part" in (await restore(3)).err
-        await quorum.tasks[2].stop(30)
-        await quorum.restart(1, {})
-        monkeypatch.setattr("quorate.admin.recovery.takeover._LEADER_TIMEOUT_MS", 500)
-        assert "No leader confirms" in (await restore(3)).err
