@@ -11,7 +11,7 @@ from typing import Any, Final
 import trio
 
 from benchmarks.controllers.quorums import VOTERS, Quorum, Side
-from benchmarks.load import LoadFailed
+from benchmarks.load import LoadFailed, find_writer
 from quorate.admin.clusters.kafka_distribution import java
 from quorate.admin.clusters.kafka_process import MAIN_CLASS, errors_or_end, java_command
 from quorate.admin.clusters.server_process import ServerFiles, ServerProcess, node_settings
@@ -80,6 +80,8 @@ class Cluster:
         """Starts all servers, and creates the topic with every order of the three replicas in turn."""
         await self.quorum.format(VOTERS)
         await self.quorum.start(VOTERS)
+        # A Kafka broker that starts during the first elections may never register.
+        await find_writer([Address(LOOPBACK, self.quorum.ports[id]) for id in VOTERS], within_s=WITHIN_S)
         for broker in self.brokers:
             await broker.start()
         await self._until(self._are_brokers_unfenced, "all brokers are unfenced")
