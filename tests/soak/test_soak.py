@@ -94,4 +94,9 @@ async def test_five_minutes_of_load_leave_nothing_behind(tmp_path: pathlib.Path,
 
     assert result.load.counts["restarts"] >= 2
     assert result.load.counts["reset connections"] >= 1000
-    assert result.problems == []
+    assert result.verdicts
+    for verdict in result.verdicts:
+        if verdict.bound.quantity == MEMORY:  # minutes are too short for the hourly bound
+            assert verdict.growth <= MEMORY_BOUND.noise, verdict
+        else:
+            assert verdict.problem is None, verdict
