@@ -82,7 +82,7 @@ def test_a_node_in_combined_mode_gets_a_vote_once_it_has_fetched() -> None:
     early = Sent(request)
 
     server.handle(early.call)
-    server.handle(Sent(asking()).call)
+    server.handle(Sent(attrs.evolve(asking(), cluster_id=CLUSTER)).call)
     backend.received.clear()
     server.handle(Sent(request).call)
 
@@ -127,7 +127,7 @@ def test_observers_exclude_voters_kafka_brokers_and_silent_replicas() -> None:
     rig.fetch(4)
     rig.fetch(5)
     assert pending.observers() == {KEYS[4], KEYS[5]}
-    server.handle(Sent(asking()).call)
+    server.handle(Sent(attrs.evolve(asking(), cluster_id=CLUSTER)).call)
     assert pending.observers() == {KEYS[4]}
 
     rig.now_ms += rig.core.config.fetch_timeout_ms
