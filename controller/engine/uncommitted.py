@@ -144,6 +144,8 @@ class UncommittedState:
         self._sealed.append(batch)
         if gathered.count >= LARGE_BATCH_RECORDS and self._recent is not None:
             self._recent.add(batch, [part for group in groups for part in group.parts])
+        elif self._recent is not None:
+            self._recent.evict(wall_ms)
 
     def take_sealed(self) -> tuple[RecordBatch, ...]:
         """The sealed batches since the last call."""

@@ -54,6 +54,8 @@ LARGE_BATCH_RECORDS: Final = 64
 """The leader gives a batch to `RecentBatches` if it has at least so many records."""
 _RECENT_BYTES: Final = 3 * 1024 * 1024
 """`RecentBatches` keeps the records of batches that together have at most this size."""
+_RECENT_MS: Final = 10_000
+"""It forgets them after this time, because no Kafka node may ever fetch them. Decoded records are much larger."""
 
 _pack_change_head: Final = Struct(">BBBi16sB").pack
 """It takes the frame's version, the api key, the version, the partition, the topic id and the number of tags."""
@@ -66,6 +68,7 @@ _NOTHING_AFTER_LEADER: Final = ((*NO_RARE_CHANGE, None, None), NO_RARE_CHANGE)
 
 class _Kept(NamedTuple):
     batch_bytes: int
+    append_time_ms: int
     records: Sequence[AnyRecord | Run]
 
 
@@ -82,11 +85,17 @@ class RecentBatches:
         """Invariant: it is the sum of the kept batches' sizes, and at most `_RECENT_BYTES`."""
 
     def add(self, batch: RecordBatch, records: Sequence[AnyRecord | Run]) -> None:
-        """Keeps the records of a batch, and forgets the oldest batches if there is no room."""
-        self._kept[batch.base_offset, batch.epoch] = _Kept(len(batch.data), records)
+        """Keeps the records of a batch."""
+        self._kept[batch.base_offset, batch.epoch] = _Kept(len(batch.data), batch.append_time_ms, records)
         self._bytes += len(batch.data)
-        while self._bytes > _RECENT_BYTES:
+        self.evict(batch.append_time_ms)
+
+    def evict(self, wall_ms: int) -> None:
+        """Forgets the oldest batches while there is no room, or they are too old."""
+        while self._kept:
             oldest = next(iter(self._kept))
+            if self._bytes <= _RECENT_BYTES and abs(wall_ms - self._kept[oldest].append_time_ms) < _RECENT_MS:
+                return
             self._bytes -= self._kept.pop(oldest).batch_bytes
 
     def take(self, batch: RecordBatch) -> Sequence[AnyRecord | Run] | None:

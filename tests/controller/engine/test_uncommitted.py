@@ -222,3 +222,16 @@ def test_recent_batches_are_converted_without_decoding_and_are_bounded(
 
     assert fetch.KafkaBatches(recent=recent).bytes_of(last) == expected
     assert (recent.take(first), recent.take(last)) == (None, None)
+
+
+@pytest.mark.parametrize(("age_ms", "is_kept"), [(9_999, True), (10_000, False)])
+def test_a_recent_batch_that_nobody_fetches_is_forgotten(age_ms: int, is_kept: bool) -> None:
+    recent = RecentBatches()
+    made = UncommittedState(MetadataImage.EMPTY, Epoch(3), BASE, recent=recent)
+    topic = TopicRecord(name="t", topic_id=uuid.UUID(int=1000))
+    made.add(Records([topic, new_partitions(topic, 100, (1, 2, 3))]), atomic=True, wall_ms=0)
+    made.seal(0)
+    made.add([setting(1)], atomic=True, wall_ms=age_ms)
+    made.seal(age_ms)
+
+    assert (recent.take(made.take_sealed()[0]) is not None) is is_kept
