@@ -19,8 +19,8 @@ SNAPSHOT_BYTES: Final = 1 * MIB
 """These three are small, so that minutes give as many snapshots and deleted segments as hours would."""
 FETCH_TIMEOUT_MS: Final = 10_000
 """Long, so that a leader stays on a busy machine. Some leaks last only as long as its leadership."""
-WARM_UP_WRITES: Final = 15_000
-"""Until then nodes grow by design, because they cache the log's newest 10,000 batches."""
+WARM_UP_WRITES: Final = 40_000
+"""Until then nodes grow by design, because their caches fill and the log has not reached its retention limit."""
 BOUNDS: Final = (
     Bound(quantity=MEMORY, unit="MiB", per_hour=4, noise=3),
     Bound(quantity=FILES, unit="files", per_hour=6, noise=6),

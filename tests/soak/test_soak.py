@@ -88,9 +88,9 @@ def test_the_profile_shows_a_step_and_ignores_a_spike() -> None:
 @pytest.mark.e2e
 @pytest.mark.full
 @pytest.mark.parametrize("launch", [controllers, ensemble])
-async def test_five_minutes_of_load_leave_nothing_behind(tmp_path: pathlib.Path, launch) -> None:
+async def test_fifteen_minutes_of_load_leave_nothing_behind(tmp_path: pathlib.Path, launch) -> None:
     async with launch(tmp_path, rate=100) as target:
-        result = await soak(target, minutes=5)
+        result = await soak(target, minutes=15)
 
     assert result.load.counts["restarts"] >= 2
     assert result.load.counts["reset connections"] >= 1000
