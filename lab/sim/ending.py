@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 SERVED_WITHIN_MS: Final = 40_000
 """Allows for several session timeouts and a snapshot fetched in small chunks."""
 LAST_RESPONSES_WITHIN_MS: Final = 40_000
+_MAX_THINK_MS: Final = 500
+"""A slower client may send only reads and invalid writes in the time allowed."""
 
 
 class LivenessPhase:
@@ -33,6 +35,7 @@ class LivenessPhase:
 
     def run(self) -> None:
         world, sessions = self._world, self._sessions
+        sessions.think_ms = min(sessions.think_ms, _MAX_THINK_MS)
         before = len(sessions.acknowledged)
         world.run_while(
             lambda: len(sessions.acknowledged) == before, SERVED_WITHIN_MS, "acknowledged write of a client"

@@ -147,6 +147,7 @@ class Sessions:
     ) -> None:
         self.history = History()
         self.active = True
+        self.think_ms = options.think_ms
         self.topics = options.topics
         self.other_topics: set[str] = set()
         """Topics that a scenario creates. They are not part of the clients' history."""
@@ -182,7 +183,7 @@ class Sessions:
             if self.active:
                 client.ask(targets)
 
-        self._schedule.after(self._rng.randint(1, 2 * self._options.think_ms), ask)
+        self._schedule.after(self._rng.randint(1, 2 * self.think_ms), ask)
 
     def ask(self, client: Client, target: SimNode, operation: Operation) -> None:
         self._trace.act(f"c{client.id}", f"asks {target.name}: {operation}")
