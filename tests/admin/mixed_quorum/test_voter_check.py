@@ -190,6 +190,7 @@ async def test_a_controller_that_denies_kafkas_voters_says_so_and_gets_no_vote(r
     }
     async with replacement(kafka, tmp_path, **settings) as (address, _):
         await page_with(port, "/readyz", "[+]metadata ok")
+        await page_with(port, "/readyz", "[+]kafka ok")  # it has learned that its leader is Kafka's
         before = await run_beside(run, *REPLACE, kafka.address)
         after_a_stranger = await announce_leader(address, uuid.UUID(int=7))
         after_the_leader = await announce_leader(address, FORMER_DIRECTORY)
