@@ -138,7 +138,7 @@ class BrokerSessions:
         session.last_contact_ms = now_ms
         session.extended_ms = 0
         session.connected = connected
-        session.has_crashed = False
+        session.has_crashed = session.has_crashed and not connected()
         for duplicate in session.heartbeats_since_duplicate:
             session.heartbeats_since_duplicate[duplicate] += 1
         # The offset never falls, even if the broker loads an older snapshot.
@@ -150,6 +150,11 @@ class BrokerSessions:
     def note_crash(self, broker_id: int) -> None:
         """Marks a broker that is about to be fenced early. Its session still protects its id (`is_alive`)."""
         self._sessions[broker_id].has_crashed = True
+
+    def has_crashed(self, broker_id: int) -> bool:
+        """Tells whether the broker was fenced early, and no request has arrived on an open connection since."""
+        session = self._sessions.get(broker_id)
+        return session is not None and session.has_crashed
 
     def note_failed_directories(self, broker_id: int, failed: Iterable[UUID]) -> None:
         """Takes the failed directories of a heartbeat that `touch` has accepted."""

@@ -49,6 +49,10 @@ class SessionView(Protocol):
         """Whether this registration had contact within the session timeout."""
         ...
 
+    def has_crashed(self, broker_id: int) -> bool:
+        """Tells whether the broker was fenced early, and has not shown since that it is alive."""
+        ...
+
     def is_disconnected(self, broker_id: int, *, same_address: bool) -> bool:
         """Whether the broker's connection is closed and a registration for its id comes from its restarted process."""
         ...

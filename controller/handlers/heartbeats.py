@@ -89,11 +89,13 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
     now = broker.state
     caught_up = request.current_metadata_offset >= recovery.registration_offset(context, broker)
     partitions_done = context.sessions.are_partitions_done(broker.id)
+    # A heartbeat that was sent before a crash must not undo the early fence.
+    has_crashed = context.sessions.has_crashed(broker.id)
     following = next_state(
         now,
         Heartbeat(
             # Without an online directory it cannot serve clients.
-            want_fence=request.want_fence or _lost_every_directory(broker, request),
+            want_fence=request.want_fence or _lost_every_directory(broker, request) or has_crashed,
             want_shut_down=request.want_shut_down,
             caught_up=caught_up
             and partitions_done

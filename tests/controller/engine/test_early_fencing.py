@@ -411,6 +411,15 @@ def test_a_delayed_heartbeat_on_a_closed_connection_proves_no_false_fence():
     assert (counters.early_fences, counters.false_early_fences) == (1, 0)
 
 
+def test_a_delayed_heartbeat_on_a_closed_connection_does_not_unfence_the_broker():
+    cluster = running()
+    cluster.kill(1)
+    cluster.run()
+    cluster.heartbeat(1)
+    cluster.run()
+    assert cluster.fenced == [1]
+
+
 def test_the_setting_disables_fences_and_probes():
     cluster = running(early_fencing_enabled=False)
     cluster.kill(1)
