@@ -13,8 +13,8 @@ from typing import Final
 import attrs
 import trio
 
+from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.parts import in_parts
-from quorate.admin.client.quorum_view import call_nodes
 from quorate.admin.client.reach import hidden_topic_warnings, partition_names
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
@@ -25,14 +25,13 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import Kind
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
-from quorate.metadata.network.connection import Failure
+from quorate.metadata.network.failures import Failure, FailureKind
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataResponse, MetadataResponsePartition
 from quorate.metadata.protocol.configs import DescribeConfigsRequest, DescribeConfigsResource
 from quorate.metadata.protocol.topics import ListPartitionReassignmentsRequest
 
 DEFAULT_WAIT_S: Final = 3600
 _POLL_S: Final = 1.0
-_AT_ONCE: Final = 100
 _ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
 _NO_TOPICS: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
 
@@ -86,7 +85,9 @@ async def _look_at(session: Session, broker: int) -> Look:
     cluster = await session.write(_ALL_TOPICS)
     addresses = {node.node_id: Address(node.host, node.port) for node in cluster.brokers}
     if broker not in addresses:
-        unfenced = ", ".join(map(str, sorted(addresses))) or "none"
+        # The metadata of a controller also lists that controller.
+        running = addresses.keys() & (await read_brokers(session)).running.keys()
+        unfenced = ", ".join(map(str, sorted(running))) or "none"
         return Look([f"broker {broker} is fenced or not registered (unfenced brokers: {unfenced})"])
     partitions = _partitions(cluster)
     adding = await _adding_replicas(session)
@@ -97,11 +98,9 @@ async def _look_at(session: Session, broker: int) -> Look:
         obstacles += [
             f"broker {id} is fenced or not registered" for id in sorted(assigned - addresses.keys())
         ]
-    for part in in_parts(sorted(holders & addresses.keys()), _AT_ONCE):
-        requests = {id: (addresses[id], _NO_TOPICS) for id in part}
-        for id, response in (await call_nodes(requests, session.request_options)).items():
-            if isinstance(response, Failure):
-                obstacles.append(f"broker {id} does not respond at {addresses[id]}: {response.text}")
+    obstacles += await _unresponsive_brokers(
+        session, {id: addresses[id] for id in holders & addresses.keys()}
+    )
     if obstacles:
         return Look(obstacles)
     own = await session.client.call_at(addresses[broker], _ALL_TOPICS, session.timeout_ms)
@@ -109,6 +108,23 @@ async def _look_at(session: Session, broker: int) -> Look:
         return Look([f"the process at {addresses[broker]} does not serve as broker {broker} yet"])
     partitions = _partitions(own)
     return Look([*replica_obstacles(partitions, adding)], partitions, addresses[broker])
+
+
+async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Address]) -> list[str]:
+    """Returns an obstacle for each broker that does not respond.
+
+    Raises:
+        NoResponse: the login fails at all of them. Waiting cannot help then.
+    """
+    responses = await session.ask_each(dict(sorted(addresses.items())), lambda _: _NO_TOPICS)
+    failures = {id: response for id, response in responses.items() if isinstance(response, Failure)}
+    kinds = [failure.kind for failure in failures.values()]
+    if kinds.count(FailureKind.AUTHENTICATION_FAILED) == len(addresses):
+        reasons = {addresses[id]: failure.text for id, failure in failures.items()}
+        raise NoResponse("The login failed at the brokers", reasons, Kind.REFUSED)
+    return [
+        f"broker {id} does not respond at {addresses[id]}: {failure.text}" for id, failure in failures.items()
+    ]
 
 
 def replica_obstacles(partitions: _Partitions, adding: Mapping[Place, Collection[int]]) -> Iterator[str]:

@@ -60,6 +60,10 @@ async def elect_longest_logs(
         if code not in elections.SUCCESSES
     ]
     remedy = "see docs/leaders.md#partitions-that-stay-offline"
+    if any(log.is_online and log.problem for comparison in comparisons.values() for log in comparison.logs):
+        remedy = (
+            f"check that --bootstrap and --command-config are for a listener of the brokers, and {remedy}"
+        )
     check_items("recovered from the longest log", errors, len(places), remedy)
 
 

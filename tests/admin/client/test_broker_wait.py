@@ -1,10 +1,19 @@
 """What keeps `brokers wait` waiting."""
 
+import attrs
 import pytest
 import trio
 
-from quorate.admin.client.broker_wait import Look, replica_obstacles, wait_until_stable
-from quorate.metadata.protocol.cluster import MetadataResponsePartition
+from quorate.admin.client.broker_wait import Look, look_at, replica_obstacles, wait_until_stable
+from quorate.metadata.network.cluster_client import NoResponse
+from quorate.metadata.network.failures import Failure, FailureKind
+from quorate.metadata.protocol.cluster import (
+    MetadataRequest,
+    MetadataResponseBroker,
+    MetadataResponsePartition,
+)
+from tests.admin.replicas.rig import LaggingCluster
+from tests.controller.cluster_state import ClusterState
 
 
 @pytest.mark.parametrize(
@@ -32,3 +41,51 @@ async def test_a_broker_that_is_about_to_stop_does_not_end_the_wait(autojump_clo
     seen = await wait_until_stable(look, reports.append, wait_s=wait_s, stable_s=5)
 
     assert (trio.current_time(), seen.obstacles, reports) == (ended, obstacles, ["Waiting: down."])
+
+
+@attrs.define
+class WaitedCluster(LaggingCluster):
+    """Its metadata lists controller 3000, and brokers 1 and 2, which may reject the login."""
+
+    rejecting: tuple[int, ...] = ()
+
+    async def write(self, request):
+        response = await super().write(request)
+        if not isinstance(request, MetadataRequest):
+            return response
+        brokers = tuple(MetadataResponseBroker(node_id=id, host="broker", port=id) for id in (1, 2, 3000))
+        return attrs.evolve(response, brokers=brokers)
+
+    async def ask_each(self, nodes, request_for):
+        failure = Failure(kind=FailureKind.AUTHENTICATION_FAILED, written=False, text="wrong password")
+        return await super().ask_each(nodes, request_for) | dict.fromkeys(self.rejecting, failure)
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    state = ClusterState()
+    for broker in (1, 2, 3):
+        state.add_broker(broker, fenced=broker == 3)
+    state.add_topic("a", [1, 2, 3], isr=(1, 2))
+    return WaitedCluster(state, tmp_path)
+
+
+async def test_the_wait_for_an_unknown_broker_lists_the_unfenced_ones(cluster):
+    assert (await look_at(cluster, 9)).obstacles == [
+        "broker 9 is fenced or not registered (unfenced brokers: 1, 2)"
+    ]
+
+
+async def test_the_wait_names_another_broker_that_is_down(cluster):
+    assert (await look_at(cluster, 1)).obstacles == [
+        "broker 3 is not in sync in 1 partition (a-0)",
+        "broker 3 is fenced or not registered",
+    ]
+
+
+async def test_a_failed_login_ends_the_wait_only_if_it_fails_at_all_brokers(cluster):
+    cluster.rejecting = (1,)
+    assert "broker 1 does not respond at broker:1: wrong password" in (await look_at(cluster, 1)).obstacles
+    cluster.rejecting = (1, 2)
+    with pytest.raises(NoResponse, match="wrong password"):
+        await look_at(cluster, 1)

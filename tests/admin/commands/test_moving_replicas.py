@@ -72,6 +72,33 @@ def test_a_broker_is_demoted_and_restored(ask, settled, topic, tmp_path):
     assert not [*tmp_path.iterdir()]
 
 
+def test_wait_and_undo_explain_why_they_change_nothing(run, bootstrap, settled, topic):
+    def output(line):
+        return run(*line.split(), "--bootstrap", bootstrap).checked(0).output
+
+    def wait_for_leaderships(*, has_any):
+        settled(
+            "brokers describe --id 101", lambda described: bool(described["brokers"][0]["leads"]) == has_any
+        )
+
+    output(f"topics create --topic {topic} --replica-assignment 101:102")
+    settled(f"topics describe --topic {topic}", lambda _: True)
+    assert "If it is demoted" not in output("brokers wait --id 101 --stable 0 --elect")
+    output("brokers demote --id 101")
+    wait_for_leaderships(has_any=False)
+    output("brokers demote --id 101 --state-file other.json")
+
+    assert "If it is demoted, undo that." in output("brokers wait --id 101 --stable 0 --elect")
+    empty_undo = output("brokers demote --id 101 --undo --state-file other.json")
+    assert "nothing to restore" in empty_undo
+    assert "No broker is demoted" not in empty_undo
+
+    undo = output("brokers demote --id 101 --undo")
+    assert "No broker is demoted any more." in undo
+    assert "nothing to restore" not in undo
+    wait_for_leaderships(has_any=True)
+
+
 @pytest.mark.parametrize(
     ("line", "code", "what"),
     [

@@ -6,6 +6,7 @@ import pytest
 
 from quorate.admin.client.broker_wait import Look
 from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.reach import of_election
 from quorate.admin.commands.brokers.wait import return_leaderships
 from quorate.admin.commands.partitions.longest_log import elect_longest_logs
 from quorate.admin.errors import Refused
@@ -77,9 +78,22 @@ async def test_uncertain_evidence_needs_the_override(cluster, log, reason):
 
 async def test_nobody_is_elected_without_any_answer(cluster):
     cluster.logs.clear()
-    with pytest.raises(Refused, match="no replica has reported"):
+    with pytest.raises(Refused, match="no replica has reported") as refusal:
         await elect(cluster, allows_uncertain=True)
     assert cluster.state.partition("a").leader == -1
+    assert "--command-config" in str(refusal.value.remedy)
+
+
+async def test_an_unknown_partition_is_explained(cluster):
+    with pytest.raises(Refused, match="it does not exist") as refusal:
+        await elect_longest_logs(cluster, [("a", 7)], allows_uncertain=False, dry_run=False)
+    assert "--command-config" not in str(refusal.value.remedy)
+
+
+async def test_a_plain_unclean_election_points_to_the_longest_log(cluster):
+    assert (await of_election(cluster, [("a", 0)], is_unclean=True)).targets == [
+        "elect the first running replica of partition a-0, however short its log (see --longest-log)"
+    ]
 
 
 async def test_a_rejected_order_elects_nobody_until_the_operator_reassigns(tmp_path, autojump_clock):

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic
 from tests.e2e.conftest import needs
+from tests.e2e.kafka.leaders import LONGEST_LOG, expect
 from tests.e2e.kafka.messages import Stream, everything, produce
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.nodes import Kind
@@ -15,29 +15,11 @@ from tests.rigs.nodes import Kind
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
 _ORDERS = [(101, 102, 103), (102, 103, 101), (103, 101, 102)]
-_LONGEST = "partitions elect-leaders --election-type unclean --longest-log"
 
 
 async def run(cluster: Cluster, line: str, code: int = 0) -> Any:
     options = ("--bootstrap", cluster.bootstrap, "--timeout", "120", "--output", "json")
     return (await cluster.try_quorate(*line.split(), *options)).checked(code).json()
-
-
-async def expect(cluster: Cluster, topic: str, field: str, values: list[Any]) -> None:
-    """Waits until every running broker reports these values for the topic's partitions."""
-    request = MetadataRequest(topics=(MetadataRequestTopic(name=topic),), allow_auto_topic_creation=False)
-
-    async def is_reported() -> bool:
-        for broker in cluster.brokers:
-            if broker.running:
-                response = await cluster.ask(broker, request)
-                partitions = response.topics[0].partitions if hasattr(response, "topics") else ()
-                reported = {partition.partition_index: getattr(partition, field) for partition in partitions}
-                if reported != dict(enumerate(values)):
-                    return False
-        return True
-
-    await cluster.until(is_reported, f"{field} {values} in {topic}")
 
 
 async def write(cluster: Cluster, topic: str, count: int) -> None:
@@ -72,10 +54,10 @@ async def recover_the_longest_log(cluster: Cluster) -> None:
         await cluster.nodes[broker].start()
     await expect(cluster, "long", "offline_replicas", [(101,)])
 
-    (planned,) = (await run(cluster, f"{_LONGEST} --topic long --partition 0 --dry-run"))["partitions"]
+    (planned,) = (await run(cluster, f"{LONGEST_LOG} --topic long --partition 0 --dry-run"))["partitions"]
     assert [log["end_offset"] for log in planned["replicas"]] == [None, 100, 200]
     assert planned["replicas"][1]["epoch"] == 0
-    assert planned in (await run(cluster, f"{_LONGEST} --all-topic-partitions"))["partitions"]
+    assert planned in (await run(cluster, f"{LONGEST_LOG} --all-topic-partitions"))["partitions"]
     await expect(cluster, "long", "leader_id", [103])
     await expect(cluster, "long", "replica_nodes", [(101, 102, 103)])
 
