@@ -33,6 +33,7 @@ from quorate.metadata.network.connection import (
 )
 from quorate.metadata.network.link_pool import LinkPool
 from quorate.metadata.network.supervision import survive
+from quorate.metadata.protocol import raft as wire
 from quorate.metadata.raft.core.effects import Peer, SendRequest
 from quorate.metadata.raft.core.events import (
     Correlation,
@@ -214,14 +215,8 @@ class PeerLinks:
             _pass_over(connection)
             self.fail(request, why)
             return
-        if isinstance(request.request, VersionsRequest):  # known since the connection was opened
-            incarnation_id = connection.peer.incarnation_id
-            response = VersionsResponse(
-                kraft_versions=_kraft_versions(connection),
-                replica=connection.replica,
-                incarnation_id=incarnation_id if incarnation_id.int else None,
-            )
-            self._tell(ResponseReceived(request.correlation, response))
+        if isinstance(request.request, VersionsRequest):
+            self._identify(connection, request)
             return
         on_response = partial(self._on_response, connection, request)
         asked = request.request
@@ -246,6 +241,33 @@ class PeerLinks:
             longest_ms=LONGEST_TRANSFER_MS,
             on_arriving=partial(self._on_arriving, connection, request.correlation),
         )
+
+    def _identify(self, connection: Connection, request: SendRequest) -> None:
+        """Answers a VersionsRequest, once the peer is known to be a controller of this cluster.
+
+        Kafka's ApiVersions response has no cluster id, and its DescribeCluster needs the Alter permission and loaded
+        metadata. A Vote without partitions needs neither, and has no effect. Kafka checks its cluster id first.
+        """
+        if self._kafka is None or connection.peer.quorum_name:
+            self._tell(ResponseReceived(request.correlation, _versions_response(connection)))
+            return
+        on_response = partial(self._on_cluster_checked, connection, request)
+        connection.send(
+            wire.VoteRequest(cluster_id=self._cluster_id), on_response, timeout_ms=self._timeout_ms
+        )
+
+    def _on_cluster_checked(
+        self, connection: Connection, request: SendRequest, response: wire.VoteResponse | Failure
+    ) -> None:
+        if isinstance(response, Failure):
+            self.fail(request, response)
+        elif response.error_code is ErrorCode.invalid_request:
+            self._tell(ResponseReceived(request.correlation, _versions_response(connection)))
+        else:
+            error = RemoteProtocolError(f"the peer responded with {response.error_code.name}")
+            why = self._warn_unusable(request.peer.endpoint, response, error)
+            _pass_over(connection)
+            self.fail(request, Failure(kind=FailureKind.WRONG_REPLICA, written=True, text=why))
 
     def _why_not(self, connection: Connection, peer: Peer) -> Failure | None:
         """Returns why the process at the other end must not get a request for this peer, or None if it may."""
@@ -349,6 +371,15 @@ class PeerLinks:
     def _tell(self, event: Event) -> None:
         if self._submit is not None:
             self._submit(event)
+
+
+def _versions_response(connection: Connection) -> VersionsResponse:
+    incarnation_id = connection.peer.incarnation_id
+    return VersionsResponse(
+        kraft_versions=_kraft_versions(connection),
+        replica=connection.replica,
+        incarnation_id=incarnation_id if incarnation_id.int else None,
+    )
 
 
 def _kraft_versions(connection: Connection) -> tuple[int, int] | None:

@@ -23,7 +23,7 @@ from quorate.metadata.network.connection import (
     FailureKind,
     negotiate,
 )
-from quorate.metadata.protocol.cluster import ApiVersionsResponse, SupportedFeatureKey
+from quorate.metadata.protocol.cluster import ApiVersionsResponse, MetadataRequest, SupportedFeatureKey
 from quorate.metadata.protocol.raft import VoteResponse as WireVoteResponse
 from quorate.metadata.protocol.table import API_VERSIONS, decode_request, encode_response, offered
 from quorate.metadata.raft.core.effects import Peer, SendRequest
@@ -573,3 +573,39 @@ async def test_kafkas_controller_is_not_taken_for_a_voter_at_a_guessed_address(i
         await trio.testing.wait_all_tasks_blocked()
 
         assert links.events == events
+
+
+@pytest.mark.parametrize(
+    ("error", "events"),
+    [
+        (
+            ErrorCode.invalid_request,
+            [ResponseReceived(Correlation(1), VersionsResponse(kraft_versions=(0, 1)))],
+        ),
+        (ErrorCode.inconsistent_cluster_id, failed(1, why=PeerFailure.WRONG_REPLICA)),
+        (ErrorCode.cluster_authorization_failed, failed(1, why=PeerFailure.WRONG_REPLICA)),
+    ],
+)
+async def test_a_versions_request_succeeds_only_if_kafka_accepts_the_cluster_id(error, events) -> None:
+    async with linked(kafka=KafkaDialect(lambda: True)) as links:
+        links.offers = KAFKAS_OFFERS
+        links.send(vote(1, attrs.evolve(PEER, replica=KEYS[2]), VersionsRequest()))
+        await trio.testing.wait_all_tasks_blocked()
+        assert links.events == []
+
+        (remote,) = links.remotes
+        request = await remote._request()
+        await remote._answer(request, WireVoteResponse(error_code=error))
+        await trio.testing.wait_all_tasks_blocked()
+
+        assert (request.body.cluster_id, request.body.topics) == ("ours", ())
+        assert links.events == events
+
+
+async def test_a_versions_request_to_a_kafka_broker_fails() -> None:
+    async with linked(kafka=KafkaDialect(lambda: True)) as links:
+        links.offers = attrs.evolve(KAFKAS_OFFERS, api_keys=offered({API_VERSIONS, MetadataRequest.api_key}))
+        links.send(vote(1, attrs.evolve(PEER, replica=KEYS[2]), VersionsRequest()))
+        await trio.testing.wait_all_tasks_blocked()
+
+        assert links.events == failed(1, why=PeerFailure.UNSUPPORTED)
