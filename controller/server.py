@@ -309,6 +309,14 @@ class ControllerServer:
         if self._node.is_stalled:
             call.reject(ErrorCode.not_controller, "The disk of this controller has stalled; ask another one.")
             return
+        if self._is_unverified_registration(call):
+            call.reject(
+                ErrorCode.invalid_registration,
+                f"Node {call.request.controller_id} is a voter of cluster {self._cluster_id}, but no Kafka controller "
+                "with that id has fetched from this leader. If this persists, check the cluster id and the voters' "
+                "addresses.",
+            )
+            return
         is_heartbeat = isinstance(call.request, brokers.BrokerHeartbeatRequest)
         wait_ms = _HEARTBEAT_TIMEOUT_MS if is_heartbeat else timeout_ms(call.request)
         pending = PendingRequest(
@@ -328,6 +336,18 @@ class ControllerServer:
             elements=call.elements,
         )
         self._machine.submit(pending)
+
+    def _is_unverified_registration(self, call: Call) -> bool:
+        """Tells whether a Kafka controller registers with a voter's id, and may belong to another cluster.
+
+        The request has no cluster id, and would make that voter count as a Kafka controller. A fetch has one. Kafka
+        retries a rejected registration, so a real voter only has to fetch first.
+        """
+        request = call.request
+        if call.own_tags or not isinstance(request, brokers.ControllerRegistrationRequest):
+            return False
+        has_fetched = any(replica.id == request.controller_id for replica in self._kafka.replicas)
+        return request.controller_id in self._node.voters.last.ids and not has_fetched
 
     # ---- reads ---------------------------------------------------------------------------------------
 

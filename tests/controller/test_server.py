@@ -24,6 +24,7 @@ from quorate.metadata.raft.core.roles import Follower
 from quorate.metadata.raft.messages_codec import request_to_wire, response_from_wire, response_to_wire
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
+from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect
 from tests.controller.cluster_state import ClusterState
 from tests.controller.server_rig import CLUSTER, NOW_MS, FakeBackend, Sent, leads, serving
 from tests.metadata.protocol.messages import values
@@ -486,3 +487,23 @@ def test_only_the_active_controller_denies_a_broker_and_raft_keeps_its_codes(
         assert codes[0] == codes[1] != ErrorCode.not_controller
     else:
         assert codes == [ErrorCode.cluster_authorization_failed, ErrorCode.not_controller]
+
+
+@pytest.mark.parametrize(
+    ("node_id", "cluster_id", "is_accepted"), [(3, CLUSTER, True), (3, "other", False), (4, "other", True)]
+)
+def test_a_kafka_controller_registers_as_a_voter_only_after_a_fetch_with_this_cluster_id(
+    backend: FakeBackend, node_id: int, cluster_id: str, is_accepted: bool
+) -> None:
+    server = serving(backend)
+    fetch = messages.FetchRequest(
+        replica=KEYS[node_id], epoch=1, offset=0, last_fetched_epoch=0, max_wait_ms=0, max_bytes=1
+    )
+    server.handle(Sent(KafkaDialect(lambda: True).fetch_to_wire(fetch, cluster_id)).call)
+    registration = Sent(attrs.evolve(REGISTER_CONTROLLER, controller_id=node_id))
+    registration.call.own_tags = False
+
+    server.handle(registration.call)
+
+    assert bool(backend.submitted) is is_accepted
+    assert is_accepted or registration.response.error_code is ErrorCode.invalid_registration
