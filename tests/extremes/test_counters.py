@@ -32,10 +32,12 @@ from quorate.metadata.protocol.brokers import BrokerHeartbeatRequest
 from quorate.metadata.protocol.table import decode_request, encode_request
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import TimePassed
-from quorate.metadata.raft.core.messages import VoteRequest
+from quorate.metadata.raft.core.messages import FetchRequest, VoteRequest
+from quorate.metadata.raft.fetch_codec import FetchCodec
 from quorate.metadata.raft.log import layout
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
+from quorate.metadata.raft.messages_codec import request_from_wire
 from quorate.metadata.records import FenceBrokerRecord
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.steps import finish
@@ -45,7 +47,7 @@ from quorate.metadata.zookeeper.transactions import Transaction
 from quorate.metadata.zookeeper.znodes import ErrorCode
 from quorate.zookeeper_mode.claim import claim_controller
 from tests.ensemble.cluster import members
-from tests.paper.rig import CoreRig
+from tests.paper.rig import KEYS, CoreRig
 from tests.rigs.zookeeper_requests import create
 
 INT32_MAX = 2**31 - 1
@@ -88,6 +90,44 @@ def test_the_last_offset_epoch_and_broker_epoch_can_be_stored(tmp_path):
     assert layout.segment_base(layout.segment_name(INT64_MAX)) == INT64_MAX
     assert layout.unpack_mark(layout.pack_mark(INT64_MAX)) == INT64_MAX
     assert QuorumStateFile(RealFiles(), tmp_path).read().epoch == INT32_MAX
+
+
+def test_a_leader_commits_up_to_the_last_offset():
+    rig = CoreRig(log=OffsetAndEpoch(INT64_MAX - 10, 3))
+    rig.become_leader()
+    rig.propose(INT64_MAX - rig.core.log.end.offset)
+    rig.flushed()
+    rig.fetch(2)
+
+    assert rig.core.high_watermark == INT64_MAX
+
+
+def test_a_fetch_carries_the_last_offset_and_read_round():
+    fetch = FetchRequest(
+        replica=KEYS[2],
+        epoch=INT32_MAX,
+        offset=INT64_MAX,
+        last_fetched_epoch=INT32_MAX,
+        max_wait_ms=0,
+        max_bytes=1,
+        high_watermark=INT64_MAX - 1,
+        read_round=INT64_MAX,
+    )
+    frame = FetchCodec(cluster_id="c", client_id="raft", listener="CONTROLLER").write(fetch, 18, INT32_MAX)
+
+    assert request_from_wire(decode_request(frame[4:]).body) == fetch
+
+
+async def test_an_ensemble_commits_a_write_with_the_last_zxid(tmp_path):
+    async with members(tmp_path) as m:
+        await m.start_all({}, 1)
+        client = await m.client(1)
+        member = m.running[1].member
+        member.leader._issued_zxid = INT64_MAX - 1
+
+        await client.do(create("/last"))
+
+        assert member.state.tree.nodes["/last"].czxid == INT64_MAX
 
 
 def test_the_last_offset_and_broker_epoch_can_be_sent():
