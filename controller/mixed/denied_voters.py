@@ -6,7 +6,7 @@ it must never affect elections or readiness.
 """
 
 from collections.abc import Callable, Collection, Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import MixedFinding, denied_voters
@@ -18,6 +18,14 @@ from quorate.metadata.protocol.raft import BeginQuorumEpochRequest, VoteRequest,
 _RECENT_MS: Final = 60_000
 
 
+class _Denial(NamedTuple):
+    voter_id: int
+    principal: str
+    host: str
+    is_vote: bool
+    time_ms: int
+
+
 class DeniedVoters:
     """Remembers the last denial in the name of a Kafka voter, until that voter is authorized or leaves the quorum."""
 
@@ -26,34 +34,48 @@ class DeniedVoters:
         config: ControllerConfig,
         machine: ControllerMachine,
         kafka_voters: Callable[[], Collection[int]] = tuple,
+        host_of: Callable[[int], str | None] = lambda _: None,
     ) -> None:
         self._config = config
         self._machine = machine
         self._kafka_voters = kafka_voters
         self._authorized: set[int] = set()
-        self._last: tuple[int, str, str] | None = None
-        """The voter id, the principal and the host of that request."""
-        self._last_ms = 0
+        self._host_of = host_of
+        self._last: _Denial | None = None
 
     def on_authorized(self, request: VoteRequest | BeginQuorumEpochRequest) -> None:
         self._authorized.update(set(self._senders(request)) & set(self._machine.node.voters.last.ids))
 
     def on_denied(self, request: object, principal: str, host: str) -> None:
         for voter_id in filter(self._may_be_denied, self._senders(request)):
-            self._last = voter_id, principal, host
-            self._last_ms = self._machine.node.now_ms()
+            denial = _Denial(
+                voter_id, principal, host, isinstance(request, VoteRequest), self._machine.node.now_ms()
+            )
+            if self._is_credible(denial) or not self.is_blocking_votes():
+                self._last = denial
 
     def is_blocking_votes(self) -> bool:
         """Tells whether commands should count this voter as failed. Otherwise, a denial only causes a warning."""
-        if self._authorized or not any(self.findings()):
+        if self._authorized or self._last is None:
             return False
-        return self._machine.node.now_ms() < self._last_ms + _RECENT_MS
+        return self._is_credible(self._last) and any(self.findings())
+
+    def _is_credible(self, denial: _Denial) -> bool:
+        """Tells whether the request was recent, came from that voter's host, and fits the state of the quorum.
+
+        A Vote counts only while there is no leader. A real candidate that has won sends BeginQuorumEpoch next.
+        """
+        node = self._machine.node
+        if denial.host != self._host_of(denial.voter_id) or node.now_ms() >= denial.time_ms + _RECENT_MS:
+            return False
+        leader_id = node.quorum_status().leader_id
+        return leader_id < 0 or (leader_id == denial.voter_id and not denial.is_vote)
 
     def findings(self) -> Iterator[MixedFinding]:
         authorizer = self._config.authorizer
         if self._last is None or authorizer is None:
             return
-        voter_id, principal, host = self._last
+        voter_id, principal, host, _, _ = self._last
         decision = authorizer.decide(
             self._machine.image, principal, host, Operation.CLUSTER_ACTION, Resource.CLUSTER, CLUSTER_NAME
         )

@@ -21,7 +21,7 @@ from quorate.controller.mixed.compared_settings import (
 )
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
+from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey, is_quorum_of
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import CallFailed, ClientSecurity, ConnectFailed, Connection, connect
 from quorate.metadata.network.failures import FailureKind
@@ -41,6 +41,8 @@ class Answer(NamedTuple):
     settings: ComparedSettings | None = None
     is_yielding: bool = False
     is_denied: bool = False
+    host: str | None = None
+    """The IP address at which the controller has responded."""
 
 
 @attrs.define(eq=False)
@@ -70,6 +72,10 @@ class PeerSettings:
 
     def settings(self) -> dict[int, ComparedSettings]:
         return {id: answer.settings for id, answer in self.answers.items() if answer.settings is not None}
+
+    def host_of(self, node_id: int) -> str | None:
+        answer = self.answers.get(NodeId(node_id))
+        return None if answer is None else answer.host
 
     def responding(self) -> dict[NodeId, Answer]:
         """Returns the answers of the controllers that have responded to their last question."""
@@ -187,7 +193,7 @@ async def ask_controller(
         if await _is_connected_to(config, connection, key, cluster_id):
             answer = await _ask_on(config, connection, key.id)
         connection.close()
-    return answer
+    return None if answer is None else answer._replace(host=connection.route.host)
 
 
 async def _is_connected_to(
@@ -195,6 +201,9 @@ async def _is_connected_to(
 ) -> bool:
     """A Kafka controller does not reveal its directory id, so only its cluster id can show a reused address."""
     if connection.replica is not None:
+        quorum_name = connection.peer.quorum_name
+        if cluster_id is not None and quorum_name and not is_quorum_of(quorum_name, cluster_id):
+            return False  # clusters that were formatted by one script have the same directory ids
         return connection.replica.matches(key)
     try:
         response = await connection.call(

@@ -53,8 +53,8 @@ class MixedQuorumWatch:
         self._config = config
         self._machine = machine
         self._is_recovered = is_recovered
-        self.denied = DeniedVoters(config, machine, self._kafka_voters)
         self.peers = PeerSettings(config, machine)
+        self.denied = DeniedVoters(config, machine, self._kafka_voters, self.peers.host_of)
         self.is_yielding = False
         """Whether this voter declines the leadership; `controller.fitness` sets it for the report."""
         self._advisory: list[MixedFinding] = []
