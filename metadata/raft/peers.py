@@ -264,8 +264,11 @@ class PeerLinks:
         elif response.error_code is ErrorCode.invalid_request:
             self._tell(ResponseReceived(request.correlation, _versions_response(connection)))
         else:
-            error = RemoteProtocolError(f"the peer responded with {response.error_code.name}")
-            why = self._warn_unusable(request.peer.endpoint, response, error)
+            why = (
+                f"{connection.address} does not accept this node as a voter of cluster {self._cluster_id} "
+                f"({response.error_code.name.upper()}). Check advertised.listeners and super.users of controller "
+                f"{request.peer.id}"
+            )
             _pass_over(connection)
             self.fail(request, Failure(kind=FailureKind.WRONG_REPLICA, written=True, text=why))
 
