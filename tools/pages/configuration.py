@@ -247,7 +247,8 @@ OF_KAFKAS_KEYS: Final[Mapping[str, str]] = {
     "controller.quorum.fetch.snapshot.max.bytes": "Maximum size of a FetchSnapshot response.",
     "controller.quorum.fetch.timeout.ms": (
         "A follower without a successful Fetch for this long looks for a new leader. A leader that a majority has"
-        " not fetched from for one and a half times as long resigns."
+        " not fetched from for one and a half times as long resigns. After three failed elections in a row, a new"
+        " leader waits up to five times that period for the first fetches."
     ),
     "controller.quorum.request.timeout.ms": "Timeout of a request within the quorum.",
     "controller.quorum.retry.backoff.ms": "Wait before a request within the quorum is repeated.",
