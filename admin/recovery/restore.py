@@ -33,6 +33,11 @@ LOST_SINCE: Final = (
     "Credentials, ACLs, quotas, configs and feature levels return to those of the backup.",
     "Later ones are lost, and those that were REVOKED since are valid again.",
 )
+_RESTORE_ONCE: Final = (
+    "Restore each voter only once. If this one has already run in that quorum, do not start it:",
+    "voters that have not heard of it would take it for new, and could lose acknowledged writes.",
+    'See "A voter that lost its disk" in docs/recovery.md.',
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -172,4 +177,5 @@ def lines(done: Restored) -> list[str]:
         f"Voters {voters}; the log continues after snapshot {done.snapshot_id}.",
         f"Recovery id {uuid_to_text(done.record.recovery_id)}. Quorate's brokers and observers with that",
         "cluster id discard their old log when they find it.",
+        *(_RESTORE_ONCE if len(done.voters.voters) > 1 else ()),
     ]

@@ -6,7 +6,7 @@ test of a backup, stops nobody and only gets a warning.
 
 The `--initial-controllers` of one restore may be restored and started one after the other. But a voter that has
 already taken part must not repeat that restore: it would keep its directory id, and vote without the records that it
-has acknowledged.
+has acknowledged. If the other voters are stopped, `raft.core.participants` detects that when they start.
 """
 
 import contextlib

@@ -49,6 +49,8 @@ class VoteRequest:
     """The candidate's advertised endpoint: LISTENER://host:port."""
     history_id: int = own_tag(10_002, "int64", default=-1)
     """Here and in other messages: tells apart two logs that began from equal directories."""
+    participants: bytes = own_tag(10_003, "bytes", default=b"")
+    """The directory ids of the voters that have stored a committed record, 16 bytes each."""
 
 
 @attrs.frozen(kw_only=True)
@@ -118,6 +120,7 @@ class BeginQuorumEpochRequest:
     new_endpoint: str = own_tag(10_001, "string", default="")
     """The leader's advertised endpoint, if the log has another one. The voter is asked to test it."""
     history_id: int = own_tag(10_002, "int64", default=-1)
+    participants: bytes = own_tag(10_003, "bytes", default=b"")
 
 
 @attrs.frozen(kw_only=True)

@@ -142,6 +142,7 @@ def _vote_to_wire(request: raft.VoteRequest, cluster_id: str) -> wire.VoteReques
         voter_id=request.voter.id,
         topics=(topic,),
         candidate_endpoint=_endpoint_to_wire(request.endpoint),
+        participants=_uuids_to_wire(request.participants),
         history_id=_time_to_wire(request.history_id),
     )
 
@@ -158,6 +159,7 @@ def _vote_from_wire(request: wire.VoteRequest) -> raft.VoteRequest:
         last=OffsetAndEpoch(Offset(partition.last_offset), Epoch(partition.last_offset_epoch)),
         pre_vote=partition.pre_vote,
         endpoint=_endpoint_from_wire(request.candidate_endpoint),
+        participants=_uuids_from_wire(request.participants),
         history_id=_time_from_wire(request.history_id),
     )
 
@@ -177,6 +179,7 @@ def _begin_to_wire(request: raft.BeginQuorumEpochRequest, cluster_id: str) -> wi
         leader_endpoints=_listeners(request.endpoints),
         leader_directory_id=request.leader_directory_id or ZERO_UUID,
         new_endpoint=_endpoint_to_wire(request.new_endpoint),
+        participants=_uuids_to_wire(request.participants),
         history_id=_time_to_wire(request.history_id),
     )
 
@@ -193,6 +196,7 @@ def _begin_from_wire(request: wire.BeginQuorumEpochRequest) -> raft.BeginQuorumE
         endpoints=_endpoints(request.leader_endpoints),
         leader_directory_id=_known(request.leader_directory_id),
         new_endpoint=_endpoint_from_wire(request.new_endpoint),
+        participants=_uuids_from_wire(request.participants),
         history_id=_time_from_wire(request.history_id),
     )
 
@@ -577,6 +581,16 @@ def _key(node_id: int, directory_id: uuid.UUID) -> ReplicaKey:
 
 def _known(directory_id: uuid.UUID) -> uuid.UUID | None:
     return None if directory_id == ZERO_UUID else directory_id
+
+
+def _uuids_to_wire(directory_ids: frozenset[uuid.UUID]) -> bytes:
+    return b"".join(sorted(directory_id.bytes for directory_id in directory_ids))
+
+
+def _uuids_from_wire(data: bytes) -> frozenset[uuid.UUID]:
+    """Ignores an incomplete id, and more ids than any quorum has voters."""
+    count = min(len(data) // 16, 1024)
+    return frozenset(uuid.UUID(bytes=data[start : start + 16]) for start in range(0, 16 * count, 16))
 
 
 def _time_to_wire(time_ms: int | None) -> int:

@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from quorate.lab.sim.node import SimNode
 
 _OWN_FIELDS: Final[dict[type, tuple[str, ...]]] = {
-    messages.VoteRequest: ("endpoint", "history_id"),
-    messages.BeginQuorumEpochRequest: ("new_endpoint", "leader_directory_id", "history_id"),
+    messages.VoteRequest: ("endpoint", "history_id", "participants"),
+    messages.BeginQuorumEpochRequest: ("new_endpoint", "leader_directory_id", "history_id", "participants"),
     messages.BeginQuorumEpochResponse: (
         "new_endpoint_works",
         "replaying",

@@ -16,6 +16,7 @@ a second reading. A module imports only those below it:
 - `replication`   log replication, the leader's side; the high watermark
 - `resignation`   a leader steps down · `takeover` voters that still replay their log do not lead
 - `duplicates`    detection of a second process with the same directory · `history_ids` and of a second restore
+- `participants`  a voter whose directory was created a second time does not vote
 - `addresses`     the addresses of the other voters · `pacing` observers get frequent commits in batches
 - `transfers`     the sizes of responses on slow links · `holds` the snapshots that are kept for their readers
 
@@ -38,6 +39,7 @@ from quorate.metadata.raft.core import (
     joining,
     membership,
     pacing,
+    participants,
     read_index,
     recovery_ids,
     replication,
@@ -237,6 +239,8 @@ class RaftCore(CoreState):
             disk_health.poll_space(self, now_ms)
         if self.handover.preferred_voters or self.fitness is Fitness.UNFIT:
             fitness.poll(self, now_ms)
+        if self.election.has_lost_log:
+            participants.poll_lost_log(self)
         elections.poll(self, now_ms)
         if self._may_change_voters():
             membership.poll(self, now_ms)
@@ -265,8 +269,10 @@ class RaftCore(CoreState):
             case VoteRequest() if self.duplicate.asked is not None:
                 self.duplicate.held.append(event)
             case VoteRequest():
+                participants.on_request(self, request)
                 elections.on_vote_request(self, token, request, now_ms)
             case BeginQuorumEpochRequest():
+                participants.on_request(self, request)
                 elections.on_begin_quorum_epoch(self, token, request, now_ms)
             case EndQuorumEpochRequest():
                 elections.on_end_quorum_epoch(self, token, request, now_ms)
@@ -274,6 +280,7 @@ class RaftCore(CoreState):
                 if not set_back.intercepts(self, event, request, now_ms):
                     read_index.on_fetch(self, request, now_ms)
                     replication.on_fetch(self, token, request, now_ms)
+                    participants.on_fetch(self, request)
             case FetchSnapshotRequest():
                 snapshots.on_fetch_snapshot(self, token, request, now_ms)
             case AddVoterRequest():

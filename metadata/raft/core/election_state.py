@@ -1,5 +1,6 @@
 """The persistent election state: the content of the quorum-state file (pure)."""
 
+import uuid
 from typing import Final
 
 import attrs
@@ -31,6 +32,10 @@ class ElectionState:
     origin: Offset | None = attrs.field(default=None, eq=False)
     """Where the log of a first voter ended when its directory was created (`history_ids`)."""
     history_id: int | None = attrs.field(default=None, eq=False)
+    participants: frozenset[uuid.UUID] = attrs.field(default=frozenset(), eq=False)
+    """The directory ids of the voters that are known to have stored a committed record (`participants`)."""
+    has_lost_log: bool = attrs.field(default=False, eq=False)
+    """Whether this directory replaces a lost one with the same id, and has not caught up yet."""
 
     @property
     def log_began_ms(self) -> int:

@@ -185,6 +185,7 @@ def _vote_request(core: CoreState, peer: Peer, *, pre_vote: bool) -> VoteRequest
         voter=core.voters.key(peer.id),
         last=core.log.end,
         pre_vote=pre_vote,
+        participants=core.election.participants,
         history_id=core.election.history_id,
         endpoint=addresses.new_endpoint(core),
     )
@@ -373,11 +374,10 @@ def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms:
         _to_unattached(core, Why.HIGHER_EPOCH, request.epoch, now_ms)
     _doubt_arriving_response(core, now_ms)
     decide = _grants_pre_vote if request.pre_vote else _grants_vote
-    granted = not core.duplicate.is_passive and decide(core, request, now_ms)
+    granted = core.may_vote and decide(core, request, now_ms)
     kind = "pre-vote" if request.pre_vote else "vote"
-    core.note(
-        f"{'grants' if granted else 'rejects'} {request.candidate.id} its {kind} in epoch {request.epoch}"
-    )
+    verdict = "grants" if granted else "rejects"
+    core.note(f"{verdict} {request.candidate.id} its {kind} in epoch {request.epoch}")
     if not granted:
         _after_rejection(core, request, now_ms)
     return _respond_to_vote(core, token, granted=granted)
@@ -455,10 +455,8 @@ def _grants_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
     if not request.last.at_least(core.log.end):
         return False
     election = ElectionState(core.election.epoch, None, request.candidate)
-    role = Unattached(
-        now_ms + core.election_timeout() * core.election_patience if core.is_electable else None
-    )
-    core.become(Why.VOTE_GIVEN, role, election, now_ms)
+    deadline = now_ms + core.election_timeout() * core.election_patience if core.is_electable else None
+    core.become(Why.VOTE_GIVEN, Unattached(deadline), election, now_ms)
     return True
 
 
@@ -600,6 +598,7 @@ def announce_to(core: CoreState, role: Leader, peer: Peer, now_ms: int) -> Corre
         endpoints=addresses.announced(core, role),
         new_endpoint=addresses.new_endpoint(core),
         leader_directory_id=core.config.replica.directory_id,
+        participants=core.election.participants,
         history_id=core.election.history_id,
     )
     return core.send(peer, request, now_ms)

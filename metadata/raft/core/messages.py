@@ -52,6 +52,8 @@ class VoteRequest:
     """The endpoint that the candidate advertises."""
     history_id: int | None = None
     """Here and in other messages: the sender's, if it has one (`history_ids`)."""
+    participants: frozenset[uuid.UUID] = frozenset()
+    """The directory ids of the voters that have stored a committed record (`participants`)."""
 
 
 @attrs.frozen(kw_only=True)
@@ -73,6 +75,7 @@ class BeginQuorumEpochRequest:
     """The endpoint that the leader advertises, if the log has another one: the voter tests it."""
     leader_directory_id: uuid.UUID | None = None
     history_id: int | None = None
+    participants: frozenset[uuid.UUID] = frozenset()
 
 
 @attrs.frozen(kw_only=True)

@@ -207,11 +207,16 @@ class CoreState:
         return {self.id} if self.is_voter else set()
 
     @property
+    def may_vote(self) -> bool:
+        """Whether it may grant votes: not as a possible copy, or while it lacks records that it has acknowledged."""
+        return not self.duplicate.is_passive and not self.election.has_lost_log
+
+    @property
     def may_stand(self) -> bool:
-        """Whether it may start an election: not with a bad disk, during shutdown, or as a possible copy."""
+        """Whether it may start an election: not with a bad disk, during shutdown, or without a vote."""
         if self.handover.stands_aside_until_ms is not None:
             return False
-        is_hindered = self.disk_low or self.flush_overdue or self.shutting_down or self.duplicate.is_passive
+        is_hindered = self.disk_low or self.flush_overdue or self.shutting_down or not self.may_vote
         return self.is_electable and not is_hindered and self.election.epoch < MAX_EPOCH
 
     @property

@@ -371,7 +371,7 @@ def _forget_history(elections: QuorumStateFile, *, epochs_too: bool) -> None:
         known = elections.read()
         if epochs_too and known.history_id is not None:
             known = attrs.evolve(ElectionState.primordial(), was_voter=known.was_voter)
-        elections.write(attrs.evolve(known, origin=None, history_id=None))
+        elections.write(attrs.evolve(known, origin=None, history_id=None, participants=frozenset()))
 
 
 def _election(files: Files, log: Survey, directory: Path, *, is_controller: bool) -> ElectionState | None:

@@ -5,6 +5,7 @@ could vote twice.
 """
 
 import json
+import uuid
 from pathlib import Path
 from typing import Any, Final
 
@@ -109,7 +110,7 @@ def check_against_log(election: ElectionState, last_epoch: Epoch, path: Path) ->
 def _encode(election: ElectionState) -> bytes:
     voted = election.voted
     directory = voted.directory_id if voted is not None else None
-    fields = {
+    fields: dict[str, Any] = {
         "data_version": DATA_VERSION,
         "leaderEpoch": election.epoch,
         "leaderId": -1 if election.leader_id is None else election.leader_id,
@@ -118,6 +119,10 @@ def _encode(election: ElectionState) -> bytes:
     }
     if election.was_voter:
         fields["wasVoter"] = True
+    if election.participants:
+        fields["participants"] = ",".join(sorted(map(uuid_to_text, election.participants)))
+    if election.has_lost_log:
+        fields["hasLostLog"] = True
     if election.history_id is not None:
         fields["historyId"] = election.history_id
     elif election.origin is not None:
@@ -154,7 +159,16 @@ def _decode(content: bytes) -> ElectionState:
         was_voter=fields.get("wasVoter") is True,
         origin=Offset(_number(fields, "originOffset", 0, bits=63)) if "originOffset" in fields else None,
         history_id=_number(fields, "historyId", 0, bits=63) if "historyId" in fields else None,
+        participants=_participants(fields),
+        has_lost_log=fields.get("hasLostLog") is True,
     )
+
+
+def _participants(fields: dict[str, Any]) -> frozenset[uuid.UUID]:
+    text = fields.get("participants", "")
+    if not isinstance(text, str):
+        raise ValueError("it has no valid participants")  # noqa: TRY004
+    return frozenset(uuid_from_text(directory_id) for directory_id in text.split(",") if directory_id)
 
 
 def _number(fields: dict[str, Any], name: str, lowest: int, bits: int = 31) -> int:

@@ -1,0 +1,72 @@
+"""Keeps a voter from voting when its lost directory was created again with the same directory id.
+
+A repeated format, restore or import with `--initial-controllers` gives a directory that looks like that of an initial
+voter which starts late. Only the other voters can tell the two apart. So the leader lists the *participants*, the
+voters that have stored a committed record. Vote and BeginQuorumEpoch carry that list. Each voter keeps it in its
+election state, because the list is needed after a restart, before any leader has said which records are committed.
+
+Safety rule: a participant without any record neither votes nor stands for election until it has caught up with a
+leader. Otherwise: A commits x with W, and stops. W is restored again and elects B, which lacks x.
+
+Committed records are never truncated, so the rule cannot affect a voter with an intact disk. It does not help if B has
+never heard that W took part: B and W then have exactly the state of a quorum in which W starts late.
+
+Writes: `election`.
+"""
+
+import uuid
+from collections.abc import Collection
+
+import attrs
+
+from quorate.metadata.raft.core.messages import BeginQuorumEpochRequest, FetchRequest, VoteRequest
+from quorate.metadata.raft.core.roles import Leader
+from quorate.metadata.raft.core.state import CoreState
+
+
+def on_fetch(core: CoreState, request: FetchRequest) -> None:
+    """Lists the sender and the leader once both have stored the committed first record of this epoch."""
+    role, known = core.role, core.election.participants
+    if not isinstance(role, Leader) or not role.high_watermark_known or core.election.history_id is None:
+        return
+    directory_ids = {request.replica.directory_id, core.config.replica.directory_id}
+    if directory_ids <= known or not core.voters.contains(request.replica):
+        return
+    progress = role.progress.get(request.replica)
+    if progress is not None and min(progress.end_offset or 0, core.log.flushed_end) > role.epoch_start:
+        _add(core, directory_ids)
+
+
+def on_request(core: CoreState, request: VoteRequest | BeginQuorumEpochRequest) -> None:
+    """Compares the sender's participants with this replica's log, and stores those of its own history."""
+    if request.history_id is None or not core.answers_for(request.voter):
+        return
+    if request.history_id == core.election.history_id:
+        _add(core, request.participants)
+    origin = core.election.origin
+    has_no_record = origin is not None and core.log.end.offset <= origin
+    is_listed = core.config.replica.directory_id in request.participants
+    if has_no_record and is_listed and not core.election.has_lost_log:
+        core.election = core.effects.election = attrs.evolve(core.election, has_lost_log=True)
+
+
+def poll_lost_log(core: CoreState) -> None:
+    """Gives the vote back once all that a leader has committed is on disk. Until then, it warns once per start."""
+    if 0 < core.leader_high_watermark <= min(core.high_watermark or 0, core.log.flushed_end):
+        core.election = core.effects.election = attrs.evolve(core.election, has_lost_log=False)
+        core.note("has caught up with the leader, and votes again")
+        return
+    core.warn_once(
+        "has lost its log: another voter knows that this directory id has acknowledged records, so the directory was "
+        "created a second time. This voter does not vote until it has caught up with a leader. Start all other "
+        'voters. If too many are gone for good, see "A voter that lost its disk" in docs/recovery.md'
+    )
+
+
+def _add(core: CoreState, directory_ids: Collection[uuid.UUID | None]) -> None:
+    """Keeps only current voters, which bounds the list."""
+    known = core.election.participants
+    voters = (key.directory_id for key in core.voters.keys.values() if key.directory_id is not None)
+    updated = frozenset(voter for voter in voters if voter in known or voter in directory_ids)
+    if not updated <= known:
+        core.election = core.effects.election = attrs.evolve(core.election, participants=updated)

@@ -1,0 +1,116 @@
+"""A directory that was created a second time does not vote; an initial voter that starts late does."""
+
+import attrs
+import pytest
+
+from quorate.metadata.ids import Epoch, Offset
+from quorate.metadata.raft.core.election_state import ElectionState
+from quorate.metadata.raft.core.events import RequestReceived, ResponseReceived, TimePassed, Token
+from quorate.metadata.raft.core.messages import (
+    BeginQuorumEpochRequest,
+    FetchRequest,
+    FetchResponse,
+    VoteRequest,
+    VoteResponse,
+)
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
+from quorate.metadata.raft.messages_codec import request_from_wire, request_to_wire
+from quorate.metadata.records import NoOpRecord
+from quorate.metadata.records.batch import RecordBatch
+from tests.paper.rig import KEYS, LOG, CoreRig
+
+
+def restored(node_id):
+    return CoreRig(me=node_id, election=ElectionState(LOG.epoch, origin=LOG.offset))
+
+
+def restarted(rig, directory):
+    file = QuorumStateFile(RealFiles(), directory)
+    file.write(rig.last.election or rig.core.election)
+    return CoreRig(me=rig.core.id, election=file.read(), log=rig.core.log.end)
+
+
+def next_request(rig, kind, receiver):
+    while not rig.sent(kind):
+        rig.until_timeout()
+    request = next(request for sent, request in rig.sent(kind) if sent.peer.id == receiver)
+    return request_from_wire(request_to_wire(request, "c"))
+
+
+def leader_after_fetch_of_3(**position):
+    leader = restored(1)
+    leader.become_leader()
+    leader.flushed()
+    leader.fetch(2)
+    leader.fetch(3, **position)
+    return leader
+
+
+def vote_request_of_2(leader, directory):
+    """Voter 2 hears from the leader, restarts, and asks voter 3 for its vote."""
+    election = ElectionState(leader.epoch, history_id=leader.core.election.history_id)
+    follower = CoreRig(me=2, election=election, log=leader.core.log.end)
+    follower.receive(next_request(leader, BeginQuorumEpochRequest, 2))
+    request = next_request(restarted(follower, directory), VoteRequest, 3)
+    return attrs.evolve(request, pre_vote=False, epoch=Epoch(request.epoch + 1))
+
+
+def grants(voter, request):
+    voter.receive(request)
+    return voter.answered(VoteResponse).granted
+
+
+@pytest.mark.parametrize("pre_vote", [False, True])
+def test_a_voter_that_is_restored_again_neither_votes_nor_stands(tmp_path, pre_vote):
+    request = attrs.evolve(vote_request_of_2(leader_after_fetch_of_3(), tmp_path), pre_vote=pre_vote)
+    voter = restored(3)
+
+    assert not grants(voter, request)
+    assert "has lost its log" in voter.last.warnings[0]
+    assert voter.last.election.has_lost_log
+
+    voter = restarted(voter, tmp_path)
+    assert not grants(voter, attrs.evolve(request, participants=frozenset()))
+    voter.step(TimePassed(), 60_000)
+    assert voter.role == "unattached"
+
+
+def test_a_voter_that_has_never_stored_a_record_votes(tmp_path):
+    leader = leader_after_fetch_of_3(offset=LOG.offset, last_epoch=LOG.epoch)
+
+    assert grants(restored(3), vote_request_of_2(leader, tmp_path))
+
+
+def test_a_participant_with_its_log_votes(tmp_path):
+    request = vote_request_of_2(leader_after_fetch_of_3(), tmp_path)
+    voter = CoreRig(me=3, election=ElectionState(request.last.epoch, origin=LOG.offset), log=request.last)
+
+    assert grants(voter, request)
+
+
+@pytest.mark.parametrize(("cluster_id", "receiver"), [("other", 3), ("c", 4)])
+def test_a_request_for_another_cluster_or_replica_has_no_effect(tmp_path, cluster_id, receiver):
+    request = attrs.evolve(vote_request_of_2(leader_after_fetch_of_3(), tmp_path), voter=KEYS[receiver])
+
+    assert restored(3).step(RequestReceived(Token(1), request, cluster_id)).election is None
+
+
+def test_the_vote_returns_when_all_committed_records_are_flushed():
+    leader, voter = leader_after_fetch_of_3(), restored(3)
+    voter.receive(next_request(leader, BeginQuorumEpochRequest, 3))
+
+    for offset in (LOG.offset, LOG.offset + 1):
+        ((sent, _),) = voter.sent(FetchRequest)
+        batch = RecordBatch.seal(
+            [NoOpRecord(version=0)], base_offset=offset, epoch=leader.epoch, append_time_ms=0
+        )
+        response = FetchResponse(
+            leader=leader.core.leader_and_epoch, batches=(batch,), high_watermark=Offset(LOG.offset + 2)
+        )
+        voter.step(ResponseReceived(sent.correlation, response))
+        assert not voter.core.may_vote
+        voter.flushed()
+
+    assert not voter.last.election.has_lost_log
+    assert grants(voter, voter.vote_request(2, epoch=voter.epoch + 1, last=voter.core.log.end))
