@@ -308,6 +308,7 @@ class FetchResponse:
     history_id: int = own_tag(10_002, "int64", default=-1)
     began_ms: int = own_tag(10_003, "int64", default=-1)
     read_round: int = own_tag(10_004, "int64", default=0)
+    is_participant: bool = own_tag(10_005, "bool", default=False)
 
 
 @attrs.frozen(kw_only=True)

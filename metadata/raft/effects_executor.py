@@ -163,6 +163,7 @@ def _with_data(log: Log, response: Response) -> Response:
                 history_id=response.history_id,
                 began_ms=response.began_ms,
                 read_round=response.read_round,
+                is_participant=response.is_participant,
             )
         case FetchSnapshotResponse(read=read) if read is not None:
             try:

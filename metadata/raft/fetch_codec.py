@@ -84,7 +84,7 @@ class ResponseWriter:
     def write(self, response: FetchResponse, version: int, number: int) -> bytes | None:
         """The frame with its length prefix; None: only the general codec can encode it."""
         if (
-            response.began_ms is not None or response.read_round
+            response.began_ms is not None or response.read_round or response.is_participant
         ):  # these are rare, and must not replace the template
             return None
         template = self._template

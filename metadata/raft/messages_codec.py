@@ -433,6 +433,7 @@ def fetched_to_wire(response: raft.FetchResponse, topic_id: uuid.UUID, records: 
         history_id=_time_to_wire(response.history_id),
         began_ms=_time_to_wire(response.began_ms),
         read_round=response.read_round,
+        is_participant=response.is_participant,
     )
 
 
@@ -525,6 +526,7 @@ def fetched_from_wire(
         history_id=_time_from_wire(response.history_id),
         began_ms=_time_from_wire(response.began_ms),
         read_round=response.read_round,
+        is_participant=response.is_participant,
     )
 
 

@@ -42,7 +42,7 @@ _OWN_FIELDS: Final[dict[type, tuple[str, ...]]] = {
     ),
     messages.EndQuorumEpochRequest: ("history_id",),
     messages.FetchRequest: ("history_id", "accepted_by", "last_append_ms", "objects", "read_round"),
-    messages.FetchResponse: ("recovery_id", "history_id", "began_ms", "read_round"),
+    messages.FetchResponse: ("recovery_id", "history_id", "began_ms", "read_round", "is_participant"),
     messages.UpdateVoterRequest: ("history_id",),
     messages.VersionsResponse: ("replica", "incarnation_id", "leader"),
 }

@@ -25,6 +25,7 @@ from quorate.metadata.raft.core import (
     history_ids,
     joining,
     pacing,
+    participants,
     recovery_ids,
     replication,
     set_back,
@@ -171,6 +172,7 @@ def on_fetch_response(
         return
     core.on_leader_response(role, now_ms)
     role.read_round = response.read_round
+    participants.on_fetched(core, response)
     history_ids.on_fetched(core, response)
     core.leader_high_watermark = response.high_watermark or core.leader_high_watermark
     if peer.replica is None:

@@ -165,6 +165,8 @@ class FetchResponse:
     """In response to `last_append_ms`: when the sender became the leader, as the name of this leadership."""
     read_round: int = 0
     """The number of a round that the voter shall confirm with its next Fetch, or 0 (`read_index`)."""
+    is_participant: bool = False
+    """Whether the receiver has stored a committed record before. Only a new directory is told (`participants`)."""
 
 
 @attrs.frozen(kw_only=True)

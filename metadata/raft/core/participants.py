@@ -19,7 +19,12 @@ from collections.abc import Collection
 
 import attrs
 
-from quorate.metadata.raft.core.messages import BeginQuorumEpochRequest, FetchRequest, VoteRequest
+from quorate.metadata.raft.core.messages import (
+    BeginQuorumEpochRequest,
+    FetchRequest,
+    FetchResponse,
+    VoteRequest,
+)
 from quorate.metadata.raft.core.roles import Leader
 from quorate.metadata.raft.core.state import CoreState
 
@@ -43,10 +48,25 @@ def on_request(core: CoreState, request: VoteRequest | BeginQuorumEpochRequest) 
         return
     if request.history_id == core.election.history_id:
         _add(core, request.participants)
+    if core.config.replica.directory_id in request.participants:
+        _on_listed(core)
+
+
+def is_known_without_history(core: CoreState, request: FetchRequest) -> bool:
+    """Tells whether a participant fetches like a new directory, which has no history id yet."""
+    return request.history_id is None and request.replica.directory_id in core.election.participants
+
+
+def on_fetched(core: CoreState, response: FetchResponse) -> None:
+    """Covers a voter that finds the leader by itself, and so gets records before any list."""
+    if response.is_participant:
+        _on_listed(core)
+
+
+def _on_listed(core: CoreState) -> None:
     origin = core.election.origin
     has_no_record = origin is not None and core.log.end.offset <= origin
-    is_listed = core.config.replica.directory_id in request.participants
-    if has_no_record and is_listed and not core.election.has_lost_log:
+    if has_no_record and not core.election.has_lost_log:
         core.election = core.effects.election = attrs.evolve(core.election, has_lost_log=True)
 
 

@@ -20,7 +20,7 @@ import attrs
 
 from quorate.metadata.errors import ErrorCode, InvariantViolated, check
 from quorate.metadata.ids import NodeId, Offset, OffsetAndEpoch, ReplicaKey
-from quorate.metadata.raft.core import addresses, history_ids, pacing, resignation
+from quorate.metadata.raft.core import addresses, history_ids, pacing, participants, resignation
 from quorate.metadata.raft.core.effects import Flush
 from quorate.metadata.raft.core.events import LogFlushed, Token
 from quorate.metadata.raft.core.messages import (
@@ -430,6 +430,7 @@ def _empty_response(core: CoreState, role: Leader, request: FetchRequest) -> Fet
         recovery_id=core.config.recovery_id,
         history_id=core.election.history_id,
         began_ms=None if request.last_append_ms is None else role.began_ms,
+        is_participant=participants.is_known_without_history(core, request),
     )
 
 
@@ -452,6 +453,7 @@ def _response(
         recovery_id=core.config.recovery_id,
         history_id=core.election.history_id,
         began_ms=None if request.last_append_ms is None else role.began_ms,
+        is_participant=participants.is_known_without_history(core, request),
     )
 
 

@@ -184,7 +184,7 @@ def fetched_to_kafka(
         # The offset is inside a batch: the broker's log is not a copy of this one, whatever its epochs are.
         found, error = (), ErrorCode.offset_out_of_range
     leader = response.leader.for_kafka(asked.replica.id)
-    response = attrs.evolve(response, leader=leader, error=error, history_id=None)
+    response = attrs.evolve(response, leader=leader, error=error, history_id=None, is_participant=False)
     return fetched_to_wire(response, METADATA_TOPIC_ID, b"".join(map(batches.bytes_of, found)))
 
 

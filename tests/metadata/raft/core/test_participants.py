@@ -15,7 +15,12 @@ from quorate.metadata.raft.core.messages import (
 )
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
-from quorate.metadata.raft.messages_codec import request_from_wire, request_to_wire
+from quorate.metadata.raft.messages_codec import (
+    request_from_wire,
+    request_to_wire,
+    response_from_wire,
+    response_to_wire,
+)
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.batch import RecordBatch
 from tests.paper.rig import KEYS, LOG, CoreRig
@@ -94,6 +99,19 @@ def test_a_request_for_another_cluster_or_replica_has_no_effect(tmp_path, cluste
     request = attrs.evolve(vote_request_of_2(leader_after_fetch_of_3(), tmp_path), voter=KEYS[receiver])
 
     assert restored(3).step(RequestReceived(Token(1), request, cluster_id)).election is None
+
+
+def test_a_voter_that_fetches_before_it_gets_the_list_does_not_vote():
+    leader, voter = leader_after_fetch_of_3(), restored(3)
+    voter.receive(attrs.evolve(next_request(leader, BeginQuorumEpochRequest, 3), participants=frozenset()))
+    ((sent, request),) = voter.sent(FetchRequest)
+    assert voter.core.may_vote
+
+    leader.receive(request)
+    response = response_to_wire(attrs.evolve(leader.answered(FetchResponse), read=None))
+    voter.step(ResponseReceived(sent.correlation, response_from_wire(response, "CONTROLLER")))
+
+    assert not voter.core.may_vote
 
 
 def test_the_vote_returns_when_all_committed_records_are_flushed():
