@@ -6,42 +6,51 @@ again still stops a release that does not know it, until a later snapshot covers
 
 import pathlib
 from collections.abc import Iterator, Mapping
-from typing import Final
+from itertools import chain
+from typing import Final, TypeAlias
 
 import attrs
 
-from quorate.admin.directories.offline_log import LogFiles
+from quorate.admin.directories.offline_log import LogFiles, read_consistently
 from quorate.metadata.ids import LOG_START, Offset
 from quorate.metadata.records import FeatureLevelRecord
+from quorate.metadata.records.declare import DataRecord
 from quorate.metadata.records.features import METADATA_VERSION, SHARE_VERSION, metadata_changed_between
+
+ReleaseNumber: TypeAlias = tuple[int, int, int]
+
+RECORDS_SINCE: Final[Mapping[tuple[int, int], ReleaseNumber]] = {
+    (20_004, 0): (0, 4, 0),  # RecoveryStateRecord
+    (20_004, 1): (0, 5, 0),
+    (20_005, 0): (0, 6, 0),  # FormerIsrRecord
+}
+"""The first release that replays a Quorate record, by type and version. Kafka records follow metadata.version."""
 
 
 @attrs.frozen
 class Release:
-    """`highest`: its highest level of each feature that this release supports further.
-
-    Records and their versions follow from metadata.version, so the levels say all.
-    """
+    """An earlier release. `highest` has its highest level of each feature that the current release supports further."""
 
     title: str
+    number: ReleaseNumber
     highest: Mapping[str, int] = attrs.Factory(dict)
     needs_conversion: bool = True
-    """False if it reads all that this release stores."""
+    """False if it reads the current formats of snapshots and batches."""
 
 
-FIRST_RELEASE: Final = Release("the first 0.1.0", {METADATA_VERSION: 30, SHARE_VERSION: 1})
+FIRST_RELEASE: Final = Release("the first 0.1.0", (0, 1, 0), {METADATA_VERSION: 30, SHARE_VERSION: 1})
 RELEASES: Final[Mapping[str, Release]] = {
     "0.1.0": FIRST_RELEASE,  # Two releases have this number, and the check must hold for both.
     "0491d6f": FIRST_RELEASE,
-    "2c718cc": Release("the second 0.1.0"),
-    "0.2.0": Release("0.2.0"),
-    "7ec3180": Release("0.2.0"),
-    "0.3.0": Release("0.3.0"),
-    "2ff1c58": Release("0.3.0"),
-    "0.4.0": Release("0.4.0", needs_conversion=False),
-    "4263cba": Release("0.4.0", needs_conversion=False),
-    "0.5.0": Release("0.5.0", needs_conversion=False),
-    "57de777": Release("0.5.0", needs_conversion=False),
+    "2c718cc": Release("the second 0.1.0", (0, 1, 0)),
+    "0.2.0": Release("0.2.0", (0, 2, 0)),
+    "7ec3180": Release("0.2.0", (0, 2, 0)),
+    "0.3.0": Release("0.3.0", (0, 3, 0)),
+    "2ff1c58": Release("0.3.0", (0, 3, 0)),
+    "0.4.0": Release("0.4.0", (0, 4, 0), needs_conversion=False),
+    "4263cba": Release("0.4.0", (0, 4, 0), needs_conversion=False),
+    "0.5.0": Release("0.5.0", (0, 5, 0), needs_conversion=False),
+    "57de777": Release("0.5.0", (0, 5, 0), needs_conversion=False),
 }
 
 
@@ -110,15 +119,22 @@ def _levels(directory: pathlib.Path) -> Iterator[tuple[int, str, int]]:
                 yield offset, record.name, record.feature_level
 
 
-def release_needed_by_recovery(directory: pathlib.Path) -> str | None:
-    """Returns the first release that can replay the directory's RecoveryStateRecord, or None if it has none.
+def release_needed_by_recovery(directory: pathlib.Path, release: Release) -> str | None:
+    """Returns the first release that can replay the directory's recovery records, or None if `release` can."""
+    needed = read_consistently(
+        directory, lambda: max(_releases_of_records(directory), default=release.number)
+    )
+    return ".".join(map(str, needed)) if needed > release.number else None
 
-    That record begins in a snapshot, and stays in all later ones.
-    """
+
+def _releases_of_records(directory: pathlib.Path) -> Iterator[ReleaseNumber]:
+    """Yields the entry of `RECORDS_SINCE` for each such record that a starting node replays."""
     files = LogFiles.at(directory)
-    if not files.snapshots or not files.snapshots[-1].offset:
-        return None
-    state = files.image(Offset(files.snapshots[-1].offset - 1)).recovery_state
-    if state is None:
-        return None
-    return "0.4.0" if state.version == 0 else "0.5.0"
+    start = files.snapshots[-1] if files.snapshots else LOG_START
+    snapshot = files.snapshot_batches(start) if start.offset else ()
+    for batch in chain(snapshot, files.batches(start.offset)):
+        if batch.is_control or batch.wraps_kafka_batch:
+            continue
+        for record in batch.records():
+            if isinstance(record, DataRecord) and (record.api_key, record.version) in RECORDS_SINCE:
+                yield RECORDS_SINCE[record.api_key, record.version]

@@ -8,7 +8,13 @@ from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
-from quorate.metadata.records import FeatureLevelRecord, LeaderChangeRecord, NoOpRecord, TopicRecord
+from quorate.metadata.records import (
+    FeatureLevelRecord,
+    LeaderChangeRecord,
+    NoOpRecord,
+    RecoveryStateRecord,
+    TopicRecord,
+)
 from quorate.metadata.records.batch import RecordBatch
 
 CLUSTER = "MkU3OEVBNTcwNTJENDM2Qg"
@@ -17,6 +23,21 @@ WALL_MS = 1_700_000_000_000
 
 def topic(name):
     return TopicRecord(name=name, topic_id=uuid.uuid5(uuid.NAMESPACE_DNS, name))
+
+
+def recovery_state(version):
+    """The record of a finished recovery."""
+    return RecoveryStateRecord(
+        version=version,
+        first_offset=1,
+        former_voters=1,
+        known_at_ms=WALL_MS,
+        highest_epoch=0,
+        highest_producer_id=0,
+        highest_broker_epoch=0,
+        first_epoch=10_000,
+        is_raised=True,
+    )
 
 
 BATCHES = (

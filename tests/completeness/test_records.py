@@ -3,7 +3,7 @@
 import importlib
 import pkgutil
 
-from quorate.admin.directories.earlier_releases import RELEASES
+from quorate.admin.directories.earlier_releases import RECORDS_SINCE
 from quorate.controller.audit.changes import changes_of
 from quorate.metadata import records as r
 from quorate.metadata.image.writer import image_records
@@ -41,8 +41,7 @@ AT_EVERY_LEVEL = {
     # `storage downgrade` refuses a directory that has it.
     r.RecoveryStateRecord,
 }
-NEWEST_OF_OURS = r.RecoveryStateRecord
-LAST_RELEASE_WITHOUT_IT = "0.3.0"
+IN_THE_FIRST_RELEASE = {(r.QuorumRecoveryRecord.api_key, 0), (r.MigrationOrderRecord.api_key, 0)}
 
 
 def _names(record_classes) -> list[str]:
@@ -111,12 +110,13 @@ def test_no_record_reaches_a_release_that_cannot_replay_it():
     )
 
 
-def test_downgrade_examines_a_directory_for_each_release_that_lacks_a_record():
-    newest = r.DATA_RECORDS[max(r.DATA_RECORDS)]
-    titles = [release.title for release in RELEASES.values() if not release.needs_conversion]
+def test_downgrade_knows_the_first_release_of_each_version_of_a_quorate_record():
+    declared = {
+        (api_key, version)
+        for api_key, record_class in r.DATA_RECORDS.items()
+        if not record_class.in_kafka
+        for version in range(record_class.versions[0], record_class.versions[1] + 1)
+    }
+    unknown = declared - IN_THE_FIRST_RELEASE - RECORDS_SINCE.keys()
 
-    assert newest is NEWEST_OF_OURS, "update NEWEST_OF_OURS and LAST_RELEASE_WITHOUT_IT in this file"
-    assert LAST_RELEASE_WITHOUT_IT not in titles, (
-        f"`storage downgrade` checks nothing for {titles}, which would stop at a {newest.__name__}: "
-        "remove needs_conversion=False in admin/directories/earlier_releases.py"
-    )
+    assert not unknown, f"add {unknown} to RECORDS_SINCE in admin/directories/earlier_releases.py"

@@ -66,8 +66,10 @@ def downgrade_storage(
     directory = path if path.is_dir() else load_either(path).metadata_log_dir
     refuse_kafka_directory(directory)
     files = RealFiles()
-    described(directory)  # before the lock file is created in a directory that is not a node's
+    info = described(directory)  # before the lock file is created in a directory that is not a node's
     if release is not None and not RELEASES[release].needs_conversion:
+        if info.log.end.offset:
+            _tolerable_obstacles(directory, release)
         text = f"Release {RELEASES[release].title} reads {directory} as it is. Nothing was changed."
         printer.show(_document(directory, (), Wrapped(), ()), text)
         return
@@ -110,11 +112,12 @@ def _tolerable_obstacles(directory: pathlib.Path, release: str | None) -> list[O
     """Returns the levels that only get a warning, because no release was named.
 
     Raises:
-        Refused: the named release, or every earlier one, cannot run on the directory.
+        Refused: the named release, or each one that needs a conversion, cannot run on the directory.
     """
-    if needed := release_needed_by_recovery(directory):
+    target = FIRST_RELEASE if release is None else RELEASES[release]
+    if needed := release_needed_by_recovery(directory, target):
         raise _recovered(directory, needed)
-    found = obstacles(directory, FIRST_RELEASE if release is None else RELEASES[release])
+    found = obstacles(directory, target)
     if found and release is not None:
         raise _refused(directory, release, found)
     return found
@@ -174,8 +177,8 @@ def _recovered(directory: pathlib.Path, needed: str) -> Refused:
     return Refused(
         f"No release before {needed} can run on this directory. Nothing was changed.",
         where=str(directory),
-        why="a recovery or a restore has raised its counters, and earlier releases cannot read the record of that",
-        remedy=f"run {needed} or a later release, which needs no conversion",
+        why="it has records of a recovery or a restore that earlier releases cannot read",
+        remedy=f"run {needed} or a later release, which needs no conversion (docs/upgrading.md)",
     )
 
 

@@ -10,7 +10,7 @@ from quorate.admin.directories.stored_log import StoredLog
 from quorate.metadata.image.writer import digest, packed_snapshot_records, snapshot_records
 from quorate.metadata.raft.log.layout import snapshot_name
 from quorate.metadata.records import FeatureLevelRecord
-from tests.admin.disks import Disk
+from tests.admin.disks import Disk, recovery_state
 from tests.metadata.image.format_2 import in_format_2
 from tests.metadata.image.snapshots import LEVEL, topic
 
@@ -135,6 +135,23 @@ def test_downgrade_refuses_a_level_in_force_that_the_named_release_lacks(run, tm
 
     assert ran.code == (1 if remedy else 0)
     assert (remedy or "") in ran.err
+
+
+@pytest.mark.parametrize("in_snapshot", [False, True])
+@pytest.mark.parametrize(("version", "too_old", "needed"), [(0, "0.3.0", "0.4.0"), (1, "0.4.0", "0.5.0")])
+def test_downgrade_refuses_a_recovery_record_that_the_release_lacks(
+    run, tmp_path, version, too_old, needed, in_snapshot
+):
+    disk = Disk(tmp_path / "node", batches=(level(30), [recovery_state(version)]))
+    if in_snapshot:
+        take_snapshot(disk)
+
+    refused = run("storage", "downgrade", str(disk.path), "--release", too_old)
+
+    assert refused.code == 1
+    assert f"No release before {needed}" in refused.err
+    with disk.opened():  # a check without a conversion also works while the node runs
+        assert run("storage", "downgrade", str(disk.path), "--release", needed).code == 0
 
 
 def test_downgrade_names_the_releases_for_an_unknown_one(run, tmp_path):
