@@ -21,6 +21,8 @@ class BrokerList:
     by_id: Mapping[int, DescribeClusterBroker]
     has_fenced: bool
     """Whether fenced brokers are listed. Kafka 3.9 leaves them out."""
+    is_complete: bool = False
+    """Whether every registered broker is listed, as at a controller. A broker omits those without its listener."""
 
     @property
     def running(self) -> dict[int, Address]:
@@ -43,7 +45,9 @@ async def read_brokers(session: Session) -> BrokerList:
     by_id = {
         one.broker_id: one for one in response.brokers if (one.broker_id, one.host, one.port) not in others
     }
-    return BrokerList(by_id=dict(sorted(by_id.items())), has_fenced=has_fenced)
+    return BrokerList(
+        by_id=dict(sorted(by_id.items())), has_fenced=has_fenced, is_complete=has_fenced and bool(others)
+    )
 
 
 async def avoid_brokers(session: Session, brokers: BrokerList, avoided: Collection[int]) -> None:

@@ -41,6 +41,15 @@ def partitions_of(topics: Mapping[str, MetadataResponseTopic]) -> dict[Place, Me
     }
 
 
+def has_unlisted_leader(partition: MetadataResponsePartition) -> bool:
+    """Tells whether the leader lacks the client's listener. Metadata then shows -1 instead of its id."""
+    return partition.error_code is ErrorCode.listener_not_found
+
+
+def has_leader(partition: MetadataResponsePartition) -> bool:
+    return partition.leader_id >= 0 or has_unlisted_leader(partition)
+
+
 async def require_topics(session: Session, topics: Iterable[str]) -> None:
     """Raises: Refused: one of these topics does not exist, or may not be described."""
     names = tuple(MetadataRequestTopic(name=name) for name in sorted(topics))

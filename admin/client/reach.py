@@ -6,7 +6,7 @@ from typing import Final
 
 import attrs
 
-from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.partitions import has_leader, read_partitions
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
@@ -132,7 +132,7 @@ async def of_election(session: Session, places: Sequence[Place] | None, *, is_un
         partition = partitions.get(place)
         if partition is None:
             missing.append(ItemError(item=item, code=ErrorCode.unknown_topic_or_partition, message=None))
-        elif is_unclean and partition.leader_id < 0:
+        elif is_unclean and not has_leader(partition):
             leaderless.append(place)
             targets.append(
                 f"elect the first running replica of {item}, however short its log (see --longest-log)"

@@ -1,6 +1,7 @@
 """Moving replicas, with the requests that every Kafka cluster serves.
 
 view, reading   what is known of a cluster, and how it is read
+unlisted        whether a broker that the cluster does not list is running, fenced or unregistered
 disks           what only a broker can tell: its replicas, their sizes, its cordon
 plan, planner/  choose the moves; `checks` says what forbids one
 goals           a drain, a replication factor or a balance, as the engine sees them

@@ -19,6 +19,7 @@ from quorate.admin.replicas.demotion_plan import (
     DemotionPlan,
     Demotions,
     plan_demotion,
+    possible_leaders,
     why_still_leader,
 )
 from quorate.admin.replicas.reorder import REASSIGNING, predict_failures, reorder, wait_until_visible
@@ -86,7 +87,7 @@ class Demoter:
 
             def is_visible(place: Place, partition: MetadataResponsePartition) -> bool:
                 has_order = plan.orders.get(place) in (None, partition.replica_nodes)
-                return has_order and plan.leaders.get(place) in (None, partition.leader_id)
+                return has_order and plan.leaders.get(place) in (None, *possible_leaders(partition))
 
             await wait_until_visible(self.session, {*plan.orders, *plan.leaders}, is_visible)
             result = self._result(cluster, plan, failures, await read_partitions(self.session))
@@ -151,7 +152,7 @@ class Demoter:
         left = {
             place: why_still_leader(partition, plan.demoted)
             for place, partition in afterwards.items()
-            if partition.leader_id in must_not_lead
+            if must_not_lead & possible_leaders(partition)
         }
         left |= dict.fromkeys(plan.postponed, REASSIGNING)
         left |= {place: reason for place, reason in failures.items() if place in afterwards}

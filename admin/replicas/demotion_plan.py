@@ -10,6 +10,7 @@ from collections.abc import Set as AbstractSet
 import attrs
 
 from quorate.admin.text.partition_files import Place
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.records import NO_LEADER
 
@@ -83,6 +84,18 @@ def plan_demotion(
     return plan
 
 
+def possible_leaders(partition: MetadataResponsePartition) -> set[int]:
+    """Returns the leader, or the brokers that may be it if it lacks the client's listener.
+
+    Metadata hides the id of such a leader, but shows it as both in sync and offline.
+    """
+    if partition.leader_id != NO_LEADER:
+        return {partition.leader_id}
+    if partition.error_code is ErrorCode.listener_not_found:
+        return {*partition.isr_nodes} & {*partition.offline_replicas}
+    return set()
+
+
 def why_still_leader(partition: MetadataResponsePartition, demoted: AbstractSet[int]) -> str:
     """Explains why a demoted broker leads this partition."""
     if len(partition.replica_nodes) == 1:
@@ -93,6 +106,8 @@ def why_still_leader(partition: MetadataResponsePartition, demoted: AbstractSet[
         return "no other replica is in sync"
     if demoted >= {*partition.isr_nodes}:
         return "only demoted replicas are in sync"
+    if len(possible_leaders(partition)) > 1:
+        return "its leader is unknown, because several replicas lack the listener of --bootstrap"
     return "it changed while the command ran"
 
 
@@ -111,8 +126,9 @@ def _plan_partition(
         plan.orders[place] = order
         plan.saved[place] = attrs.evolve(saved, requested=saved.requested | {order})
     preferred = order[0]
-    can_take_over = preferred in partition.isr_nodes and partition.leader_id != NO_LEADER
-    is_affected = partition.leader_id in plan.demoted or preferred in brokers or preferred != current[0]
+    leaders = possible_leaders(partition)
+    can_take_over = preferred in partition.isr_nodes and bool(leaders)
+    is_affected = not leaders.isdisjoint(plan.demoted) or preferred in brokers or preferred != current[0]
     if can_take_over and is_affected and preferred not in plan.demoted:
         plan.leaders[place] = preferred
 
@@ -124,7 +140,7 @@ def _order(
     others = [broker for broker in original if broker not in demoted]
     if not others:
         return partition.replica_nodes
-    if original[0] in demoted or partition.leader_id in demoted:
+    if original[0] in demoted or not demoted.isdisjoint(possible_leaders(partition)):
         successor = next((broker for broker in others if broker in partition.isr_nodes), others[0])
         others.remove(successor)
         others.insert(0, successor)

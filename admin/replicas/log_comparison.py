@@ -13,6 +13,7 @@ import attrs
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.parts import in_parts
 from quorate.admin.client.session import Session
+from quorate.admin.replicas.unlisted import read_unlisted
 from quorate.admin.text.partition_files import Assignments, Place
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
@@ -61,7 +62,7 @@ class LogComparison:
     def doubts(self) -> list[str]:
         """The signs that another online replica may be a better leader than the longest."""
         doubts = [
-            f"broker {log.broker} is unfenced, but did not report its log"
+            f"broker {log.broker} may be running, but did not report its log"
             for log in self.logs
             if log.is_online and log.end_offset is None
         ]
@@ -79,6 +80,9 @@ async def compare_logs(session: Session, candidates: Assignments) -> dict[Place,
     """Asks the given replicas of each partition for their logs. It changes nothing."""
     brokers = await read_brokers(session)
     addresses = brokers.running_with_data
+    unlisted = await read_unlisted(
+        session, brokers, (id for replicas in candidates.values() for id in replicas)
+    )
     held: defaultdict[int, list[Place]] = defaultdict(list)
     for place, replicas in candidates.items():
         for broker in addresses.keys() & replicas:
@@ -88,6 +92,8 @@ async def compare_logs(session: Session, candidates: Assignments) -> dict[Place,
     newest, _ = await _list_offsets(session, addresses, responsive, MAX_TIMESTAMP)
 
     def log_of(broker: int, place: Place) -> ReplicaLog:
+        if status := unlisted.get(broker):
+            return ReplicaLog(broker=broker, problem=status.value, is_online=status.may_be_running)
         if broker not in addresses:
             return _not_asked(brokers, broker)
         return _replica_log(
@@ -123,11 +129,7 @@ async def _list_offsets(
 
 
 def _not_asked(brokers: BrokerList, broker: int) -> ReplicaLog:
-    registration = brokers.by_id.get(broker)
-    if registration is None:
-        problem = "not registered" if brokers.has_fenced else "fenced or not registered"
-        return ReplicaLog(broker=broker, problem=problem, is_online=False)
-    if registration.is_fenced:
+    if brokers.by_id[broker].is_fenced:
         return ReplicaLog(broker=broker, problem="fenced", is_online=False)
     return ReplicaLog(broker=broker, problem="a lightweight broker has no log")
 

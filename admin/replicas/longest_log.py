@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping
 import attrs
 
 from quorate.admin.client import elections
+from quorate.admin.client.partitions import has_leader
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.checks import grouped_reasons, partition_names
 from quorate.admin.replicas.log_comparison import LogComparison
@@ -54,7 +55,7 @@ class LongestLogElection:
             outcomes |= await elections.elect(self.session, elections.UNCLEAN, electable)
             led = [place for place, (code, _) in outcomes.items() if code in elections.SUCCESSES]
             partitions = await wait_until_visible(
-                self.session, led, lambda _, partition: partition.leader_id != NO_LEADER
+                self.session, led, lambda _, partition: has_leader(partition)
             )
             await self._restore_orders([place for place in changed if place not in failures], outcomes)
         except BaseException:
@@ -65,7 +66,8 @@ class LongestLogElection:
         for place, leader in leaders.items():
             longest = self._order(place)[0]
             if leader != longest and outcomes[place][0] is ErrorCode.none:
-                message = f"broker {leader} leads instead of broker {longest}, which will truncate its log to follow"
+                winner = "an unlisted broker" if leader == NO_LEADER else f"broker {leader}"
+                message = f"{winner} leads instead of broker {longest}, which will truncate its log to follow"
                 outcomes[place] = (ErrorCode.preferred_leader_not_available, message)
         return ElectionResult(outcomes=outcomes, leaders=leaders)
 

@@ -23,6 +23,7 @@ from quorate.admin.replicas.checks import broker_names, partition_names
 from quorate.admin.replicas.disks import read_disks
 from quorate.admin.replicas.reading import Replicas, read_replicas
 from quorate.admin.replicas.requests import read_reassignments, reassign
+from quorate.admin.replicas.unlisted import BrokerStatus, read_unlisted
 from quorate.admin.text.partition_files import Assignments, Place
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
@@ -56,6 +57,8 @@ async def predict_failures(session: Session, orders: Assignments) -> dict[Place,
         return {}
     current = await read_replicas(session, (topic for topic, _ in orders))
     brokers = await read_brokers(session)
+    unlisted = await read_unlisted(session, brokers, (id for order in orders.values() for id in order))
+    all_unregistered = {id for id, status in unlisted.items() if status is BrokerStatus.UNREGISTERED}
     impatient = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _CORDON_TIMEOUT_MS))
     disks = await read_disks(impatient, brokers.running_with_data, with_replicas=False)
     all_cordoned = {id for id, directories in disks.items() if directories.is_cordoned}
@@ -63,7 +66,7 @@ async def predict_failures(session: Session, orders: Assignments) -> dict[Place,
     for place, order in orders.items():
         if reason := _conflict(current, place, order):
             failures[place] = reason
-        elif brokers.has_fenced and (unregistered := {*order} - brokers.by_id.keys()):
+        elif unregistered := all_unregistered.intersection(order):
             failures[place] = f"broker {broker_names(unregistered)} is not registered"
         elif cordoned := all_cordoned.intersection(order):
             failures[place] = f"broker {broker_names(cordoned)} is cordoned"

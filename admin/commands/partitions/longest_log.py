@@ -5,7 +5,7 @@ from typing import Any
 
 from quorate.admin.cli.command import CommandSession
 from quorate.admin.client import elections, reach
-from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.partitions import has_leader, has_unlisted_leader, read_partitions
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.replicas.checks import broker_names
 from quorate.admin.replicas.log_comparison import LogComparison, compare_logs
@@ -14,7 +14,6 @@ from quorate.admin.text.partition_files import Place
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode
-from quorate.metadata.records import NO_LEADER
 
 
 async def elect_longest_logs(
@@ -24,7 +23,7 @@ async def elect_longest_logs(
     partitions = await read_partitions(session, None if places is None else (topic for topic, _ in places))
     warnings = []
     if places is None:
-        places = [place for place, partition in partitions.items() if partition.leader_id == NO_LEADER]
+        places = [place for place, partition in partitions.items() if not has_leader(partition)]
         warnings += await reach.hidden_topic_warnings(session)
     outcomes: elections.Outcomes = {}
     leaders, leaderless = {}, {}
@@ -35,11 +34,12 @@ async def elect_longest_logs(
                 ErrorCode.unknown_topic_or_partition,
                 "it does not exist: see `quorate topics describe`",
             )
-        elif partition.leader_id == NO_LEADER:
+        elif not has_leader(partition):
             leaderless[place] = partition.replica_nodes
         else:
             outcomes[place] = (ErrorCode.election_not_needed, None)
-            leaders[place] = partition.leader_id
+            if not has_unlisted_leader(partition):
+                leaders[place] = partition.leader_id
     comparisons = await compare_logs(session, leaderless)
     warnings += _warnings(comparisons, allows_uncertain=allows_uncertain)
     session.printer.warn(warnings)

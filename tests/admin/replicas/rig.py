@@ -47,6 +47,8 @@ class LaggingCluster:
     warnings: list[str] = attrs.Factory(list)
     hidden_topics: Collection[str] = ()
     """The login may not describe these."""
+    unlisted: Collection[int] = ()
+    """These brokers lack the client's listener."""
     cluster_operations: int = cluster.NOT_ASKED
     shown: list[Any] = attrs.Factory(list)
     logs: dict[int, tuple[int, int] | ErrorCode | None] = attrs.Factory(dict)
@@ -152,7 +154,7 @@ class LaggingCluster:
         self._images.append(self.state.image)
         match request:
             case cluster.MetadataRequest():
-                response = _metadata(self._images[0], request, self.hidden_topics)
+                response = _metadata(self._images[0], request, self.hidden_topics, self.unlisted)
             case configs.DescribeConfigsRequest():
                 results = tuple(_described(self._images[0], resource) for resource in request.resources)
                 response = configs.DescribeConfigsResponse(results=results)
@@ -172,6 +174,7 @@ class LaggingCluster:
                 broker_id=broker.id, host="broker", port=broker.id, rack=broker.rack, is_fenced=broker.fenced
             )
             for broker in self.state.image.cluster.brokers.values()
+            if broker.id not in self.unlisted
         )
         return cluster.DescribeClusterResponse(cluster_id="cluster", brokers=listed), True
 
@@ -247,7 +250,9 @@ class LaggingCluster:
         self.state.replay([completed])
 
 
-def _metadata(image: MetadataImage, request: cluster.MetadataRequest, hidden: Collection[str]) -> Any:
+def _metadata(
+    image: MetadataImage, request: cluster.MetadataRequest, hidden: Collection[str], unlisted: Collection[int]
+) -> Any:
     described = []
     for topic in image.topics:
         if topic.name in hidden:
@@ -256,7 +261,11 @@ def _metadata(image: MetadataImage, request: cluster.MetadataRequest, hidden: Co
             partitions = tuple(
                 cluster.MetadataResponsePartition(
                     partition_index=index,
-                    leader_id=partition.leader,
+                    error_code=ErrorCode.listener_not_found
+                    if partition.leader in unlisted
+                    else ErrorCode.none,
+                    leader_id=-1 if partition.leader in unlisted else partition.leader,
+                    offline_replicas=tuple(id for id in partition.replicas if id in unlisted),
                     replica_nodes=partition.replicas,
                     isr_nodes=partition.isr,
                 )
