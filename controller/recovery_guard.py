@@ -126,8 +126,8 @@ def _missing_brokers(image: MetadataImage) -> Iterator[Finding]:
             f"Broker {listed(image.absent_brokers)} is absent since the recovery, and may still acknowledge messages. "
             "So its partitions get no other leader. Bring it back. Or make sure that it has stopped, and run "
             "`quorate brokers unregister`: then their former ISRs lead, which loses messages if a last change of an "
-            "ISR was lost. If its host has lost power, its own logs can lack messages instead. Only a recovery with "
-            "inventories compares the disks (docs/recovery.md).",
+            "ISR was lost. If its host has lost power, start it anyway: its partitions then stay offline until you "
+            "have compared the logs with the command that `quorate quorum check-recovery` prints.",
             is_outage=image.topics.table.count(Trait.LEADERLESS) > 0,
         )
     if inspected := [one for one in image.awaited_brokers if one not in image.absent_brokers]:

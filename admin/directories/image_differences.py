@@ -72,6 +72,8 @@ def _entries(image: MetadataImage) -> Iterator[tuple[str, object]]:
     yield "the last migration order", (image.migration_order, sorted(image.migration_claims))
     yield "the list of quorum recoveries", image.recoveries
     yield "the progress of the last recovery", image.recovery_state
+    for topic_id, index, former in image.former_isrs:
+        yield f"the former ISR of partition {index} of topic {uuid_to_text(topic_id)}", former
 
 
 def _topic_entries(topic: TopicImage) -> dict[str, object]:

@@ -201,7 +201,7 @@ def _read_source(directory: pathlib.Path) -> _Source:
     files = LogFiles.at(directory)
     builder = files.built()
     image = builder.image()
-    if is_raising(image) or holds_kafka_brokers(image) or image.awaited_brokers:
+    if is_raising(image) or holds_kafka_brokers(image) or image.awaited_brokers or image.former_isrs:
         raise Refused(
             "The recovery of this quorum is not finished.",
             where=str(directory),

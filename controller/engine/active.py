@@ -26,6 +26,8 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Final, NamedTuple, assert_never
 
+import attrs
+
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.activation import is_new
 from quorate.controller.engine.counters import Counters
@@ -48,6 +50,7 @@ from quorate.controller.engine.events import (
     Turn,
 )
 from quorate.controller.engine.faults import Situation, rejection
+from quorate.controller.engine.held_registrations import ROLL_CALL_HOLD_MS, why_held_by_roll_call
 from quorate.controller.engine.leadership import Leadership
 from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.engine.long_request import LongRequest
@@ -277,8 +280,23 @@ class ActiveController:
         if is_queue_full or len(self._purgatory) >= self._config.max_parked_requests:
             self.counters.requests_over_limit += 1
             return ControllerEffects(responses=(pending.reject_for(Situation.TOO_BUSY),))
+        is_registration = isinstance(pending.request, BrokerRegistrationRequest)
+        if is_registration and leadership.tasks.awaits_running_brokers(now_ms):
+            return self._hold_during_roll_call(leadership, pending, now_ms)
         leadership.queue.append(pending)
         return NOTHING
+
+    def _hold_during_roll_call(
+        self, leadership: Leadership, pending: PendingRequest, now_ms: int
+    ) -> ControllerEffects:
+        if len(leadership.held) >= self._config.max_queued_requests:
+            return ControllerEffects(responses=(pending.reject_for(Situation.TOO_BUSY),))
+        request = pending.request
+        replaced: list[OutboundResponse] = []
+        leadership.held.hold(attrs.evolve(pending, deadline_ms=now_ms + ROLL_CALL_HOLD_MS), replaced)
+        why = why_held_by_roll_call(request.broker_id)
+        is_news = leadership.refused.add(request.broker_id, first_address(request.listeners), why, now_ms)
+        return ControllerEffects(responses=tuple(replaced), warnings=(why,) if is_news else ())
 
     def _on_heartbeat(
         self, leadership: Leadership, pending: PendingRequest, request: BrokerHeartbeatRequest, now_ms: int
@@ -294,6 +312,8 @@ class ActiveController:
         )
         if has_session:
             leadership.sessions.note_failed_directories(broker_id, request.offline_log_dirs)
+            if request.want_shut_down and not leadership.tasks.is_raising_counters:
+                leadership.sessions.note_shutdown_request(broker_id, now_ms)
         registered = leadership.uncommitted.image.cluster.broker(broker_id)
         if registered is not self._committed.image.cluster.broker(broker_id):
             return None
@@ -405,12 +425,21 @@ class ActiveController:
         if not leadership.is_in_steps() and not migration_guard.is_handed_back(image):
             leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
         self._detect_crashes(outcome)
-        for pending in leadership.held.release(leadership.sessions.are_partitions_done, outcome.now_ms):
-            leadership.queue.append(pending)
+        self._release_registrations(leadership, outcome)
         if leadership.running is None:
             self._run_requests(leadership, outcome)
         if outcome.records == 0 and leadership.running is None and not leadership.is_in_steps():
             leadership.run_no_op_if_due(outcome)
+
+    def _release_registrations(self, leadership: Leadership, outcome: Outcome) -> None:
+        if not leadership.held:
+            return
+        if leadership.tasks.is_raising_counters:
+            expired = leadership.held.release(lambda _: False, outcome.now_ms)
+            outcome.responses += map(leadership.expire, expired)
+            return
+        for pending in leadership.held.release(leadership.sessions.are_partitions_done, outcome.now_ms):
+            leadership.queue.append(pending)
 
     def _detect_crashes(self, outcome: Outcome) -> None:
         if self.crash_detector is not None:
@@ -422,7 +451,9 @@ class ActiveController:
     def _run_next_step(self, leadership: Leadership, operation: Unfinished, outcome: Outcome) -> None:
         outbound = leadership.run_next_step(operation, outcome)
         if isinstance(operation.origin, PendingRequest):
-            if outbound is not None:
+            if outbound is None:
+                return
+            if not leadership.held.takes(operation.origin, outbound.response, outcome.responses):
                 self._send_or_park(leadership, operation.origin, outbound, outcome)
         elif leadership.running is None:
             # The next turn begins with the tasks, so requests would otherwise wait until all dead brokers are fenced.

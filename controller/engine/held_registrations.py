@@ -2,14 +2,29 @@
 
 A registration erases the evidence of an unclean shutdown, so it is written last. The request is held meanwhile, and
 runs again when the partitions are changed. The broker gets one response, as from Kafka's controller.
+
+Registrations also wait here during the roll call of a recovery, which can last indefinitely. Those time out soon, and
+the broker retries.
 """
 
 from collections.abc import Callable, Iterator
+from typing import Final
 
 from quorate.controller.engine.faults import Situation
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import BrokerRegistrationResponse
+
+ROLL_CALL_HOLD_MS: Final = 3_000
+"""It is shorter than the timeout of a Kafka broker's request, so that the broker logs the response."""
+
+
+def why_held_by_roll_call(broker_id: int) -> str:
+    return (
+        f"Broker {broker_id} cannot register yet, because the recovery is waiting for the brokers that were left "
+        "running. Restart no further broker. If this lasts, make a former controller's name or address lead to this "
+        "controller, or stop all brokers and repeat the recovery with inventories (docs/recovery.md)."
+    )
 
 
 class HeldRegistrations:
@@ -17,6 +32,9 @@ class HeldRegistrations:
 
     def __init__(self) -> None:
         self._held: dict[int, PendingRequest] = {}
+
+    def __len__(self) -> int:
+        return len(self._held)
 
     def __iter__(self) -> Iterator[PendingRequest]:
         return iter(self._held.values())
@@ -28,10 +46,14 @@ class HeldRegistrations:
             and response.error_code is ErrorCode.request_timed_out
         ):
             return False
+        self.hold(pending, responses)
+        return True
+
+    def hold(self, pending: PendingRequest, responses: list[OutboundResponse]) -> None:
+        """Holds a registration. A request that it replaces goes to `responses`."""
         if (replaced := self._held.get(pending.request.broker_id)) is not None:
             responses.append(replaced.reject_for(Situation.EXPIRED))
         self._held[pending.request.broker_id] = pending
-        return True
 
     def release(self, are_partitions_done: Callable[[int], bool], now_ms: int) -> list[PendingRequest]:
         """The requests that can run again, or whose deadline has passed."""

@@ -276,12 +276,21 @@ class Operations(abc.ABC, Generic[U]):
                 self.tasks.elections_resumed(outcome.now_ms)
             if delta.image.absent_brokers != self.uncommitted.image.absent_brokers:
                 self.tasks.elections_resumed(outcome.now_ms)
+            if delta.image.former_isrs:
+                self._follow_former_isrs(delta.image, outcome.now_ms)
             if recovery.is_raising(delta.image) and not recovery.is_raising(self.uncommitted.image):
                 self._check_partitions(self.uncommitted.image)  # the roll call may have fenced brokers
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)
         if result.unclean_broker is not None:
             self.tasks.add_unclean_broker(result.unclean_broker)
+
+    def _follow_former_isrs(self, before: MetadataImage, now_ms: int) -> None:
+        image = self.uncommitted.image
+        if image.topics is not before.topics or image.cluster is not before.cluster:
+            self.tasks.partitions_or_brokers_changed()
+        if not image.former_isrs:
+            self.tasks.elections_resumed(now_ms)
 
     def _check_partitions(self, image: MetadataImage) -> None:
         """Schedules the partitions that do not match the state of their brokers."""

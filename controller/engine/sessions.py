@@ -50,6 +50,7 @@ class _Session:
     metadata_offset: int = NOTHING_READ
     """The highest published offset that the broker has reported."""
     handed_over: _HandedOver | None = None
+    shutdown_requested_ms: int | None = None
     extended_ms: int = 0
     """Pauses of this process since the last contact."""
     connected: Callable[[], bool] | None = None
@@ -252,6 +253,17 @@ class BrokerSessions:
     def departure(self, broker_id: int) -> int:
         """Numbers the brokers in the order in which they stopped being active; 0: before this controller was."""
         return self._departures.get(broker_id, 0)
+
+    def note_shutdown_request(self, broker_id: int, now_ms: int) -> None:
+        """Takes the request for a controlled shutdown from a heartbeat that `touch` has accepted."""
+        session = self._sessions[broker_id]
+        if session.shutdown_requested_ms is None:
+            session.shutdown_requested_ms = now_ms
+
+    def shutdown_requested_ms(self, broker_id: int) -> int | None:
+        """Returns when the registered process first asked this controller for a controlled shutdown, or None."""
+        session = self._sessions.get(broker_id)
+        return None if session is None else session.shutdown_requested_ms
 
     def may_shut_down(self, broker_id: int, now_ms: int) -> bool:
         """Whether the active brokers have the records that moved the partitions of a broker in controlled shutdown.

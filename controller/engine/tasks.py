@@ -22,13 +22,14 @@ import attrs
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.activation import no_op
 from quorate.controller.engine.sessions import BrokerSessions
-from quorate.controller.handlers import elections, isr, recovery
+from quorate.controller.handlers import elections, former_isr, isr, recovery
 from quorate.controller.handlers.context import UNCLEAN_ELECTION, Context
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.scans import Slice, in_slices
 from quorate.controller.handlers.tokens import MAX_REMOVED_AT_ONCE, remove_expired_tokens
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.configs import Resource
+from quorate.metadata.image.former_isrs import Entry
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
 
@@ -36,6 +37,7 @@ SLICE_PAUSE_MS: Final = 25
 """Pause between two slices of a scan of all partitions; a slice takes some milliseconds."""
 FENCED_PER_TURN: Final = 1
 """Fencing a broker may change all of its partitions, so the other expired sessions wait for the next turn."""
+_FORMER_ISR_INTERVAL_MS: Final = 250
 RETRY_MS: Final = 1_000
 """Backoff after a task that failed because of a bug: it is still due, and would otherwise run in every turn."""
 
@@ -85,6 +87,33 @@ def _elect(
     elect: Callable[[Context, Slice], ControllerResult[None]], found: Slice, context: Context
 ) -> ControllerResult[None]:
     return elect(context, found)
+
+
+@attrs.define
+class _FormerIsrScan:
+    """Keeps the former ISRs of a recovery up to date. It repeats only after a partition or a broker has changed."""
+
+    due_ms: int
+    is_outdated: bool = True
+    _slices: Iterator[list[Entry]] = attrs.Factory(lambda: iter(()))
+
+    def next_task(self, image: MetadataImage, size: int, now_ms: int) -> Task | None:
+        if not image.former_isrs:
+            self._slices = iter(())  # releases the image that was being scanned
+            return None
+        if now_ms < self.due_ms:
+            return None
+        entries = next(self._slices, None)
+        if entries is not None:
+            self.due_ms = now_ms + SLICE_PAUSE_MS
+            return Task(
+                "update the former ISRs", partial(former_isr.update_entries, entries), is_logged=False
+            )
+        if self.is_outdated:
+            self._slices = former_isr.find_entries(image, size)
+            self.is_outdated = False
+        self.due_ms = now_ms + _FORMER_ISR_INTERVAL_MS
+        return None
 
 
 @attrs.define
@@ -153,6 +182,7 @@ class Tasks:
         """By broker: its epoch and its failed directories."""
         self._not_before_ms = now_ms
         self._counters = recovery.CounterRaise()
+        self._former_isrs = _FormerIsrScan(now_ms)
 
     def due(self, image: MetadataImage, now_ms: int) -> Iterator[Task]:
         """The tasks that are due."""
@@ -177,7 +207,8 @@ class Tasks:
             self._tokens_due_ms = now_ms + self._tokens_interval_ms
             if image.tokens.by_id:
                 yield Task("remove expired delegation tokens", self._remove_expired_tokens)
-        for scan in self._scans if urgent is None else ():
+        scans: list[_Scan | _FormerIsrScan] = [*self._scans, self._former_isrs]
+        for scan in scans if urgent is None else ():
             task = scan.next_task(image, self.partitions_per_slice, now_ms)
             if task is not None:
                 yield task
@@ -303,6 +334,9 @@ class Tasks:
                 slices = in_slices(topic.rows, self.partitions_per_slice)
                 self._elections[name] = _Job(f"elect leaders for {name}", slices, elections.elect_leaderless)
 
+    def partitions_or_brokers_changed(self) -> None:
+        self._former_isrs.is_outdated = True
+
     def elections_resumed(self, now_ms: int) -> None:
         """Elects leaders at once, because a recovery has stopped waiting for brokers."""
         self._leaderless.restart(now_ms)
@@ -314,6 +348,8 @@ class Tasks:
         for due_ms in dues_ms:
             if due_ms is not None and due_ms < next_ms:
                 next_ms = due_ms
+        if self._newest().former_isrs:
+            next_ms = min(next_ms, self._former_isrs.due_ms)
         next_ms = max(next_ms, self._not_before_ms)
         no_op_ms = self._no_op_due_ms()
         return next_ms if no_op_ms is None else min(next_ms, no_op_ms)

@@ -8,6 +8,8 @@ the response to its own request. So only the leader is known to have every ackno
   leader, and its ISR lists the absent broker first, and then the former members. Nobody is elected, not even uncleanly.
   If the broker returns, it leads alone. If the operator unregisters it, the former members may lead.
 - A leader that is *lost* leaves the former members to lead at once.
+
+`former_isr` protects a partition until its followers are back, also against a leader that returns with a shorter log.
 """
 
 import uuid
@@ -23,11 +25,10 @@ from quorate.controller.handlers.partition_change import (
     without,
 )
 from quorate.controller.handlers.result import Records
-from quorate.controller.handlers.scans import Slice
-from quorate.metadata.ids import uuid_from_bytes, uuid_to_text
+from quorate.controller.handlers.scans import Slice, partitions_in
+from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.image.table import PAGE_ROWS
 from quorate.metadata.records import (
     NO_LEADER,
     UNCHANGED,
@@ -156,32 +157,10 @@ def _suspended(
     context: Context, rows: Slice
 ) -> Iterator[tuple[PartitionRegistration, PartitionChangeRecord]]:
     """Yields each partition with a record that names it, and changes nothing yet."""
-    table = context.image.topics.table
     version = context.version_of(PartitionChangeRecord)
-    for row in rows:
-        partition = table.partition(row)
-        if partition is None or not is_suspended(context.image, partition):
-            continue
-        page, slot = table.pages[row // PAGE_ROWS], row % PAGE_ROWS
-        topic_id = uuid_from_bytes(page.topic_ids[slot])
-        yield (
-            partition,
-            PartitionChangeRecord(version=version, topic_id=topic_id, partition_id=page.indexes[slot]),
-        )
-
-
-def risk_of_crash(image: MetadataImage, broker_id: int) -> list[RecoveryStateRecord]:
-    """Returns the record for the final check, if an absent broker registers without proof of a clean shutdown."""
-    state = image.recovery_state
-    if state is None or broker_id not in state.absent_brokers:
-        return []
-    risk = (
-        f"Broker {broker_id} was absent, and leads again without proof of a clean shutdown. If its host had lost "
-        "power, the messages that it had not flushed are lost on all replicas."
-    )
-    if risk in state.accepted_risks or image.topics.table.count_in_sync(broker_id) == 0:
-        return []
-    return [attrs.evolve(state, accepted_risks=(*state.accepted_risks, risk))]
+    for topic_id, index, partition in partitions_in(context.image, rows):
+        if is_suspended(context.image, partition):
+            yield partition, PartitionChangeRecord(version=version, topic_id=topic_id, partition_id=index)
 
 
 def no_longer_absent(image: MetadataImage, broker_id: int, *, is_given_up: bool) -> RecoveryStateRecord:

@@ -8,11 +8,13 @@ from typing import Final
 
 import attrs
 
+from quorate.controller.handlers import former_isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.decisions import Decisions, Electorate
 from quorate.controller.handlers.partition_change import Target
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.image.former_isrs import Entry, former_isr_records
 from quorate.metadata.image.layout import NEW_ISR, NEW_LEADER, NEW_RECOVERY, FlatChange
 from quorate.metadata.image.partition import PartitionRegistration, epoch_after
 from quorate.metadata.image.runs import in_runs
@@ -39,6 +41,7 @@ class _Alteration:
     sender: int
     decisions: Decisions
     changes: list[FlatChange] = attrs.Factory(list)
+    former_isrs: list[Entry] = attrs.Factory(list)
     seen: dict[int, set[int]] = attrs.Factory(dict)
     """The partitions that the request has named so far, by topic id."""
     admitted: set[tuple[int, int]] = attrs.Factory(set)
@@ -62,7 +65,9 @@ def alter_partition(
     alteration = _Alteration(context, request.broker_id, Decisions(Electorate(context)))
     topics = tuple([_alter_topic(alteration, topic) for topic in request.topics])
     return ControllerResult(
-        Records(in_runs(alteration.changes)), AlterPartitionResponse(topics=topics), atomic=False
+        Records(in_runs(alteration.changes), former_isr_records(alteration.former_isrs)),
+        AlterPartitionResponse(topics=topics),
+        atomic=False,
     )
 
 
@@ -114,6 +119,10 @@ def _alter(
         new_isr = change[NEW_ISR]
         new_leader = change[NEW_LEADER]
         new_recovery = change[NEW_RECOVERY]
+    image = alteration.context.image
+    if new_isr is not None and image.former_isrs:
+        changed = attrs.evolve(partition, isr=new_isr)
+        alteration.former_isrs += former_isr.changed_entry(image, topic.id, index, changed)
     # A change that removes a follower repeats the leader, in order to raise the leader epoch.
     if new_leader is not None and new_leader != partition.leader:
         # The change ended a reassignment that removes the sender as leader. It IS written; after this code the sender

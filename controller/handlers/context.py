@@ -77,6 +77,10 @@ class SessionView(Protocol):
         """Numbers the brokers in the order in which they stopped being active; 0: before this controller was."""
         ...
 
+    def shutdown_requested_ms(self, broker_id: int) -> int | None:
+        """Returns when the registered process first asked this controller for a controlled shutdown, or None."""
+        ...
+
     def may_shut_down(self, broker_id: int, now_ms: int) -> bool:
         """Whether the active brokers have the records that moved the partitions of a broker in controlled shutdown."""
         ...

@@ -10,6 +10,7 @@ can see, apart from the ids of their brokers. Those inputs are the following, ea
 
 1. **The mode** of the topic: its type of election, and its min.insync.replicas. Each mode has its own templates.
    Otherwise a topic that forbids unclean elections would get the unclean leader of one that allows them.
+   A partition whose former ISR is remembered (`former_isr`) has the mode of a topic that forbids them.
 2. **The pattern** (`image.patterns`): the leader, the ISR in its order, and the other lists, as positions. Otherwise a
    partition whose second replica is out of sync would elect it, because another partition has elected its second.
 3. **The requested ISR**, as positions, if a leader asks for one. Otherwise a leader that drops its second replica would
@@ -38,7 +39,7 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers import absence
+from quorate.controller.handlers import absence, former_isr
 from quorate.controller.handlers.context import MIN_ISR, UNCLEAN_ELECTION, Context
 from quorate.controller.handlers.partition_change import (
     NEVER,
@@ -255,6 +256,7 @@ class Decisions:
         self._context = electorate.context
         self._rule = rule
         self._election = election
+        self._may_forbid_unclean = election is None and self._context.image.recovery_state is not None
         self._stopped_uncleanly = stopped_uncleanly
         self._version = self._context.version_of(PartitionChangeRecord)
         self._role_numbers = _RoleNumbers(electorate, stopped_uncleanly)
@@ -293,6 +295,9 @@ class Decisions:
         mode = self._mode_by_topic.get(topic_id)
         if mode is None:
             mode = self._mode(topic_id)
+        may_differ = self._may_forbid_unclean and mode.election is Election.UNCLEAN
+        if may_differ and (self._context.image.former_isrs or not pattern.isr):
+            mode = self._mode_of_partition(topic_id, page.indexes[slot], page.partition(slot))
         requested_isr = None if isr is None else tuple(map(members.index, isr))
         directories = page.directories[start : start + pattern.size]
         replicas = zip(members, directories)  # noqa: B905 - it drops the last member, NO_LEADER
@@ -322,7 +327,7 @@ class Decisions:
             )
             record = absence.change_suspended(partition, target, unchanged, self._stopped_uncleanly)
             return None if record is None else flat_change(record)
-        mode = self._mode(topic_id)
+        mode = self._mode_of_partition(topic_id, index, partition)
         placed = with_directories(partition, target)
         record = change_partition(
             partition,
@@ -345,6 +350,17 @@ class Decisions:
         if target is None:
             return None
         return self.decide_alone(page.topic_ids[slot], page.indexes[slot], partition, target)
+
+    def _mode_of_partition(self, topic_id: bytes, index: int, partition: PartitionRegistration) -> _Mode:
+        """Returns the topic's mode, but without automatic unclean elections while a former ISR is remembered."""
+        mode = self._mode(topic_id)
+        if not self._may_forbid_unclean or mode.election is not Election.UNCLEAN:
+            return mode
+        if not former_isr.remembered(
+            self._context.image, uuid_from_bytes(topic_id), index, partition
+        ).members:
+            return mode
+        return self._modes.setdefault((Election.ONLINE, mode.min_isr), _Mode(Election.ONLINE, mode.min_isr))
 
     def _mode(self, topic_id: bytes) -> _Mode:
         """Finds the mode of a topic. Effective configs are slow to resolve, so topics with equal settings share it."""

@@ -13,7 +13,7 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers import isr, recovery
+from quorate.controller.handlers import former_isr, isr, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode
@@ -91,12 +91,16 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
     partitions_done = context.sessions.are_partitions_done(broker.id)
     # A heartbeat that was sent before a crash must not undo the early fence.
     has_crashed = context.sessions.has_crashed(broker.id)
+    # Without an online directory it cannot serve clients.
+    want_fence = request.want_fence or _lost_every_directory(broker, request) or has_crashed
+    want_shut_down = request.want_shut_down
+    if want_shut_down and broker.is_active and not want_fence:
+        want_shut_down = not former_isr.delays_shutdown(context, broker.id)
     following = next_state(
         now,
         Heartbeat(
-            # Without an online directory it cannot serve clients.
-            want_fence=request.want_fence or _lost_every_directory(broker, request) or has_crashed,
-            want_shut_down=request.want_shut_down,
+            want_fence=want_fence,
+            want_shut_down=want_shut_down,
             caught_up=caught_up
             and partitions_done
             and not isr.newly_offline(broker, request.offline_log_dirs),

@@ -152,6 +152,12 @@ def end_absence(
     return step(context)
 
 
+def change_all_replicas(context: Context, broker_id: int, rule: _SliceRule) -> BrokerChange:
+    """Applies a rule to all partitions of a broker in one operation. The last step has no records."""
+    slices = find_replicas(lambda: context.image, broker_id, context.partitions_per_slice)
+    return _in_steps(rule, broker_id, slices, (), context)
+
+
 def begin_controlled_shutdown(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Puts a broker into controlled shutdown and moves its leaderships."""
     mark = _registration_change(context, broker, in_controlled_shutdown=True)

@@ -23,12 +23,14 @@ from typing import Final
 
 import attrs
 
-from quorate.controller.handlers import absence
+from quorate.controller.handlers import absence, former_isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.roll_call import RollCall, called_brokers
-from quorate.metadata.ids import NodeId, uuid_from_bytes
+from quorate.controller.handlers.scans import partitions_in
+from quorate.metadata.ids import NodeId
 from quorate.metadata.image.cluster import BrokerRegistration
+from quorate.metadata.image.former_isrs import FORGOTTEN, Entry, former_isr_records
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration, partition_record
 from quorate.metadata.image.table import PAGE_ROWS
@@ -128,7 +130,7 @@ class CounterRaise:
         if self._checked_rows >= row_count:
             return ControllerResult([attrs.evolve(state, is_raised=True)], None)
         rows = range(self._checked_rows, min(self._checked_rows + context.partitions_per_slice, row_count))
-        records = list(raised_partitions(context, rows, state.first_epoch))
+        records = raised_partitions(context, rows, state.first_epoch)
         if not records:
             # Only the image proves that a slice was written, so a step that has failed is repeated.
             self._checked_rows = rows.stop
@@ -175,19 +177,36 @@ def skipped_producer_ids(state: RecoveryStateRecord, wall_ms: int) -> list[Produ
     return [ProducerIdsRecord(broker_id=NodeId(-1), broker_epoch=-1, next_producer_id=first)]
 
 
-def raised_partitions(context: Context, rows: range, epoch: int) -> Iterator[PartitionRecord]:
-    """A PartitionChange record can add only one to an epoch, so each partition is written anew."""
-    table = context.image.topics.table
+def raised_partitions(context: Context, rows: range, epoch: int) -> list[AnyDataRecord]:
+    """A PartitionChange record can add only one to an epoch, so each partition is written anew.
+
+    The former ISRs come first, so that a failover between two batches loses none.
+    """
+    image = context.image
     version = context.version_of(PartitionRecord)
-    for row in rows:
-        partition = table.partition(row)
-        if partition is None or partition.leader_epoch >= epoch:
+    entries: list[Entry] = []
+    records: list[PartitionRecord] = []
+    for topic_id, index, partition in partitions_in(image, rows):
+        if partition.leader_epoch >= epoch:
             continue
-        page = table.pages[row // PAGE_ROWS]
-        slot = row % PAGE_ROWS
-        safe = absence.with_safe_isr(context.image, partition)
+        safe = absence.with_safe_isr(image, partition)
+        earlier = image.former_isrs.get(topic_id, index) or FORGOTTEN
+        is_unknown = _may_have_lost_former_isr(image, partition)
+        former = former_isr.at_recovery(image, partition, safe, earlier, is_isr_unknown=is_unknown)
+        if former != earlier:
+            entries.append((topic_id, index, former))
         raised = attrs.evolve(safe, leader_epoch=epoch, partition_epoch=epoch)
-        yield partition_record(uuid_from_bytes(page.topic_ids[slot]), page.indexes[slot], raised, version)
+        records.append(partition_record(topic_id, index, raised, version))
+    return [*former_isr_records(entries), *records]
+
+
+def _may_have_lost_former_isr(image: MetadataImage, partition: PartitionRegistration) -> bool:
+    """Tells whether no follower has rejoined since an earlier recovery, of which this log has no record.
+
+    A Kafka broker's log shows that only by raised epochs that are still equal.
+    """
+    is_unchanged = partition.partition_epoch == partition.leader_epoch >= EPOCHS.margin
+    return is_unchanged and len(partition.isr) == 1 and len(image.recoveries) == 1
 
 
 # --- broker epochs

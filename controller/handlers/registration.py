@@ -25,7 +25,7 @@ from uuid import UUID
 
 import attrs
 
-from quorate.controller.handlers import absence, isr, recovery
+from quorate.controller.handlers import absence, former_isr, isr, recovery
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.migration_guard import is_claiming, is_migrating
 from quorate.controller.handlers.missing_disks import Restart
@@ -102,7 +102,25 @@ def register_broker(
     _check_directories(context, request)
     _check_features(context, request)
     same_process = known is not None and known.incarnation_id == request.incarnation_id
-    former = isr.NO_CHANGE if same_process else _former_process_removed(context, request, known)
+    if same_process:
+        return _registered(request, warning, context, isr.NO_CHANGE)
+    holds = isr.NO_CHANGE
+    if context.image.former_isrs or request.broker_id in context.image.absent_brokers:
+        # This comes first, because the registration erases the evidence of an unclean shutdown.
+        rule = partial(former_isr.after_restart, _restart(request, known))
+        holds = isr.change_all_replicas(context, request.broker_id, rule)
+    return isr.conclude(context, holds, lambda later, _: _register_new_process(later, request, warning))
+
+
+def _restart(request: BrokerRegistrationRequest, known: BrokerRegistration | None) -> Restart:
+    is_clean = known is not None and request.previous_broker_epoch == known.epoch
+    return Restart(broker_id=request.broker_id, directories=frozenset(request.log_dirs), is_clean=is_clean)
+
+
+def _register_new_process(
+    context: Context, request: BrokerRegistrationRequest, warning: str | None
+) -> ControllerResult[BrokerRegistrationResponse]:
+    former = _former_process_removed(context, request, context.broker(request.broker_id))
     if former is None:
         return _not_yet(context, request.broker_id)
     return isr.conclude(context, former, partial(_registered, request, warning))
@@ -114,12 +132,8 @@ def _registered(
     """Writes the registration after the last changes for the former process."""
     known = context.broker(request.broker_id)
     same_process = known is not None and known.incarnation_id == request.incarnation_id
-    is_intact = same_process or (known is not None and request.previous_broker_epoch == known.epoch)
-    risks = [] if is_intact else absence.risk_of_crash(context.image, request.broker_id)
     # After the partition changes: the epoch follows from the offset of the registration record.
-    new_epoch = recovery.broker_epoch_at(
-        context.image, context.next_offset + len(former.records) + len(risks)
-    )
+    new_epoch = recovery.broker_epoch_at(context.image, context.next_offset + len(former.records))
     epoch = known.epoch if same_process and known is not None else new_epoch
     record = RegisterBrokerRecord(
         version=context.version_of(RegisterBrokerRecord),
@@ -137,7 +151,7 @@ def _registered(
     )
     # Not atomic: any first part of the partition changes is valid by itself, and the broker registers again.
     return ControllerResult(
-        Records(former.records, [*risks, record]),
+        Records(former.records, [record]),
         BrokerRegistrationResponse(broker_epoch=epoch),
         atomic=False,
         more_partitions_of=former.more_partitions_of,
@@ -156,8 +170,7 @@ def _former_process_removed(
 ) -> isr.BrokerChange | None:
     """None: the broker stopped uncleanly, and one slice does not find all its partitions."""
     is_eligible = context.image.topics.table.count(Trait.ELIGIBLE, request.broker_id) > 0
-    is_clean = known is not None and request.previous_broker_epoch == known.epoch
-    restart = Restart(broker_id=request.broker_id, directories=frozenset(request.log_dirs), is_clean=is_clean)
+    restart = _restart(request, known)
     has_data = not _is_lightweight(request)
     if request.broker_id in context.image.awaited_brokers:
         return isr.remove_missing_replicas(context, restart) if is_eligible and has_data else isr.NO_CHANGE
@@ -167,7 +180,7 @@ def _former_process_removed(
         may_miss_disk = is_eligible if known is None else not restart.directories.issuperset(known.log_dirs)
         if may_miss_disk:
             return isr.remove_missing_replicas(context, restart)
-        if not is_clean:
+        if not restart.is_clean:
             return isr.remove_unclean_incarnation(context, request.broker_id)
     if known is not None and (not known.fenced or _stopped_uncleanly(context, request, known)):
         return isr.remove_previous_incarnation(context, known)
@@ -194,6 +207,15 @@ def unregister_broker(
     if request.broker_id in context.image.absent_brokers:
         settled = isr.end_absence(context, request.broker_id, lambda _: isr.NO_CHANGE, is_given_up=True)
         return isr.conclude(context, settled, lambda later, _: unregister_broker(later, request))
+    handed_over = isr.NO_CHANGE
+    if context.image.former_isrs and context.broker(request.broker_id) is not None:
+        handed_over = isr.change_all_replicas(context, request.broker_id, former_isr.before_unregistration)
+    return isr.conclude(context, handed_over, lambda later, _: _unregister(later, request))
+
+
+def _unregister(
+    context: Context, request: UnregisterBrokerRequest
+) -> ControllerResult[UnregisterBrokerResponse]:
     known = context.broker(request.broker_id)
     given_up = recovery.stop_awaiting(context.image, request.broker_id)
     if known is None and given_up:

@@ -7,8 +7,11 @@ whoever takes a slice checks each row again, on the newest image.
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, TypeAlias, TypeVar
+from uuid import UUID
 
+from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patterns import Pattern, Trait
 from quorate.metadata.image.table import PAGE_ROWS, Table
 
@@ -94,6 +97,18 @@ def partitions_with(trait: Trait, image: MetadataImage, size: int) -> Iterator[S
     if table.count(trait) == 0:
         return iter(())
     return _limited(_with_trait_by_page(table, trait), size)
+
+
+def partitions_in(
+    image: MetadataImage, rows: Iterable[int]
+) -> Iterator[tuple[UUID, int, PartitionRegistration]]:
+    """Yields the topic id, the index and the state of each of these rows that has a partition."""
+    table = image.topics.table
+    for row in rows:
+        partition = table.partition(row)
+        if partition is not None:
+            page, slot = table.pages[row // PAGE_ROWS], row % PAGE_ROWS
+            yield uuid_from_bytes(page.topic_ids[slot]), page.indexes[slot], partition
 
 
 def in_slices(rows: Sequence[int], size: int) -> Iterator[Slice]:

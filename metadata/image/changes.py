@@ -108,7 +108,7 @@ def _migration(image: MetadataImage) -> object:
 
 
 def _recoveries(image: MetadataImage) -> object:
-    return image.recoveries, image.recovery_state
+    return image.recoveries, image.recovery_state, image.former_isrs
 
 
 def _changed_entries(before: Map[K, V], after: Map[K, V]) -> dict[K, V | None]:

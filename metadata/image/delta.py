@@ -34,6 +34,7 @@ from quorate.metadata.records import (
     DelegationTokenRecord,
     FeatureLevelRecord,
     FenceBrokerRecord,
+    FormerIsrRecord,
     MigrationOrder,
     MigrationOrderRecord,
     MigrationState,
@@ -67,6 +68,7 @@ class MetadataDelta:
         "_configs",
         "_credentials",
         "_features",
+        "_former_isrs",
         "_migration",
         "_migration_claims",
         "_migration_order",
@@ -96,6 +98,7 @@ class MetadataDelta:
         self._migration_claims = image.migration_claims
         self._recoveries = image.recoveries
         self._recovery_state = image.recovery_state
+        self._former_isrs = image.former_isrs
 
     def replay(self, record: AnyRecord | Run, offset: int | None = None) -> None:
         """Replays one record.
@@ -146,6 +149,7 @@ class MetadataDelta:
             migration_claims=self._migration_claims,
             recoveries=self._recoveries,
             recovery_state=self._recovery_state,
+            former_isrs=self._former_isrs,
         )
 
     @property
@@ -193,7 +197,9 @@ class MetadataDelta:
             or self._migration_claims != base.migration_claims
         )
         recoveries_changed = (
-            self._recoveries != base.recoveries or self._recovery_state != base.recovery_state
+            self._recoveries != base.recoveries
+            or self._recovery_state != base.recovery_state
+            or self._former_isrs is not base.former_isrs
         )
         return Changes(
             created_topics=self.created_topics,
@@ -246,6 +252,9 @@ class MetadataDelta:
 
     def _replay_recovery_state(self, record: RecoveryStateRecord) -> None:
         self._recovery_state = record
+
+    def _replay_former_isr(self, record: FormerIsrRecord) -> None:
+        self._former_isrs = self._former_isrs.after(record)
 
     def _features_delta(self) -> FeaturesDelta:
         if self._features is None:
@@ -322,5 +331,6 @@ _INTERPRETERS: Final[Mapping[type, Callable[[MetadataDelta, Any], object]]] = {
     ClearElrRecord: lambda delta, record: delta._topics_delta().replay_clear_elr(record),
     QuorumRecoveryRecord: MetadataDelta._replay_recovery,
     RecoveryStateRecord: MetadataDelta._replay_recovery_state,
+    FormerIsrRecord: MetadataDelta._replay_former_isr,
     MigrationOrderRecord: MetadataDelta._replay_migration_order,
 }

@@ -12,6 +12,7 @@ import attrs
 
 from quorate.metadata.image.cluster import ClusterImage
 from quorate.metadata.image.configs import ConfigsImage
+from quorate.metadata.image.former_isrs import NO_FORMER_ISRS, FormerIsrsImage
 from quorate.metadata.image.security import AclsImage, CredentialsImage, TokensImage
 from quorate.metadata.image.settings import FeaturesImage, ProducerIdsImage, QuotasImage
 from quorate.metadata.image.topics import TopicsImage
@@ -64,6 +65,7 @@ class MetadataImage:
     """The quorum's recoveries without a majority, oldest first."""
     recovery_state: RecoveryStateRecord | None
     """The progress of the last recovery; None if it left nothing to do, or if there was none."""
+    former_isrs: FormerIsrsImage
 
     @property
     def awaited_brokers(self) -> tuple[int, ...]:
@@ -101,4 +103,5 @@ MetadataImage.EMPTY = MetadataImage(
     migration_claims=frozenset(),
     recoveries=(),
     recovery_state=None,
+    former_isrs=NO_FORMER_ISRS,
 )

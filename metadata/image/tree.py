@@ -458,6 +458,7 @@ def _recoveries(image: MetadataImage) -> Directory:
             "firstEpoch": state.first_epoch,
             "brokerEpochBase": state.broker_epoch_base,
             "countersRaised": state.is_raised,
+            "partitionsWithFormerIsr": len(image.former_isrs),
         }
     return _values(documents)
 

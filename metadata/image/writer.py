@@ -20,6 +20,7 @@ from quorate.metadata.acls.permissions import Acl
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.chunks import chunk_contents
 from quorate.metadata.image.cluster import BrokerRegistration, ControllerRegistration
+from quorate.metadata.image.former_isrs import former_isr_records
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.layout import FlatPartition
 from quorate.metadata.image.packed import BLOCK_BYTES, PACKED_FORMAT, format_block, topic_blocks
@@ -119,6 +120,7 @@ def _small_parts(image: MetadataImage) -> Iterator[AnyDataRecord]:
     yield from image.recoveries
     if image.recovery_state is not None:
         yield image.recovery_state
+    yield from former_isr_records(image.former_isrs)
     for claim in sorted(image.migration_claims):
         yield MigrationOrderRecord.of_claim(claim)
     if image.migration_order is not None:

@@ -43,7 +43,13 @@ from quorate.metadata.records.nodes import (
     UnregisterControllerRecord,
 )
 from quorate.metadata.records.opaque import OpaqueRecord
-from quorate.metadata.records.recovery import LostBroker, QuorumRecoveryRecord, RecoveryStateRecord
+from quorate.metadata.records.recovery import (
+    FormerIsrRecord,
+    LostBroker,
+    PartitionFormerIsr,
+    QuorumRecoveryRecord,
+    RecoveryStateRecord,
+)
 from quorate.metadata.records.security import (
     AccessControlEntryRecord,
     DelegationTokenRecord,
@@ -101,6 +107,7 @@ AnyDataRecord: TypeAlias = (
     | QuorumRecoveryRecord
     | MigrationOrderRecord
     | RecoveryStateRecord
+    | FormerIsrRecord
 )
 AnyControlRecord: TypeAlias = (
     LeaderChangeRecord | SnapshotHeaderRecord | SnapshotFooterRecord | KRaftVersionRecord | VotersRecord
@@ -143,6 +150,7 @@ __all__ = [
     "FeatureLevelRecord",
     "FeatureRange",
     "FenceBrokerRecord",
+    "FormerIsrRecord",
     "KRaftVersionRecord",
     "LeaderChangeRecord",
     "LeaderChangeVoter",
@@ -152,6 +160,7 @@ __all__ = [
     "NoOpRecord",
     "OpaqueRecord",
     "PartitionChangeRecord",
+    "PartitionFormerIsr",
     "PartitionRecord",
     "ProducerIdsRecord",
     "QuorumRecoveryRecord",

@@ -134,3 +134,34 @@ class RecoveryStateRecord(DataRecord):
     def is_decided(self) -> bool:
         """Tells whether an active controller has chosen the new values."""
         return self.first_epoch > 0
+
+
+@value_class(kw_only=True)
+class PartitionFormerIsr:
+    """The former ISR of one partition."""
+
+    partition_id: int = field(metadata=ours(INT32, "The partition's index."))
+    leader: int = field(metadata=ours(INT32, "The broker that leads it, or that it waits for; -1 if none."))
+    members: tuple[int, ...] = field(
+        metadata=ours(
+            ArrayOf(INT32), "The replicas in sync at the recovery or since; empty removes the entry."
+        )
+    )
+    missing: tuple[int, ...] = field(metadata=ours(ArrayOf(INT32), "The members that have not rejoined."))
+
+
+@value_class(kw_only=True)
+class FormerIsrRecord(DataRecord):
+    """The ISRs that some partitions had before a recovery shrank them. Each entry replaces the partition's last one.
+
+    The active controller writes it. `controller.handlers.former_isr` has the rules.
+    """
+
+    api_key: ClassVar = 20_005
+    versions: ClassVar = (0, 0)
+    in_kafka: ClassVar = False
+
+    topic_id: uuid.UUID = field(metadata=ours(UUID, "The topic's id."))
+    partitions: tuple[PartitionFormerIsr, ...] = field(
+        metadata=ours(ArrayOf(struct_of(PartitionFormerIsr)), "The partitions whose entries change.")
+    )

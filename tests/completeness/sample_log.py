@@ -90,6 +90,9 @@ ADDITIONS = [
         highest_producer_id=1,
         highest_broker_epoch=1,
     ),
+    r.FormerIsrRecord(
+        topic_id=A, partitions=(r.PartitionFormerIsr(partition_id=0, leader=1, members=(1, 2), missing=(2,)),)
+    ),
 ]
 """After these, every part of the image has content."""
 

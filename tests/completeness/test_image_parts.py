@@ -73,7 +73,14 @@ def _is_written_to_zookeeper(step: Step) -> bool:
     )
 
 
-OF_THE_QUORUM = ("migration", "migration_order", "migration_claims", "recoveries", "recovery_state")
+OF_THE_QUORUM = (
+    "migration",
+    "migration_order",
+    "migration_claims",
+    "recoveries",
+    "recovery_state",
+    "former_isrs",
+)
 NOT_IN_ZOOKEEPER = (*OF_THE_QUORUM,)
 """The parts that ZooKeeper has no znode for, and that a cluster may lose when it goes back there."""
 _OF_CONTROLLERS = (r.RegisterControllerRecord, r.UnregisterControllerRecord)
@@ -95,7 +102,7 @@ READERS = [
         "admin/console/subjects.py",
         lambda step: step.offset in _offsets_in_the_console(),
         {
-            "the console shows a recovery, but not its steps": ("recovery_state",),
+            "the console shows a recovery, but not its steps": ("recovery_state", "former_isrs"),
             "only the migration's driver needs them": ("migration_claims",),
         },
         hint="A subject needs an entry in FIELDS, and a line in _subjects of admin/console/history.py.",

@@ -29,7 +29,7 @@ from quorate.controller.engine.leadership import Leadership
 from quorate.controller.engine.operations import Outcome
 from quorate.controller.engine.requests import PendingRequest
 from quorate.controller.engine.tasks import Task, fence_broker
-from quorate.controller.handlers import migration_guard, recovery
+from quorate.controller.handlers import former_isr, migration_guard, recovery
 from quorate.controller.wording import listed
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
@@ -37,6 +37,8 @@ from quorate.metadata.image.patterns import Trait
 
 MAX_PROBES: Final = 16
 """The limit of probes in flight. Discovery may use half of it, so that it never delays a failover."""
+REJOIN_WAIT_MS: Final = 300_000
+"""After a recovery, followers that have yet to rejoin their ISRs suspend early fencing for this long at most."""
 _RECHECK_MS: Final = 200
 """The interval at which a blocked fence is reconsidered, because ISRs may have changed."""
 _EXPLAIN_AFTER_MS: Final = 1_000
@@ -66,6 +68,8 @@ class CrashDetector:
         self._leadership = leadership
         self._falsely_fenced = falsely_fenced
         self._is_enabled = is_enabled
+        self._first_contact_ms: int | None = None
+        self._awaits_rejoins = True
         self._evidence: dict[int, BrokerEvidence] = {}
         self._suspects: dict[int, _Suspect] = {}
         self._in_flight: set[Probe] = set()
@@ -185,6 +189,9 @@ class CrashDetector:
 
     def _on_contact(self, broker: BrokerRegistration, evidence: BrokerEvidence, now_ms: int) -> None:
         self._suspects.pop(broker.id, None)
+        if self._first_contact_ms is None:
+            self._first_contact_ms = now_ms
+        self._awaits_rejoins = now_ms < self._first_contact_ms + REJOIN_WAIT_MS
         if evidence.needs_discovery and broker.is_active and self._has_room_for_discovery():
             if self._suspension() is None and broker.id not in self._falsely_fenced:
                 self._wake_at(max(now_ms, evidence.discovery.due_ms))
@@ -356,6 +363,8 @@ class CrashDetector:
         if migration_guard.is_migrating(image) or migration_guard.is_handed_back(image):
             return Availability.MIGRATION
         if recovery.is_raising(image) or recovery.holds_kafka_brokers(image) or image.awaited_brokers:
+            return Availability.RECOVERY
+        if self._awaits_rejoins and former_isr.are_followers_rejoining(image):
             return Availability.RECOVERY
         return None
 

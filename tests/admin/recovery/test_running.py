@@ -181,7 +181,8 @@ def test_a_leader_that_dies_during_the_roll_call_keeps_its_former_isr(site):
 def test_an_absent_leader_that_returns_leads_alone(either_site, has_restarted):
     controller = without_broker_3(either_site)
     if has_restarted:
-        controller.start_broker(3)
+        epoch = controller.image.cluster.broker(3).epoch
+        controller.finish(attrs.evolve(registration(3, life=1), previous_broker_epoch=epoch))
     controller.hear(1, 2, 3)
 
     assert {controller.leader_and_isr("led", index) for index in range(5)} == {(3, (3,))}

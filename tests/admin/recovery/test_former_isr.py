@@ -1,0 +1,286 @@
+"""After a live recovery, the former ISR protects a partition until its followers have rejoined."""
+
+import attrs
+import pytest
+
+from quorate.controller.engine.early_fencing.availability import Availability
+from quorate.controller.engine.early_fencing.detector import REJOIN_WAIT_MS
+from quorate.controller.engine.events import Submitted
+from quorate.controller.engine.held_registrations import ROLL_CALL_HOLD_MS
+from quorate.controller.engine.requests import PendingRequest
+from quorate.controller.handlers.former_isr import SHUTDOWN_WAIT_MS, held_partitions
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.image.delta import MetadataDelta
+from quorate.metadata.image.former_isrs import NO_FORMER_ISRS
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.image.writer import image_records
+from quorate.metadata.protocol import brokers, topics
+from quorate.metadata.records import FormerIsrRecord, RemoveTopicRecord
+from tests.admin.recovery.site import RecoveredController
+from tests.controller.cluster_state import directory
+from tests.controller.stepped_controller import registration
+
+PARTITIONS = range(3)
+ALL_HELD = {("t", index): (1, 2) for index in PARTITIONS}
+UNCLEAN = topics.ElectLeadersRequest(election_type=1, topic_partitions=None)
+SESSION_S = 20
+
+
+def replayed(image, records, provenance):
+    delta = MetadataDelta(image)
+    delta.replay_all(records)
+    return delta.apply(provenance)
+
+
+def fail_over(image):
+    """Returns the next active controller, which has loaded the records of a snapshot."""
+    loaded = replayed(MetadataImage.EMPTY, image_records(image), image.provenance)
+    assert loaded.former_isrs == image.former_isrs
+    return RecoveredController.on(loaded, slices_of=2)
+
+
+def recovered(site, *, is_absent=False, isr=(1, 2), **fields):
+    """Broker 1 led both topics. Broker 3 is out of sync, and would win an unclean election of `t`."""
+    site.cluster.add_topic("t", *[[1, 3, 2]] * len(PARTITIONS), isr=isr, **fields)
+    site.cluster.add_topic("alone", [1, 2], isr=(1,))
+    site.configure("t", "unclean.leader.election.enable", "true")
+    site.recover_running(*(["--absent-broker", 1] if is_absent else []))
+    controller = site.start()
+    controller.hear(*((2, 3) if is_absent else (1, 2, 3)))
+    return fail_over(controller.image)
+
+
+def crash_and_restart_leader(controller):
+    controller.hear(2, 3, seconds=SESSION_S)
+    controller.start_broker(1)
+    controller.hear(1, 2, 3)
+
+
+def set_isr(controller, *isr, indexes=PARTITIONS):
+    partitions = tuple(
+        brokers.AlterPartitionRequestPartitionData(
+            partition_index=index,
+            leader_epoch=controller.partition("t", index).leader_epoch,
+            partition_epoch=controller.partition("t", index).partition_epoch,
+            new_isr_with_epochs=tuple(
+                brokers.BrokerState(broker_id=member, broker_epoch=-1) for member in isr
+            ),
+        )
+        for index in indexes
+    )
+    image = controller.image
+    topic = brokers.AlterPartitionRequestTopicData(
+        topic_id=image.topics.by_name("t").id, partitions=partitions
+    )
+    epoch = image.cluster.broker(1).epoch
+    controller.call(brokers.AlterPartitionRequest(broker_id=1, broker_epoch=epoch, topics=(topic,)))
+
+
+def reassign(controller, replicas):
+    partitions = tuple(
+        topics.ReassignablePartition(partition_index=index, replicas=replicas) for index in PARTITIONS
+    )
+    topic = topics.ReassignableTopic(name="t", partitions=partitions)
+    response = controller.finish(topics.AlterPartitionReassignmentsRequest(topics=(topic,)))
+    return response.responses[0].partitions[0].error_code
+
+
+def leaders(controller):
+    return {controller.partition("t", index).leader for index in PARTITIONS}
+
+
+def ask_to_shut_down(controller, seconds, others=(2, 3)):
+    for _ in range(seconds):
+        token = controller.submit(controller.heartbeat(1, want_shut_down=True))
+        controller.hear(*others)
+    return controller.responses[token].should_shut_down
+
+
+@pytest.mark.parametrize("is_absent", [False, True])
+def test_an_unclean_leader_stays_offline_until_the_operator_elects(either_site, is_absent):
+    controller = recovered(either_site, is_absent=is_absent)
+    crash_and_restart_leader(controller)
+    controller = fail_over(controller.image)
+    controller.hear(1, 2, 3)
+
+    assert held_partitions(controller.image) == ALL_HELD
+    assert not controller.is_fenced(1)
+    assert controller.partition("alone").leader == 1
+    assert reassign(controller, (2, 1, 3)) is ErrorCode.none
+    assert leaders(controller) == {-1}
+    controller.finish(UNCLEAN)
+    controller.hear(1, 2, 3)
+    assert leaders(controller) == {2}
+    assert controller.image.former_isrs == NO_FORMER_ISRS
+
+
+def test_a_failover_at_any_step_of_the_registration_keeps_the_hold(either_site):
+    controller = recovered(either_site)
+    controller.hear(2, 3, seconds=SESSION_S)
+    token = controller.submit(registration(1, life=controller.wall_ms))
+    while token not in controller.responses:
+        controller.turn()
+        controller.commit()
+        successor = fail_over(controller.image)
+        successor.start_broker(1)
+        assert held_partitions(successor.image) == ALL_HELD
+
+
+@pytest.mark.parametrize(("disk", "leader"), [(directory(1), 1), (directory(1, 5), -1)], ids=["same", "new"])
+def test_a_cleanly_restarted_leader_leads_only_with_its_disk(either_site, disk, leader):
+    controller = recovered(either_site)
+    controller.hear(2, 3, seconds=SESSION_S)
+    epoch = controller.image.cluster.broker(1).epoch
+    controller.finish(attrs.evolve(registration(1, life=1), previous_broker_epoch=epoch, log_dirs=(disk,)))
+    controller.hear(1, 2, 3)
+
+    assert leaders(controller) == {leader}
+    assert bool(held_partitions(controller.image)) == (leader == -1)
+
+
+def test_a_rejoined_follower_takes_over_while_another_is_missing(either_site):
+    controller = recovered(either_site, isr=(1, 2, 3))
+    set_isr(controller, 1, 2)
+    crash_and_restart_leader(controller)
+
+    assert leaders(controller) == {2}
+    assert {former.missing for _, _, former in controller.image.former_isrs} == {(3,)}
+
+
+def test_unclean_elections_resume_for_each_partition_whose_members_have_rejoined(either_site):
+    controller = recovered(either_site)
+    set_isr(controller, 1, 2, indexes=[0])
+    set_isr(controller, 1, indexes=[0])
+    controller.hear(2, 3, seconds=SESSION_S)
+
+    assert [controller.partition("t", index).leader for index in PARTITIONS] == [3, -1, -1]
+
+
+@pytest.mark.parametrize("event", ["unregistered", "reassigned", "deleted"])
+def test_the_former_isr_is_forgotten_when_no_member_can_rejoin(site, event):
+    controller = recovered(site)
+    controller.hear(1, 2, 3, seconds=2)
+    image = controller.image
+    assert len(image.former_isrs) == len(PARTITIONS)
+    if event == "unregistered":
+        controller.finish(brokers.UnregisterBrokerRequest(broker_id=2))
+    elif event == "reassigned":
+        reassign(controller, (1,))
+    else:
+        removal = RemoveTopicRecord(topic_id=image.topics.by_name("t").id)
+        controller = fail_over(replayed(image, [removal], image.provenance))
+    controller.hear(1, 3)
+
+    assert controller.image.former_isrs == NO_FORMER_ISRS
+
+
+@pytest.mark.parametrize("has_follower_restarted", [False, True])
+def test_unregistering_a_dead_leader_elects_only_a_follower_that_kept_running(
+    either_site, has_follower_restarted
+):
+    controller = recovered(either_site)
+    controller.hear(3, seconds=SESSION_S)
+    if has_follower_restarted:
+        controller.start_broker(2)
+    controller.hear(2, 3)
+    assert leaders(controller) == {-1}
+    controller.finish(brokers.UnregisterBrokerRequest(broker_id=1))
+    controller.hear(2, 3)
+
+    if has_follower_restarted:
+        assert held_partitions(controller.image) == dict.fromkeys(ALL_HELD, (2,))
+        assert reassign(controller, (2, 1, 3)) is ErrorCode.none
+        controller.finish(UNCLEAN)
+    else:
+        assert controller.image.recovery_state.given_up_brokers == (1,)
+    assert leaders(controller) == {2}
+
+
+@pytest.mark.parametrize(("adding", "replicas"), [(3, (1, 2)), (2, (1, 3, 2))])
+def test_cancelling_a_held_reassignment_elects_nobody_and_deletes_no_member(either_site, adding, replicas):
+    controller = recovered(either_site, adding_replicas=(adding,))
+    crash_and_restart_leader(controller)
+    reassign(controller, None)
+
+    assert controller.partition("t").replicas == replicas
+    assert held_partitions(controller.image) == ALL_HELD
+
+
+@pytest.mark.parametrize("was_held", [False, True])
+def test_a_second_recovery_from_the_brokers_logs_keeps_the_protection(either_site, was_held):
+    controller = recovered(either_site)
+    if was_held:
+        crash_and_restart_leader(controller)
+    either_site.cluster.image = controller.image
+    either_site.recover_running()
+    controller = either_site.start()
+    controller.hear(1, 2, 3)
+    if not was_held:
+        crash_and_restart_leader(controller)
+
+    assert set(held_partitions(controller.image)["t", 0]) == {1, 2, 3}
+
+
+def test_a_recovery_by_an_earlier_release_gets_the_hold_without_a_new_record(either_site):
+    image = recovered(either_site, is_absent=True).image
+    controller = fail_over(attrs.evolve(image, former_isrs=NO_FORMER_ISRS))
+    crash_and_restart_leader(controller)
+
+    assert held_partitions(controller.image).keys() == ALL_HELD.keys()
+    assert FormerIsrRecord not in {type(record) for batch in controller.log for record in batch.records()}
+
+
+def test_a_shutdown_that_was_requested_during_the_outage_waits_for_the_followers(either_site):
+    either_site.cluster.add_topic("t", *[[1, 2]] * len(PARTITIONS))
+    either_site.recover_running()
+    controller = either_site.start()
+
+    assert not ask_to_shut_down(controller, seconds=35)
+    assert leaders(controller) == {1}
+    set_isr(controller, 1, 2)
+    assert ask_to_shut_down(controller, seconds=3)
+    assert leaders(controller) == {2}
+
+
+def test_a_shutdown_waits_only_for_a_limited_time(site):
+    controller = recovered(site)
+
+    assert not ask_to_shut_down(controller, seconds=SHUTDOWN_WAIT_MS // 1_000)
+    assert ask_to_shut_down(controller, seconds=3)
+    assert leaders(controller) == {-1}
+
+
+def test_a_dead_follower_does_not_delay_a_leader_that_has_a_successor(site):
+    controller = recovered(site, isr=(1, 2, 3))
+    set_isr(controller, 1, 2)
+    controller.hear(1, 2, seconds=SESSION_S)
+
+    assert ask_to_shut_down(controller, seconds=3, others=(2,))
+
+
+@pytest.mark.parametrize("rejoins", [False, True])
+def test_early_fencing_resumes_when_the_followers_rejoin_or_the_time_is_over(site, rejoins):
+    controller = recovered(site)
+    controller.hear(1, 2, 3)
+    assert controller.controller.early_fencing()[1] is Availability.RECOVERY
+    if rejoins:
+        set_isr(controller, 1, 2)
+    else:
+        controller.hear(1, 2, 3, seconds=REJOIN_WAIT_MS // 1_000)
+
+    assert controller.controller.early_fencing()[1] is not Availability.RECOVERY
+
+
+def test_a_registration_during_the_roll_call_is_logged_and_times_out(site):
+    site.recover_running()
+    controller = site.start()
+    controller.submit(UNCLEAN)
+    pending = PendingRequest(request=registration(4), token=-1, deadline_ms=10**9, api_version=3)
+    (warning,) = controller.step(Submitted(pending)).warnings
+    controller.pass_time(ROLL_CALL_HOLD_MS + 100)
+
+    assert "Broker 4 cannot register yet" in warning
+    assert controller.responses[-1].error_code is ErrorCode.request_timed_out
+    retry = controller.submit(registration(4))
+    controller.hear(1, 2, 3)
+    assert controller.responses[retry].error_code is ErrorCode.none
