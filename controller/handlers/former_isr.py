@@ -86,7 +86,7 @@ def updated(image: MetadataImage, former: FormerIsr, partition: PartitionRegistr
 
 def find_entries(image: MetadataImage, size: int) -> Iterator[list[Entry]]:
     """Yields all entries, a slice at a time."""
-    entries = iter(image.former_isrs)
+    entries = image.former_isrs.unsorted()
     while entries_of_slice := list(islice(entries, size)):
         yield entries_of_slice
 

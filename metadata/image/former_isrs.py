@@ -71,7 +71,14 @@ class FormerIsrsImage:
 
     def __iter__(self) -> Iterator[Entry]:
         """Yields the entries by topic id and partition index."""
-        for key in sorted(self._chunks, key=lambda key: (key[0].int, key[1])):
+        return self._entries(sorted(self._chunks, key=lambda key: (key[0].int, key[1])))
+
+    def unsorted(self) -> Iterator[Entry]:
+        """Yields the entries without first visiting all topics, for a scan in slices."""
+        return self._entries(self._chunks)
+
+    def _entries(self, keys: Iterable[_ChunkKey]) -> Iterator[Entry]:
+        for key in keys:
             for index, former in sorted(self._chunks[key].items()):
                 yield key[0], index, former
 

@@ -22,6 +22,8 @@ NOT_AUDITED = {
     r.ZkMigrationStateRecord,
     r.QuorumRecoveryRecord,
     r.RecoveryStateRecord,
+    # It follows from changes of partitions.
+    r.FormerIsrRecord,
 }
 AT_EVERY_LEVEL = {
     # Kafka has always had them.
@@ -38,7 +40,8 @@ AT_EVERY_LEVEL = {
     # Every release of Quorate replays them.
     r.MigrationOrderRecord,
     r.QuorumRecoveryRecord,
-    # `storage downgrade` refuses a directory that has it.
+    # `storage downgrade` refuses a directory that has them.
+    r.FormerIsrRecord,
     r.RecoveryStateRecord,
 }
 IN_THE_FIRST_RELEASE = {(r.QuorumRecoveryRecord.api_key, 0), (r.MigrationOrderRecord.api_key, 0)}

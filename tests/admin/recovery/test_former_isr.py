@@ -4,7 +4,6 @@ import attrs
 import pytest
 
 from quorate.controller.engine.early_fencing.availability import Availability
-from quorate.controller.engine.early_fencing.detector import REJOIN_WAIT_MS
 from quorate.controller.engine.events import Submitted
 from quorate.controller.engine.held_registrations import ROLL_CALL_HOLD_MS
 from quorate.controller.engine.requests import PendingRequest
@@ -259,14 +258,15 @@ def test_a_dead_follower_does_not_delay_a_leader_that_has_a_successor(site):
 
 
 @pytest.mark.parametrize("rejoins", [False, True])
-def test_early_fencing_resumes_when_the_followers_rejoin_or_the_time_is_over(site, rejoins):
+def test_early_fencing_resumes_when_the_followers_rejoin_or_the_time_is_over(site, rejoins, monkeypatch):
+    monkeypatch.setattr("quorate.controller.engine.early_fencing.detector.REJOIN_WAIT_MS", 5_000)
     controller = recovered(site)
     controller.hear(1, 2, 3)
     assert controller.controller.early_fencing()[1] is Availability.RECOVERY
     if rejoins:
         set_isr(controller, 1, 2)
     else:
-        controller.hear(1, 2, 3, seconds=REJOIN_WAIT_MS // 1_000)
+        controller.hear(1, 2, 3, seconds=5)
 
     assert controller.controller.early_fencing()[1] is not Availability.RECOVERY
 

@@ -39,14 +39,17 @@ def leaders(controller):
     return {name: controller.partition(name).leader for name in controller.image.topics.names()}
 
 
-def test_partitions_that_need_an_absent_broker_wait_for_it(either_site):
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_partitions_that_need_an_absent_broker_wait_for_it(either_site, is_clean):
     remarks, controller = compare_without_3(either_site, "--absent-broker")
 
     assert {subject for kind, subject in remarks if kind == "waits"} == {"led-0", "stale-0", "only-0"}
     assert {kind for kind, _ in remarks}.isdisjoint({"on_no_disk", "moved"})
     assert leaders(controller) == {"led": -1, "followed": 1, "stale": -1, "only": -1}
-    controller.start_broker(3)
-    assert leaders(controller) == {"led": 3, "followed": 1, "stale": 3, "only": 3}
+    epoch = controller.image.cluster.broker(3).epoch if is_clean else -1
+    controller.finish(attrs.evolve(registration(3, life=1), previous_broker_epoch=epoch))
+    controller.hear(1, 2, 3)
+    assert leaders(controller) == {"led": 3 if is_clean else -1, "followed": 1, "stale": 3, "only": 3}
 
 
 @pytest.mark.parametrize("disks", [{"has_current_log": False}, {"epoch_on_disk": 1}])
