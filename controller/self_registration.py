@@ -83,9 +83,12 @@ def _with_addresses(
 
 
 def _is_registered(image: MetadataImage, registration: ControllerRegistrationRequest) -> bool:
-    """Also True if the cluster's metadata.version has no such records yet."""
+    """Tells whether the image has this registration, or its metadata.version has no such records.
+
+    A new quorum commits its control records before its metadata.version. A missing level is not a low one.
+    """
     if image.features.metadata_version < features.CONTROLLER_REGISTRATION_SINCE:
-        return image.provenance.offset >= 0 and image.features.metadata_version > 0
+        return features.METADATA_VERSION in image.features.levels
     known = image.cluster.controllers.get(NodeId(registration.controller_id))
     if known is None or known.incarnation_id != registration.incarnation_id:
         return False

@@ -83,3 +83,21 @@ async def test_a_standby_does_not_register_before_it_knows_the_voters(autojump_c
         await self_registration.keep_registered(machine, None, random.Random(0))
 
     assert not register.called
+
+
+@pytest.mark.parametrize(("levels", "attempts"), [({}, 1), ({"metadata.version": 14}, 0)])
+async def test_only_a_finalized_low_metadata_version_delays_the_registration(
+    autojump_clock, monkeypatch, levels, attempts
+) -> None:
+    monkeypatch.setattr(self_registration, "_register", register := mock.AsyncMock(return_value=True))
+    empty = MetadataImage.EMPTY
+    image = attrs.evolve(
+        empty,
+        provenance=attrs.evolve(empty.provenance, offset=2),
+        features=attrs.evolve(empty.features, levels=levels),
+    )
+    machine = SimpleNamespace(node=SimpleNamespace(leader=LeaderAndEpoch(1), is_voter=True), image=image)
+    with trio.move_on_after(0.01):
+        await self_registration.keep_registered(machine, None, random.Random(0))
+
+    assert register.call_count == attempts
