@@ -21,8 +21,8 @@ INTERNAL_TOPICS: Final = frozenset({"__consumer_offsets", "__transaction_state",
 """The internal topics of Kafka's coordinators."""
 
 _LEADER_ERRORS: Final = (ErrorCode.none, ErrorCode.leader_not_available, ErrorCode.listener_not_found)
-_STATUSES: Final = tuple(product(_LEADER_ERRORS, (True, False)))
-"""All that a view can know of a replica: its error as a leader, and whether it is online."""
+_STATUSES: Final = tuple(product(_LEADER_ERRORS, (True, False), (True, False)))
+"""All that a view can know of a replica: its error as a leader, whether it is online, and whether it is fenced."""
 
 
 def unknown_topic(name: str) -> ErrorCode:
@@ -35,12 +35,13 @@ def unknown_topic(name: str) -> ErrorCode:
 class PartitionView:
     """Partitions of one image from one viewpoint."""
 
-    __slots__ = ("_image", "_leaders", "_online", "_statuses", "_viewpoint")
+    __slots__ = ("_fenced", "_image", "_leaders", "_online", "_statuses", "_viewpoint")
 
     def __init__(self, image: MetadataImage, viewpoint: Viewpoint) -> None:
         self._image = image
         self._viewpoint = viewpoint
         self._leaders: dict[int, ErrorCode] = {}
+        self._fenced: dict[int, bool] = {}
         self._online: dict[tuple[int, int], bool] = {}  # a UUID would be hashed by Python code
         self._statuses: dict[tuple[int, bytes], int] = {}
 
@@ -58,8 +59,18 @@ class PartitionView:
         return ErrorCode.none if visible_endpoint(broker, self._viewpoint) else ErrorCode.listener_not_found
 
     def reachable(self, brokers: tuple[int, ...]) -> tuple[int, ...]:
-        """The brokers that are registered and have the client's listener, in the same order."""
-        return tuple(one for one in brokers if self.leader_error(one) is ErrorCode.none)
+        """The brokers that are registered, unfenced and have the client's listener, in the same order."""
+        return tuple(
+            broker
+            for broker in brokers
+            if self.leader_error(broker) is ErrorCode.none and not self._is_fenced(broker)
+        )
+
+    def _is_fenced(self, broker_id: int) -> bool:
+        if broker_id not in self._fenced:
+            broker = self._image.cluster.broker(broker_id)
+            self._fenced[broker_id] = broker is not None and broker.fenced
+        return self._fenced[broker_id]
 
     def offline_replicas(self, partition: PartitionRegistration) -> tuple[int, ...]:
         """The replicas on an unknown, fenced or unreachable broker, or in an offline directory."""
@@ -79,7 +90,8 @@ class PartitionView:
         except KeyError:
             places = set(zip(brokers, page.directories, strict=True))
             for broker, directory in places.difference(self._statuses):
-                status = self.leader_error(broker), self._is_online(broker, uuid_from_bytes(directory))
+                is_online = self._is_online(broker, uuid_from_bytes(directory))
+                status = self.leader_error(broker), is_online, self._is_fenced(broker)
                 self._statuses[broker, directory] = _STATUSES.index(status)
             return self.statuses(page)
 
@@ -89,7 +101,10 @@ class PartitionView:
         for replica, directory, status in zip(
             partition.replicas, partition.directories, statuses, strict=True
         ):
-            view._leaders[replica], view._online[replica, directory.int] = _STATUSES[status]
+            error, is_online, is_fenced = _STATUSES[status]
+            view._leaders[replica] = error
+            view._online[replica, directory.int] = is_online
+            view._fenced[replica] = is_fenced
         return view
 
     def _is_online(self, replica: int, directory: uuid.UUID) -> bool:

@@ -124,9 +124,10 @@ def _format() -> TopicListFormat[DescribeTopicPartitionsResponseTopic]:
 def _partition(
     view: PartitionView, index: int, partition: PartitionRegistration
 ) -> DescribeTopicPartitionsResponsePartition:
+    """Describes a partition. As in Kafka, and unlike in Metadata, a missing leader is not an error."""
     error = view.leader_error(partition.leader)
     return DescribeTopicPartitionsResponsePartition(
-        error_code=error,
+        error_code=ErrorCode.none,
         partition_index=index,
         leader_id=partition.leader if error is ErrorCode.none else NO_NODE,
         leader_epoch=partition.leader_epoch,

@@ -50,7 +50,8 @@ def partition(
     reached = {b for b in cluster.brokers if port(cluster, b, listener, at_controller) is not None}
     replicas, isr = list(one.replicas), list(one.isr)
     if version == 0:
-        replicas, isr = [b for b in replicas if b in reached], [b for b in isr if b in reached]
+        alive = {b for b in reached if not cluster.brokers[b].fenced}
+        replicas, isr = [b for b in replicas if b in alive], [b for b in isr if b in alive]
     if one.leader in reached:
         shown = one.leader
         error = ErrorCode.none

@@ -74,6 +74,7 @@ def test_partitions_are_reported_as_the_model_has_them(cluster: Cluster) -> None
             drawn = cluster.topics[topic.name][number]
             expected = naive.partition(cluster, number, drawn, "PLAINTEXT", False, 13)
             expected |= {"eligible_leader_replicas": drawn.elr, "last_known_elr": drawn.last_known_elr}
+            expected["error_code"] = ErrorCode.none  # also without a leader
             assert attrs.asdict(one) == expected
 
 
