@@ -26,7 +26,7 @@ from quorate.metadata.server.access.request_authorizer import RequestAuthorizer
 from quorate.metadata.server.authorizer_loading import load_hook
 from quorate.metadata.server.queries.api_versions import api_versions_response, rebootstrap_response
 from quorate.metadata.server.queries.configs import DescribingNode
-from quorate.metadata.server.queries.coordinators import find_coordinator_response
+from quorate.metadata.server.queries.coordinators import find_coordinator_response, is_redirect
 from quorate.metadata.server.queries.image_reads import ImageReads, ReadContext
 from quorate.metadata.server.queries.quorum import describe_quorum_response
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
@@ -147,9 +147,11 @@ class BrokerServer:
 
     def _find_coordinator(self, call: Call, image: MetadataImage) -> Any:
         permits = self._authorizer.permits(call)
-        return find_coordinator_response(
+        response = find_coordinator_response(
             image, call.request, self._viewpoint(call), call.api_version, permits
         )
+        call.closes_connection = is_redirect(image, call.request, response)
+        return response
 
     def _list_transactions(self, call: Call, image: MetadataImage) -> Any:
         """Empty: clients ask every broker. Only coordinators validate the names of states."""

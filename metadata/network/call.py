@@ -93,6 +93,7 @@ class Call:
         "by_token",
         "client_host",
         "client_id",
+        "closes_connection",
         "connected",
         "connection_id",
         "correlation_id",
@@ -140,6 +141,8 @@ class Call:
     """Whether the response may have Quorate's own tagged fields (`protocol.own_tags`)."""
     verdicts: Verdicts | None
     """The decisions of an operator's authorizer, once it has made them."""
+    closes_connection: bool
+    """The service may set it before it responds: the connection is then closed after its pending responses."""
     unsent_error: ErrorCode
     """Why the call was abandoned. The sink reads it."""
     data: bytes | None
@@ -193,6 +196,7 @@ class Call:
         self.own_tags = own_tags
         self.on_gone: Callable[[], None] | None = None
         self.verdicts = None
+        self.closes_connection = False
         self.responded: bool = False
         self.unsent_error = ErrorCode.unknown_server_error
         self.data = None

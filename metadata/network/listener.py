@@ -341,6 +341,8 @@ class _Connection:
             self._intake.release(len(call.frame))
             if call is self._awaited:
                 self._awaited = None
+        if call.closes_connection:
+            self.finish()
         if call.api_key in THROTTLED:
             self._mute(throttle_ms_of(call.api_key, call.api_version, data))
         if not self._pending or self._pending[0] is not call:

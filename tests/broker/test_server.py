@@ -208,6 +208,25 @@ async def test_coordinator_apis_are_advertised_only_if_some_broker_stores_data()
         assert (await rig.ask(ListTransactionsRequest(), 2)).transaction_states == ()
 
 
+@pytest.mark.parametrize("version", [2, 6])
+@pytest.mark.parametrize("has_topic", [False, True])
+async def test_find_coordinator_responds_and_disconnects_while_the_internal_topic_is_missing(
+    autojump_clock: Clock, version: int, has_topic: bool
+) -> None:
+    topics = {"__consumer_offsets": (Partition(replicas=(2,), isr=(2,), leader=2),)} if has_topic else {}
+    request = (
+        FindCoordinatorRequest(key="g") if version < 4 else FindCoordinatorRequest(coordinator_keys=("g",))
+    )
+    async with serving() as rig:
+        rig.image = Cluster(brokers={2: Broker(listeners={"PLAINTEXT": 9092})}, topics=topics).image()
+        response = await rig.ask(request, version)
+        with trio.move_on_after(10) as still_open:
+            assert await rig.client.is_closed()
+
+    assert (response if version < 4 else response.coordinators[0]).node_id == 2
+    assert still_open.cancelled_caught == has_topic
+
+
 async def test_forwarded_apis_advertise_only_versions_that_the_controller_supports() -> None:
     async with serving() as rig:
         rig.controller = ApiVersionsResponse(

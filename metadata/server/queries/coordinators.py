@@ -2,9 +2,10 @@
 
 A lightweight broker is never a coordinator, but clients send this request to any broker. Once a broker with data has
 created the internal topic, the image has its leaders. Until then the response names any broker with data. That broker
-responds that it is not the coordinator, and creates the topic when the client sends FindCoordinator to it. librdkafka
-may keep asking this broker, and then times out (docs/kafka-brokers.md). With COORDINATOR_NOT_AVAILABLE instead, it
-would retry for ever at the only broker that it is connected to.
+responds that it is not the coordinator, and creates the topic when the client sends FindCoordinator to it.
+
+librdkafka repeats the lookup at any broker to which it is connected, and may never ask the named one. So the server
+closes the connection after such a response (`is_redirect`), and the client chooses a broker again.
 """
 
 from collections.abc import Mapping
@@ -70,6 +71,15 @@ def find_coordinator_response(
         host=only.host,
         port=only.port,
     )
+
+
+def is_redirect(
+    image: MetadataImage, request: FindCoordinatorRequest, response: FindCoordinatorResponse
+) -> bool:
+    """Tells whether the response names a broker that has yet to create the internal topic."""
+    if image.topics.by_name(_TOPICS[request.key_type]) is not None:
+        return False
+    return bool(response.host) or any(coordinator.host for coordinator in response.coordinators)
 
 
 def _coordinator(

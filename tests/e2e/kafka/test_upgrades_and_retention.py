@@ -8,7 +8,6 @@ import shutil
 import pytest
 
 from quorate.admin.directories.kraft_directory import PARTITION
-from quorate.metadata.protocol.coordinators import GROUP, TRANSACTION, FindCoordinatorRequest
 from quorate.metadata.raft.log.layout import snapshot_id_of
 from tests.e2e.conftest import full, needs
 from tests.e2e.kafka import scenes
@@ -140,11 +139,6 @@ async def lightweight_brokers_get_no_replicas(cluster: KafkaCluster) -> None:
 
 async def clients_find_a_lightweight_broker_first(cluster: KafkaCluster) -> None:
     """Clients bootstrap at a lightweight broker only. It redirects them, and offers versions that they accept."""
-    # Only Kafka's brokers create the internal topics, and librdkafka may never ask one (docs/kafka-brokers.md).
-    for key_type in GROUP, TRANSACTION:
-        await cluster.ask(
-            cluster.brokers[0], FindCoordinatorRequest(key_type=key_type, coordinator_keys=("first",))
-        )
     await scenes.create(cluster, "found")
     light = cluster.of_kind(Kind.LIGHTWEIGHT)[0].files.address
     sent = scenes.values(100, "by-way-of-another-")
