@@ -184,13 +184,13 @@ def after_restart(restart: Restart, context: Context, broker_id: int, rows: Slic
     )
 
 
-def before_unregistration(context: Context, broker_id: int, rows: Slice) -> Records:
+def before_unregistration(context: Context, broker_id: int, rows: Slice, *, may_elect: bool) -> Records:
     """Hands the partitions of a leader that the operator gives up to a former member, or else holds them."""
     state = context.image.recovery_state
     changes: list[PartitionChangeRecord] = []
     has_successor = False
     for partition, former, hold in _depending_on(context, broker_id, rows):
-        successor = _successor(context, partition, former)
+        successor = _successor(context, partition, former) if may_elect else None
         if successor is None:
             changes.append(hold)
             continue

@@ -206,7 +206,13 @@ def _may_have_lost_former_isr(image: MetadataImage, partition: PartitionRegistra
     A Kafka broker's log shows that only by raised epochs that are still equal.
     """
     is_unchanged = partition.partition_epoch == partition.leader_epoch >= EPOCHS.margin
-    return is_unchanged and len(partition.isr) == 1 and len(image.recoveries) == 1
+    return is_unchanged and len(partition.isr) == 1 and may_lack_earlier_recovery(image)
+
+
+def may_lack_earlier_recovery(image: MetadataImage) -> bool:
+    """Tells whether the recovered log had epochs as high as a recovery makes them, but no record of one."""
+    state = image.recovery_state
+    return state is not None and state.highest_epoch >= EPOCHS.margin and len(image.recoveries) == 1
 
 
 # --- broker epochs

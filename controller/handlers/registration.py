@@ -209,7 +209,10 @@ def unregister_broker(
         return isr.conclude(context, settled, lambda later, _: unregister_broker(later, request))
     handed_over = isr.NO_CHANGE
     if context.image.former_isrs and context.broker(request.broker_id) is not None:
-        handed_over = isr.change_all_replicas(context, request.broker_id, former_isr.before_unregistration)
+        # Without the records of an earlier recovery, a former ISR may list replicas that were never in sync.
+        may_elect = not recovery.may_lack_earlier_recovery(context.image)
+        rule = partial(former_isr.before_unregistration, may_elect=may_elect)
+        handed_over = isr.change_all_replicas(context, request.broker_id, rule)
     return isr.conclude(context, handed_over, lambda later, _: _unregister(later, request))
 
 

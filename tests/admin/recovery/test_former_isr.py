@@ -220,6 +220,23 @@ def test_a_second_recovery_from_the_brokers_logs_keeps_the_protection(either_sit
     assert set(held_partitions(controller.image)["t", 0]) == {1, 2, 3}
 
 
+@pytest.mark.parametrize(("has_records", "leader"), [(True, 2), (False, -1)])
+def test_unregistering_after_a_second_recovery_elects_only_a_known_member(site, has_records, leader):
+    first = site.cluster.image = recovered(site).image
+    site.recover_running()
+    image = site.image()
+    if has_records:  # as in a controller's log
+        image = attrs.evolve(
+            image, former_isrs=first.former_isrs, recoveries=first.recoveries + image.recoveries
+        )
+    controller = RecoveredController.on(image)
+    controller.hear(1, 2, 3)
+    controller.hear(2, 3, seconds=SESSION_S)
+    controller.finish(brokers.UnregisterBrokerRequest(broker_id=1))
+
+    assert leaders(controller) == {leader}
+
+
 def test_a_recovery_by_an_earlier_release_gets_the_hold_without_a_new_record(either_site):
     image = recovered(either_site, is_absent=True).image
     controller = fail_over(attrs.evolve(image, former_isrs=NO_FORMER_ISRS))
