@@ -106,8 +106,14 @@ def _alter(
         )
     if absence.is_suspended(context.image, partition):
         reject(ErrorCode.invalid_replica_assignment, absence.why_suspended(partition))
-    if (target := _target_while_held(context, topic, wanted, partition)) is not None:
-        return _change(context, topic, wanted.partition_index, partition, target)
+    if former_isr.is_held(context.image, topic.id, wanted.partition_index, partition):
+        change = functools.partial(_change, context, topic, wanted.partition_index, partition)
+        # The operator chooses the leader by the order of the replicas. Neither an unregistered or cordoned broker nor
+        # an unfinished reassignment may prevent that.
+        if wanted.replicas is None and partition.is_reassigning:
+            return change(_cancelled_while_held(context, topic, wanted.partition_index, partition))
+        if wanted.replicas is not None and sorted(wanted.replicas) == sorted(partition.replicas):
+            return change(Target(replicas=wanted.replicas, removing=(), adding=()))
     if wanted.replicas is None:
         return _cancel(context, topic, wanted.partition_index, partition)
     check_manual_assignment(context, wanted.replicas, _ANY_NUMBER)
@@ -117,26 +123,15 @@ def _alter(
     return _change(context, topic, wanted.partition_index, partition, target)
 
 
-def _target_while_held(
-    context: Context, topic: TopicImage, wanted: ReassignablePartition, partition: PartitionRegistration
-) -> Target | None:
-    """Returns the target of a request that prepares the election for a held partition (`former_isr`), or None.
-
-    The operator chooses the leader by the order of the replicas. Neither an unregistered or cordoned broker nor an
-    unfinished reassignment may prevent that.
-    """
-    if not former_isr.is_held(context.image, topic.id, wanted.partition_index, partition):
-        return None
-    if wanted.replicas is not None:
-        is_reorder = sorted(wanted.replicas) == sorted(partition.replicas)
-        return Target(replicas=wanted.replicas, removing=(), adding=()) if is_reorder else None
-    if not partition.is_reassigning:
-        return None
-    former = former_isr.remembered(context.image, topic.id, wanted.partition_index, partition)
+def _cancelled_while_held(
+    context: Context, topic: TopicImage, index: int, partition: PartitionRegistration
+) -> Target:
+    """Reverts the assignment of a held partition (`former_isr`) without electing a leader."""
+    former = former_isr.remembered(context.image, topic.id, index, partition)
     if not set(former.members).isdisjoint(partition.adding_replicas):
         reject(
             ErrorCode.invalid_replica_assignment,
-            f"Cancelling the reassignment of {topic.name}:{wanted.partition_index} would delete a replica that may "
+            f"Cancelling the reassignment of {topic.name}:{index} would delete a replica that may "
             f"have the longest log. Reassign it to all of {list(partition.replicas)} instead, and then run "
             "`quorate quorum check-recovery`.",
         )
