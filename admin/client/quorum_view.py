@@ -23,6 +23,7 @@ from quorate.library.cluster.leader_search import NO_REPLICA, ask_leader
 from quorate.library.cluster.node_client import (
     ACCEPTED_CONNECTION,
     API_VERSIONS,
+    PROBE_MS,
     RequestOptions,
     call_node,
     failure_text,
@@ -66,7 +67,6 @@ from quorate.metadata.server.reported_quorums import (
     group_by_quorum,
 )
 
-_PER_NODE_MS: Final = 3_000
 _DENIES_VOTERS: Final = "it denies the requests of Kafka's voters; correct its super.users"
 IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
 """A request that every node responds to in any state, except Kafka's controllers."""
@@ -500,8 +500,10 @@ async def call_nodes(
     requests: Mapping[Any, tuple[Address, Any]], request_options: RequestOptions | None = None
 ) -> dict[Any, Any]:
     """Each node's response or failure, in the order of the requests."""
-    request_options = request_options or RequestOptions(timeout_ms=_PER_NODE_MS)
-    request_options = attrs.evolve(request_options, timeout_ms=min(_PER_NODE_MS, request_options.timeout_ms))
+    request_options = request_options or RequestOptions(timeout_ms=PROBE_MS)
+    request_options = attrs.evolve(
+        request_options, timeout_ms=min(request_options.probe_ms, request_options.timeout_ms)
+    )
     responses: dict[Any, Any] = dict.fromkeys(requests)
 
     async def call_one(key: Any, address: Address, request: Any) -> None:

@@ -1,8 +1,10 @@
 """What recovery, restore and the conversions of Kafka's logs share to write a new metadata directory."""
 
 import contextlib
+import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
@@ -25,6 +27,13 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 
+_STAGED_META: Final = f".{META_PROPERTIES}.new"
+"""It is written first and renamed last, so it exists exactly while a directory is unfinished."""
+_LEFTOVER: Final = re.compile(
+    r"(bootstrap\.checkpoint|quorum-state|\d{20}-\d{10}\.checkpoint)(\.tmp|\.own\.part)?"
+)
+"""The files of a new quorum. A directory on which a node has run has segments too."""
+
 
 def sealed(
     snapshot_id: OffsetAndEpoch, image: MetadataImage, voters: VotersRecord | None
@@ -43,21 +52,40 @@ def sealed(
 
 @contextlib.contextmanager
 def creating_directory(files: Files, target: Path, meta: MetaProperties) -> Iterator[None]:
-    """Creates a directory. Its identity is written last."""
+    """Creates a directory. It gets its identity last, and replaces what an interrupted attempt has left."""
     with failing_storage("Creating the directory", target):
         files.make_directory(target)
-        check_is_empty(files, target)
+        check_can_create(files, target)
         lock = DirectoryLock.take(files, target)
         try:
+            check_can_create(files, target)  # another command may have finished before the lock was taken
+            for name in occupants(files.names(target)):
+                files.remove(target / name)
+            replace_file(files, target / _STAGED_META, meta.encode())
             yield
-            replace_file(files, target / META_PROPERTIES, meta.encode())
+            files.rename(target / _STAGED_META, target / META_PROPERTIES)
+            files.sync_directory(target)
         finally:
             lock.release()
 
 
+def is_unfinished(files: Files, directory: Path) -> bool:
+    """Tells whether a directory has nothing but the partial output of an interrupted recovery or restore."""
+    try:
+        names = files.names(directory)
+    except OSError:
+        return False
+    return _STAGED_META in names and all(_LEFTOVER.fullmatch(name) for name in occupants(names))
+
+
 def check_is_empty(files: Files, target: Path) -> None:
-    if found := occupants(files.names(target)):
-        raise occupied(target, f"it holds {found[0]}")
+    if names := occupants(files.names(target)):
+        raise occupied(target, f"it holds {names[0]}")
+
+
+def check_can_create(files: Files, target: Path) -> None:
+    if not is_unfinished(files, target):
+        check_is_empty(files, target)
 
 
 def occupied(target: Path, why: str) -> AlreadyFormatted:
@@ -65,6 +93,5 @@ def occupied(target: Path, why: str) -> AlreadyFormatted:
         "The directory is not empty",
         where=target,
         why=f"{why}; existing files are never overwritten",
-        remedy="name another directory, or move this one away. A directory without meta.properties is from an\n"
-        "interrupted command and may be deleted",
+        remedy="name another directory, or move this one away",
     )

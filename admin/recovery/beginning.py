@@ -32,6 +32,8 @@ class Uncompared(enum.Enum):
 
     HELD = enum.auto()
     SERVED = enum.auto()
+    LOSS_ACCEPTED = enum.auto()
+    """They are served, because the operator has given --accept-message-loss."""
     NEW = enum.auto()
     """No broker has known a later state: it is another cluster, or the first start after a migration."""
 

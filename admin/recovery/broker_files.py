@@ -1,6 +1,6 @@
 """Finds the lines in the files of Kafka's brokers that do not lead to the new quorum (pure)."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from quorate.admin.kafka_disks.effective import Configs
@@ -9,6 +9,18 @@ from quorate.admin.recovery.remarks import Kind, Remark
 
 _VOTERS: Final = "controller.quorum.voters"
 _SERVERS: Final = "controller.quorum.bootstrap.servers"
+QUORUM_KEYS: Final = (_SERVERS, _VOTERS)
+
+
+def configured_addresses(configs: Configs) -> list[str]:
+    """Returns the addresses at which a broker looks for the active controller."""
+    return _items(configs, _SERVERS) or [voter.partition("@")[2] for voter in _items(configs, _VOTERS)]
+
+
+def unknown_addresses(addresses: Iterable[str], known: Iterable[str]) -> list[str]:
+    """Addresses are compared as text, because a name may resolve differently on a broker's host."""
+    lowered = {address.lower() for address in known}
+    return [address for address in addresses if address.lower() not in lowered]
 
 
 def file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]) -> Iterator[Remark]:
@@ -41,7 +53,7 @@ def _quorum_changes(file: Configs, servers: Sequence[str]) -> Iterator[str]:
     if is_static:
         yield f"remove {_VOTERS}"
     named = _items(file, _SERVERS)
-    if servers and (named or is_static) and servers[0].lower() not in map(str.lower, named):
+    if (named or is_static) and unknown_addresses(servers, named):
         yield f"set {_SERVERS}={','.join(servers)}"
 
 

@@ -7,15 +7,18 @@ import attrs
 from quorate.admin.client.quorum_health import Kind, QuorumView
 from quorate.admin.recovery.attempts import OFFSETS_SKIPPED
 from quorate.admin.recovery.disks import Disks, StoredReplica
+from quorate.admin.recovery.remarks import is_accepted
+from quorate.admin.recovery.throttles import throttle_warnings
 from quorate.admin.text.wording import plural
 from quorate.controller.handlers import recovery
+from quorate.controller.handlers.roll_call import called_brokers
 from quorate.controller.wording import listed
-from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
 from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
+from quorate.metadata.records import NO_LEADER
 
 Partition = tuple[str, int]
 
@@ -32,6 +35,13 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
     yield from _missing_voters(view, image, wanted_voters)
     if recovery.holds_kafka_brokers(image):
         return  # the hold explains every absent broker and missing leader
+    if called_brokers(image):
+        yield (
+            "The running brokers do not all follow the new quorum yet. Restart none of them. If this lasts, point an "
+            "address that they know at the new controller, or recover with stopped brokers "
+            "(docs/recovery.md#new-addresses)."
+        )
+        return
     if absent := _absent_brokers(view, image):
         yield (
             f"Broker {listed(absent)} does not serve under the new quorum. Start it, or look into its log. Only if "
@@ -43,8 +53,7 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
             f"That concerns {listed(_partitions_with(image, Trait.LEADERLESS))}. "
             "`quorate topics describe --unavailable-partitions` shows the brokers that they wait for."
         )
-    if behind := [one for one in image.topics.brokers_with_replicas() if _is_behind(image, one)]:
-        yield f"Broker {listed(behind)} has replicas that are not in sync yet. {_advice_on_lag(image, behind)}"
+    yield from _lagging_replicas(image)
     known = {*image.cluster.brokers, *image.awaited_brokers}
     if gone := [one for one in image.topics.brokers_with_replicas() if one not in known]:
         yield (
@@ -54,15 +63,31 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
 
 
 def accepted_losses(image: MetadataImage, wanted_voters: int | None) -> Iterator[str]:
-    """Yields each way in which the operator has agreed to a cluster that has less than before."""
+    """Yields each way in which the operator has explicitly agreed to a cluster that has less than before."""
     state = image.recovery_state
     if state is None:
         return
-    yield from state.accepted_risks
+    yield from filter(is_accepted, state.accepted_risks)
     if state.given_up_brokers:
         yield f"Broker {listed(state.given_up_brokers)} was given up. Messages that only it had may be lost."
     if wanted_voters is not None and wanted_voters < state.former_voters:
         yield f"--voters asks for {plural(wanted_voters, 'voter')}, and the old quorum had {state.former_voters}."
+
+
+def remaining_risks(image: MetadataImage) -> Iterator[str]:
+    """Yields the warnings that follow from the metadata. Nobody has accepted them, and they do not fail the check."""
+    if image.recovery_state is not None:
+        yield from (risk for risk in image.recovery_state.accepted_risks if not is_accepted(risk))
+    yield from throttle_warnings(image)
+    if _was_live(image):
+        yield (
+            "Producers that retried during the recovery may have stored duplicates outside transactions, even with "
+            "librdkafka's idempotence."
+        )
+
+
+def _was_live(image: MetadataImage) -> bool:
+    return image.recovery_state is not None and bool(image.recovery_state.running_brokers)
 
 
 def _was_exported(view: QuorumView, image: MetadataImage) -> bool:
@@ -79,25 +104,36 @@ def _partitions_with(image: MetadataImage, trait: Trait) -> list[str]:
     return [f"{topic.name}-{index}" for topic in image.topics for index in topic.indexes_with(trait)]
 
 
-def _advice_on_lag(image: MetadataImage, brokers: Sequence[int]) -> str:
-    lagging = [
-        f"{topic.name}-{index}"
-        for topic in image.topics
-        for index, partition in topic.partitions()
-        if any(one in brokers and one not in partition.isr for one in partition.replicas)
-    ]
-    advice = (
-        f"That concerns {listed(lagging)}. If the list does not shrink, look for failed fetches in that broker's log: "
-        "the recovered metadata may have an outdated password of the brokers (`quorate users alter`), or lack an ACL."
-    )
-    throttled = [
-        name or "defaults"
-        for (kind, name), configs in image.configs.resources()
-        if kind == ResourceType.BROKER and any(key.endswith(".replication.throttled.rate") for key in configs)
-    ]
-    if not throttled:
-        return advice
-    return f"{advice} Replication is throttled in the configs of broker {listed(throttled)}."
+def _lagging_replicas(image: MetadataImage) -> Iterator[str]:
+    """Partitions without a leader are left out, because their replicas have nobody to fetch from."""
+    behind = {broker for broker in image.topics.brokers_with_replicas() if _is_behind(image, broker)}
+    if not behind:
+        return
+    brokers: set[int] = set()
+    names = []
+    for topic in image.topics:
+        for index, partition in topic.partitions():
+            lagging = behind.intersection(partition.replicas).difference(partition.isr)
+            if lagging and partition.leader != NO_LEADER:
+                brokers |= lagging
+                names.append(f"{topic.name}-{index}")
+    if names:
+        advice = " ".join([*_causes_of_lag(image), *throttle_warnings(image)])
+        yield (
+            f"Broker {listed(sorted(brokers))} has replicas that are not in sync yet. "
+            f"That concerns {listed(names)}. {advice}"
+        )
+
+
+def _causes_of_lag(image: MetadataImage) -> Iterator[str]:
+    if _was_live(image):
+        yield (
+            "If the old active controller's host is silent, leaders wait about 30 s for it before they expand an ISR, "
+            "and producers stall. Make its address reset connections (docs/recovery.md#a-silent-host)."
+        )
+    yield "If the list does not shrink, look for failed fetches in that broker's log."
+    if not _was_live(image):
+        yield "The recovered metadata may have an outdated password of the brokers (`quorate users alter`), or lack an ACL."
 
 
 def _missing_voters(view: QuorumView, image: MetadataImage, wanted: int | None) -> Iterator[str]:

@@ -16,10 +16,12 @@ from quorate.admin.recovery.completion import (
     accepted_losses,
     expected_ends,
     missing_messages,
+    remaining_risks,
     removed_messages,
     unfinished_steps,
 )
 from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.known_addresses import address_warnings
 from quorate.admin.recovery.member_completion import ensemble_problems
 from quorate.controller.handlers import recovery
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
@@ -29,11 +31,15 @@ from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address, parse_server
 from quorate.metadata.network.cluster_client import CONTROLLERS
-from quorate.metadata.network.connection import Failure
+from quorate.metadata.network.connection import Failure, FailureKind
 from quorate.metadata.protocol.cluster import ApiVersionsResponse, DescribeClusterRequest
 from quorate.metadata.protocol.offsets import EARLIEST, LATEST, offsets_request
 
 _PARTITIONS_PER_REQUEST: Final = 5_000
+_SILENT_HOST: Final = (
+    "Its host is silent, which can stall running brokers for about 30 s unless that address resets connections "
+    "(docs/recovery.md#a-silent-host)."
+)
 _RETIRE: Final = "run `quorate storage set-aside CONFIG` on its host"
 
 
@@ -42,6 +48,10 @@ class Verdict:
     problems: list[str]
     """There are none if the recovery is finished."""
     accepted: list[str] = attrs.Factory(list)
+    """What the operator has explicitly accepted."""
+    warnings: list[str] = attrs.Factory(list)
+    needs_election: bool = False
+    """Whether partitions stay offline until the operator has compared their logs."""
 
 
 async def judge_recovery(
@@ -62,11 +72,12 @@ async def judge_recovery(
     old = await ask_old_voters(view, image, ignored_voters, session.request_options)
     problems += [*old.problems, *unfinished_steps(view, image, voters)]
     accepted = [*accepted_losses(image, voters), *old.accepted]
+    warnings = [*old.warnings, *await address_warnings(view, image, at_brokers), *remaining_risks(image)]
     if disks is not None and not recovery.holds_kafka_brokers(image):
         missing, removed = await compare_offsets(image, disks, at_brokers)
         problems += missing
-        session.reporter.warn(removed)
-    return Verdict(problems, accepted)
+        warnings += removed
+    return Verdict(problems, accepted, warnings)
 
 
 async def ask_old_voters(
@@ -94,8 +105,9 @@ async def ask_old_voters(
                 f"{name} may be running: {response.text}. Stop it. If that is another program, add --ignore-old-voter."
             )
         else:
-            verdict.accepted.append(
-                f"{name} does not respond. If its disk returns, {_RETIRE} before it starts."
+            silence = "" if response.kind is FailureKind.REFUSED else f" {_SILENT_HOST}"
+            verdict.warnings.append(
+                f"{name} does not respond. If its disk returns, {_RETIRE} before it starts.{silence}"
             )
     return verdict
 

@@ -6,6 +6,8 @@ it loads, so it must never be served the history before that snapshot: it would 
 `meta.properties` is written last. Only then may the directory take the name of an old one, which is renamed.
 """
 
+import glob
+import os
 from pathlib import Path
 
 import attrs
@@ -67,6 +69,21 @@ def exchange(directory: Path, made: Path, aside: Path, files: Files | None = Non
         files.sync_directory(directory.parent)
 
 
+def undo_interrupted_exchange(directory: Path) -> None:
+    """Gives the old directory its name back, if `exchange` was interrupted between its two renames."""
+    if os.path.exists(directory):  # unlike Path.exists, it tolerates an unreadable parent
+        return
+    home, files = Path(os.path.realpath(directory)), RealFiles()
+    prefix = f"{home}.recovered-"
+    for made in glob.glob(f"{glob.escape(prefix)}*"):
+        aside = Path(f"{home}.before-{made.removeprefix(prefix)}")
+        if aside.is_dir():
+            with failing_storage("Renaming the directory", aside):
+                files.rename(aside, home)
+                files.sync_directory(home.parent)
+            return
+
+
 @attrs.frozen(kw_only=True)
 class Restoration:
     """The directory to create for one of the new voters."""
@@ -80,7 +97,7 @@ class Restoration:
 
 
 def restore_directory(plan: Restoration, files: Files | None = None) -> None:
-    """Creates the target, which must be missing or empty.
+    """Creates the target, which must be missing, empty or unfinished.
 
     Raises:
         AlreadyFormatted: the target is not empty. StorageFailed: disk error.

@@ -57,7 +57,9 @@ def next_steps(
     starts_brokers = beginning.has_kafka_brokers and beginning.running is None
     kinds = {one.kind for one in beginning.remarks}
     steps: list[Step] = []
-    if Kind.BROKER_FILE in kinds:
+    if beginning.running is not None:
+        steps += _prepare_addresses(beginning, first)
+    elif Kind.BROKER_FILE in kinds:
         steps.append(Step("Change the brokers' files as the report says, before their next start."))
     if starts_brokers:
         steps += _prepare_brokers(beginning)
@@ -70,8 +72,13 @@ def next_steps(
         steps.append(Step("Start Kafka's brokers, in any order."))
     steps += _missing_brokers(beginning, reach)
     given = [word for path in inventories for word in ("--inventory", path)]
-    check = _command("quorum check-recovery", *reach, *given)
-    return [*steps, Step("Repeat the check until it passes, and then take a backup:", (check,))]
+    check = _command("quorum check-recovery", "--wait", *reach, *given)
+    steps.append(Step("Wait until the recovery is finished, and then take a backup:", (check,)))
+    if beginning.running is not None and Kind.BROKER_FILE in kinds:
+        steps.append(
+            Step("Only then change the brokers' files as the report says, and do a rolling restart.")
+        )
+    return steps
 
 
 def step_lines(steps: Sequence[Step]) -> list[str]:
@@ -83,6 +90,22 @@ def step_lines(steps: Sequence[Step]) -> list[str]:
 
 def _command(name: str, *words: object) -> str:
     return f"quorate {name} {shlex.join(map(str, words))}"
+
+
+def _prepare_addresses(beginning: Beginning, first: FirstController) -> Iterator[Step]:
+    def addresses(kind: Kind) -> list[str]:
+        return [remark.subject for remark in beginning.remarks if remark.kind is kind]
+
+    if first.address in addresses(Kind.CONTROLLER_ADDRESS):
+        yield Step(
+            f"Restart no broker: it could not register. Make an address that the brokers know lead to {first.address}. "
+            "If you cannot, recover with stopped brokers instead (docs/recovery.md#new-addresses)."
+        )
+    if old := addresses(Kind.SILENT_HOST):
+        yield Step(
+            f"If the host of {' or '.join(old)} is down, make that address reset connections. Otherwise producers "
+            "can stall for about 30 s (docs/recovery.md#a-silent-host)."
+        )
 
 
 def _prepare_brokers(beginning: Beginning) -> Iterator[Step]:

@@ -9,14 +9,22 @@ import attrs
 from quorate.admin.recovery import outdated
 from quorate.admin.recovery.attempts import Reached, is_later
 from quorate.admin.recovery.beginning import Beginning, Uncompared, begin
-from quorate.admin.recovery.broker_files import file_remarks
+from quorate.admin.recovery.broker_files import file_remarks, unknown_addresses
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.incomplete_partitions import incomplete_partitions
 from quorate.admin.recovery.old_voters import voter_addresses
 from quorate.admin.recovery.recover import Choice
-from quorate.admin.recovery.remarks import Kind, Remark, accepted_risks
+from quorate.admin.recovery.remarks import (
+    ACCEPTED_MESSAGE_LOSS,
+    UNCOMPARED_DISKS,
+    Kind,
+    Remark,
+    accepted_risks,
+    is_accepted,
+)
 from quorate.admin.recovery.running import Running
 from quorate.admin.recovery.sources import Source
+from quorate.admin.recovery.throttles import throttle_remarks
 from quorate.controller.handlers.recovery import holds_kafka_brokers
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import is_sensitive
@@ -34,15 +42,15 @@ def without_inventories(
 ) -> Uncompared:
     """A log holds nobody back, unless it is that of a restore which did."""
     backup = choice.chosen.backup
-    if backup is None:
-        return (
-            Uncompared.HELD if holds_kafka_brokers(choice.image) and not accepts_loss else Uncompared.SERVED
-        )
-    if backup.is_converted or new_cluster_id not in (None, backup.cluster_id):
+    if backup is not None and (backup.is_converted or new_cluster_id not in (None, backup.cluster_id)):
         return Uncompared.NEW
+    if accepts_loss:
+        return Uncompared.LOSS_ACCEPTED
+    if backup is None:
+        return Uncompared.HELD if holds_kafka_brokers(choice.image) else Uncompared.SERVED
     brokers = backup.image.cluster.brokers.values()
     has_only_lightweight = len(brokers) > 0 and all(one.is_lightweight for one in brokers)
-    if accepts_loss or (has_only_lightweight and not backup.image.awaited_brokers):
+    if has_only_lightweight and not backup.image.awaited_brokers:
         return Uncompared.SERVED
     return Uncompared.HELD
 
@@ -93,9 +101,8 @@ def beginning_of(
         if _can_be_dialled(address)
     }
     addresses.update(*(one.former_addresses for one in earlier if one.former_voters > voter_count))
-    state = attrs.evolve(
-        state, former_addresses=tuple(sorted(addresses)), accepted_risks=_risks(choice, beginning, remarks)
-    )
+    risks = _risks(choice, beginning, remarks, accepts_loss=disks is Uncompared.LOSS_ACCEPTED)
+    state = attrs.evolve(state, former_addresses=tuple(sorted(addresses)), accepted_risks=risks)
     return attrs.evolve(
         beginning, image=attrs.evolve(beginning.image, recovery_state=state), remarks=tuple(remarks)
     )
@@ -133,13 +140,18 @@ def _remarks(choice: Choice, beginning: Beginning, servers: Sequence[str]) -> It
     yield from (one for one in beginning.remarks if one.kind is not Kind.COMPACTION or not keeps_configs)
     if beginning.disks is None:
         yield from _unseen_files(choice, servers)
+        if beginning.running is not None:
+            yield from _changed_addresses(choice, servers)
     else:
         yield from incomplete_partitions(choice.image, beginning.disks, is_current=is_current)
         yield from file_remarks(beginning.disks.inventories, servers)
     for one in choice.comparisons:
         if one.problem is None and (one.lost_after is not None or _may_have_corrections(one.other, choice)):
             yield from _other_configs(beginning.image, one.other)
-    yield from (Remark(Kind.EARLIER_RISK, "accepted", one) for one in _earlier_risks(choice))
+    if beginning.has_kafka_brokers:
+        yield from throttle_remarks(beginning.image)
+    for risk in _earlier_risks(choice):
+        yield Remark(Kind.EARLIER_RISK, "accepted" if is_accepted(risk) else "warning", risk)
 
 
 def _is_current(choice: Choice, beginning: Beginning) -> bool:
@@ -157,16 +169,30 @@ def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[Remark]:
     """Without inventories, only the old quorum shows what the brokers' files say."""
     brokers, old = kafka_brokers(choice.image), voter_addresses(choice)
     wanted = f"controller.quorum.bootstrap.servers={','.join(servers) or 'NEW_CONTROLLERS'}"
+    new = ", ".join(unknown_addresses(servers, map(str, old.values())))
     for broker_id in sorted(brokers):
         if broker_id in old:
             text = f"it was combined. Set process.roles=broker and {wanted}, and remove its controller's listener"
         elif choice.static_voters:
             text = f"the old quorum was static. Replace controller.quorum.voters by {wanted}"
-        elif servers and old and servers[0] not in map(str, old.values()):
-            text = f"no old voter had the address {servers[0]}. Unless its file leads there already, set {wanted}"
+        elif old and new:
+            text = f"no old voter had the address {new}. Unless its file leads there already, set {wanted}"
         else:
             continue
         yield Remark(Kind.BROKER_FILE, f"broker {broker_id}", text)
+
+
+def _changed_addresses(choice: Choice, servers: Sequence[str]) -> Iterator[Remark]:
+    """Running brokers cannot learn new addresses, and keep their connections to the old ones."""
+    old = [str(address) for address in voter_addresses(choice).values()]
+    for address in unknown_addresses(servers, old) if old else ():
+        if address == servers[0]:
+            text = "RESTART NO BROKER. Point an old name or address at this host, or recover with stopped brokers"
+        else:
+            text = "add it to the brokers' configuration with a rolling restart, after the recovery"
+        yield Remark(Kind.CONTROLLER_ADDRESS, address, text)
+    for address in unknown_addresses(old, servers[:1]):
+        yield Remark(Kind.SILENT_HOST, address, "if its host is down, make this address reset connections")
 
 
 def _may_have_corrections(other: Source, choice: Choice) -> bool:
@@ -210,11 +236,13 @@ def _earlier_risks(choice: Choice) -> tuple[str, ...]:
     return () if state is None or choice.chosen.attempt is None else state.accepted_risks
 
 
-def _risks(choice: Choice, beginning: Beginning, remarks: Sequence[Remark]) -> tuple[str, ...]:
+def _risks(
+    choice: Choice, beginning: Beginning, remarks: Sequence[Remark], *, accepts_loss: bool
+) -> tuple[str, ...]:
     risks = [*accepted_risks(remarks), *_earlier_risks(choice)]
     if choice.is_from_backup or any(one.lost_after is not None for one in choice.comparisons):
         risks.append(f"Changes of configs, credentials and ACLs after {choice.chosen.known_to} are lost.")
     is_uncompared = beginning.disks is None and beginning.running is None
     if is_uncompared and beginning.has_kafka_brokers and not holds_kafka_brokers(beginning.image):
-        risks.append("The brokers' disks were not compared, so any partition may have lost messages.")
+        risks.append(ACCEPTED_MESSAGE_LOSS if accepts_loss else UNCOMPARED_DISKS)
     return tuple(dict.fromkeys(risks))[:_MAX_RISKS]

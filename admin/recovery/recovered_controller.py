@@ -13,7 +13,7 @@ import attrs
 
 from quorate.admin.directories.identity import controller_endpoint
 from quorate.admin.directories.kraft_log import is_quorate_directory
-from quorate.admin.directories.new_directory import check_is_empty
+from quorate.admin.directories.new_directory import check_is_empty, is_unfinished
 from quorate.admin.directories.salvage import UNKNOWN_NODE, salvage
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.recovery.attempts import RECOVER, RESTORE
@@ -115,7 +115,7 @@ def checked_voter(voter: NewVoter | None, beginning: Beginning, into: pathlib.Pa
                 remedy="run `quorate storage set-aside CONFIG`, and repeat this command with --config CONFIG.\n"
                 "Or name a new directory with --into, and set metadata.log.dir to it",
             )
-    elif (target := into or voter.directory).is_dir():
+    elif (target := into or voter.directory).is_dir() and not is_unfinished(RealFiles(), target):
         if into is None and is_quorate_directory(target):
             raise AlreadyFormatted(
                 "The directory is not empty",

@@ -16,8 +16,9 @@ class Kind(enum.Enum):
     NEWER_LOG = (
         "These have a newer metadata log. Name it to `quorate storage recover`, unless you mean to go back:"
     )
+    CONTROLLER_ADDRESS = "The brokers may not know these controller addresses, because no old voter had them:"
     BROKER_FILE = (
-        "The files of these brokers do not lead to the new quorum. CHANGE them before their next start:"
+        "The files of these brokers do not lead to every new controller. CHANGE them before their next start:"
     )
     NO_COMPLETE_REPLICA = (
         "These partitions have no complete replica, so their newest messages may be LOST. If the missing disk can be "
@@ -57,6 +58,11 @@ class Kind(enum.Enum):
         "The brokers keep running. For a moment each leader is alone in its ISR, until it has added its "
         "followers again:"
     )
+    SILENT_HOST = (
+        "Producers STALL for about 30 s if the old active controller's host is silent, because brokers wait for it\n"
+        "before they expand an ISR. Avoid that before you start the new controller (docs/recovery.md#a-silent-host):"
+    )
+    THROTTLE = "Replication is throttled, which also slows followers that rejoin an ISR. Raise these rates if they lag:"
     TAKEN_BACK = "These exist only on the disks, and are taken back. Configs of whole topics are GUESSED:"
     MOVED = "These partitions are assigned to the brokers that hold them:"
 
@@ -72,6 +78,20 @@ _RISKS: Final = {
     Kind.TAKEN_BACK: "The disks alone knew of {}, so configs may be guessed.",
 }
 """The log keeps these for the final check. None depends on the time, because all voters must restore the same bytes."""
+
+ACCEPTED_MESSAGE_LOSS: Final = (
+    "The brokers' disks were not compared, so any partition may have lost messages."
+)
+UNCOMPARED_DISKS: Final = (
+    "The recovery had neither inventories nor --brokers-running, so it cannot rule out lost messages."
+)
+_UNCLEAN_RETURN: Final = "leads again without proof of a clean shutdown"
+"""Controllers of release 0.5.0 stored this among the accepted risks, although nobody was asked."""
+
+
+def is_accepted(risk: str) -> bool:
+    """Tells whether the operator has chosen a stored risk. The others are only warnings."""
+    return risk != UNCOMPARED_DISKS and _UNCLEAN_RETURN not in risk
 
 
 @attrs.frozen

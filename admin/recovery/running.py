@@ -20,6 +20,12 @@ from quorate.metadata.raft.core.recovery_ids import EPOCHS_SKIPPED
 from quorate.metadata.records import NO_LEADER
 
 _WITH_A_STOP = "stop the brokers, and recover with an --inventory of each instead (docs/recovery.md)"
+_WHILE_LEADERS_ARE_ALONE = {
+    "acks=all": "producers get NOT_ENOUGH_REPLICAS and retry. With min.insync.replicas=1, one disk acknowledges",
+    "duplicates": "a retry can store a message twice outside transactions, even with librdkafka's idempotence",
+    "restarts": "stop no broker until `quorum check-recovery` passes",
+    "a broker that does not answer": "it counts as absent, and its partitions stay offline",
+}
 
 
 @attrs.frozen(kw_only=True)
@@ -109,19 +115,8 @@ def _serving(copy: MetadataImage) -> set[int]:
 
 def running_remarks(image: MetadataImage, running: Running) -> Iterator[Remark]:
     """Says what the first controller will make of this image."""
-    yield Remark(
-        Kind.LEADER_ALONE,
-        "acks=all",
-        "with min.insync.replicas=1, a message of that moment is on one disk only. With more, producers get "
-        "NOT_ENOUGH_REPLICAS and retry. Stop no broker until the final check passes: a leader that fails "
-        "in that moment has no clean successor, and the others lose what its disk loses",
-    )
-    yield Remark(
-        Kind.LEADER_ALONE,
-        "a broker that does not answer",
-        "it counts as absent, and its partitions wait for it. If its host has lost power, keep it from starting: "
-        "it would lead, and its unflushed messages would be LOST. `quorate quorum status` says what to do",
-    )
+    for subject, text in _WHILE_LEADERS_ARE_ALONE.items():
+        yield Remark(Kind.LEADER_ALONE, subject, text)
     for topic in sorted(image.topics, key=lambda one: one.name):
         for index, before in topic.partitions():
             name = f"{topic.name}-{index}"

@@ -14,6 +14,7 @@ from quorate.admin.directories.diff import (
     log_range_text,
 )
 from quorate.admin.directories.identity import check_cluster_id
+from quorate.admin.directories.new_directory import is_unfinished
 from quorate.admin.directories.offline_log import (
     read_consistently,
     running_on,
@@ -329,6 +330,14 @@ def _read(path: pathlib.Path) -> Source:
         return _read_backup(path)
     if path.is_dir():
         set_aside.kept_log(path)  # it refuses a log that is only half moved
+    if is_unfinished(RealFiles(), path):
+        problem = StorageRefused(
+            "This directory is unfinished",
+            where=path,
+            why="an interrupted recovery or restore has left it",
+            remedy="repeat that command with the same sources",
+        )
+        return Source(directory=path, is_controller=False, problem=problem)
     found = _read_directory(path)
     if not found.is_recovered:
         return found

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from quorate.library.cluster.node_client import CLIENT_ID, RequestOptions
+from quorate.library.cluster.node_client import CLIENT_ID, PROBE_MS, RequestOptions
 from quorate.library.reporting import Reporter, Warn, ignore
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.network.addresses import Address
@@ -60,6 +60,7 @@ class Access:
     security: ClientSecurity
     client: ClusterClient
     reporter: Reporter
+    probe_ms: int = PROBE_MS
 
     @property
     def request_options(self) -> RequestOptions:
@@ -67,6 +68,7 @@ class Access:
         return RequestOptions(
             timeout_ms=self.timeout_ms,
             lookup_ms=self.timeout_ms,
+            probe_ms=self.probe_ms,
             client_id=self.client_id,
             security=self.security,
         )

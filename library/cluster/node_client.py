@@ -21,6 +21,7 @@ from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsRes
 from quorate.metadata.protocol.own_tags import COMMAND_CLIENT_ID, SOFTWARE_NAME
 
 CLIENT_ID: Final = COMMAND_CLIENT_ID
+PROBE_MS: Final = 3_000
 API_VERSIONS: Final = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version="1")
 ACCEPTED_CONNECTION: Final = frozenset(
     {
@@ -41,6 +42,8 @@ class RequestOptions:
     timeout_ms: int
     lookup_ms: int = 30_000
     """The wait for DNS, before the timeout begins. A slow lookup must not hide a running node."""
+    probe_ms: int = PROBE_MS
+    """The longest timeout when several nodes are asked, of which some may be down."""
     client_id: str = CLIENT_ID
     security: ClientSecurity | None = None
     """None: PLAINTEXT."""

@@ -6,7 +6,9 @@ app = lazy_group(
     (
         Entry("status", "Shows the quorum's status.", "quorum.status:status"),
         Entry(
-            "check-recovery", "Checks that a recovery or restore is finished.", "quorum.status:check_recovery"
+            "check-recovery",
+            "Checks that a recovery or restore is finished.",
+            "quorum.check_recovery:check_recovery",
         ),
         Entry("describe", "Describes the quorum as kafka-metadata-quorum does.", "quorum.describe:describe"),
         Entry("watch", "Prints the quorum status periodically.", "quorum.status:watch"),

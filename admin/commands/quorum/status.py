@@ -1,15 +1,13 @@
-"""`quorate quorum status`, `watch` and `check-recovery`: the commands that judge a quorum's health."""
+"""`quorate quorum status` and `watch`: the commands that judge a quorum's health."""
 
 import datetime
 import math
-import pathlib
 from typing import Annotated
 
-import attrs
 import trio
 import typer
 
-from quorate.admin.cli.command import CommandSession, cluster_command, login_from
+from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.explain import translate
 from quorate.admin.client.quorum_health import SHOWN_WORDS, Kind, QuorumView, Replica
 from quorate.admin.client.quorum_view import quorum_view
@@ -27,7 +25,7 @@ from quorate.metadata.network import cluster_client
 async def status(session: CommandSession) -> None:
     """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node responds."""
     view = await with_broker_findings(session, await quorum_view(session))
-    lines: list[str | Table] = [_headline(view), _table(view)]
+    lines: list[str | Table] = [headline(view), _table(view)]
     not_asked = [str(one.id) for one in view.replicas if one.not_asked]
     if not_asked:
         lines.append(
@@ -43,7 +41,7 @@ async def status(session: CommandSession) -> None:
 _TITLES = ("NODE", "ROLE", "STATE", "ADDRESS", "LOG END", "LAG", "CAUGHT UP")
 
 
-def _headline(view: QuorumView) -> str:
+def headline(view: QuorumView) -> str:
     if view.leader_id is None:
         return f"Cluster {view.cluster_id or '(unknown)'} has no active controller."
     recovered = "" if view.recovery_id is None else f"\nRecovery id: {uuid_to_text(view.recovery_id)}."
@@ -72,8 +70,8 @@ def _row(one: Replica) -> tuple[object, ...]:
     )
 
 
-def _end(view: QuorumView) -> None:
-    """Returns if the quorum is healthy; otherwise raises the error with the exit code."""
+def check_reachable(view: QuorumView) -> None:
+    """Raises: TimedOut: no node has responded."""
     if not view.is_reachable:
         reasons = dict.fromkeys(one.error for one in view.replicas if one.error)
         raise TimedOut(
@@ -82,74 +80,14 @@ def _end(view: QuorumView) -> None:
             why="\n".join(reasons) or None,
             remedy="check that the nodes are running and that --bootstrap names them",
         )
+
+
+def _end(view: QuorumView) -> None:
+    """Returns if the quorum is healthy; otherwise raises the error with the exit code."""
+    check_reachable(view)
     problems = view.problems()
     if problems:
         raise Unhealthy("The quorum is not healthy.", why="\n".join(problems), remedy=view.remedy)
-
-
-# --- check-recovery
-
-_IgnoredVoterOption = Annotated[
-    list[int] | None,
-    typer.Option("--ignore-old-voter", metavar="ID", min=0, help="Do not ask its old address. Repeatable."),
-]
-
-
-@cluster_command
-async def check_recovery(
-    session: CommandSession,
-    inventory: Annotated[
-        list[pathlib.Path] | None,
-        typer.Option(
-            "--inventory", metavar="FILE", help="Check that this broker's messages are served. Repeatable."
-        ),
-    ] = None,
-    voter_count: Annotated[
-        int | None,
-        typer.Option("--voters", metavar="N", min=1, help="Intended number of voters. Default: as before."),
-    ] = None,
-    broker_config: Annotated[
-        pathlib.Path | None,
-        typer.Option(
-            "--broker-command-config", metavar="FILE", help="Client settings for the brokers, if they differ."
-        ),
-    ] = None,
-    ignored: _IgnoredVoterOption = None,
-) -> None:
-    """Checks that a recovery or restore is finished. Exit code 10 if not.
-
-    The quorum must be healthy and have all its voters. Every broker must serve, and every partition must have a leader
-    and its replicas in sync. With inventories, no partition may end earlier than it did on the disks.
-    No voter of the old quorum may run. The losses that were accepted are listed.
-    In an ensemble, every member with a server line must have the new tree, and every participant must vote.
-    """
-    # The image and the readers of disks are slow to import, and no other command of this group needs them.
-    from quorate.admin.recovery.completion_check import judge_recovery
-    from quorate.admin.recovery.disks import Disks
-    from quorate.admin.recovery.inventories import read_inventories
-
-    view = await with_broker_findings(session, await quorum_view(session))
-    if not view.is_reachable:
-        _end(view)
-    disks = None
-    if inventory and view.cluster_id is not None:
-        disks = Disks(inventories=read_inventories(inventory, view.cluster_id))
-    at_brokers = session.request_options
-    if broker_config is not None:
-        at_brokers = attrs.evolve(at_brokers, security=login_from(broker_config))
-    verdict = await judge_recovery(
-        session, view, voters=voter_count, disks=disks, at_brokers=at_brokers, ignored_voters=ignored or ()
-    )
-    problems = verdict.problems
-    lines = [_headline(view), *(f"Accepted: {one}" for one in verdict.accepted)]
-    if not problems:
-        compared = "" if disks is None else " No partition ends earlier than in the inventories."
-        lines.append(f"The recovery is finished.{compared}")
-    session.printer.show(
-        {"finished": not problems, "problems": problems, "accepted": verdict.accepted}, *lines
-    )
-    if problems:
-        raise Unhealthy("The recovery is not finished.", why="\n".join(problems), remedy=view.remedy)
 
 
 # --- watch

@@ -45,6 +45,7 @@ from quorate.admin.recovery.member_backup import (
     replay_tree_backup,
     restore_member,
 )
+from quorate.admin.recovery.new_quorum import undo_interrupted_exchange
 from quorate.admin.recovery.next_steps import FirstController, next_steps, step_lines
 from quorate.admin.recovery.recovery_text import (
     choice_document,
@@ -213,6 +214,9 @@ def _read_sources(
 ) -> tuple[sources.Source, ...]:
     """An earlier attempt in the new controller's directory counts as named, so that the command can be repeated."""
     paths = [one for one in named if one not in order.inventories]
+    if not order.dry_run:
+        for path in paths if order.node is None else [*paths, order.node.metadata_log_dir]:
+            undo_interrupted_exchange(path)
     if order.node is not None and order.into is None:
         own = order.node.metadata_log_dir
         if sources.holds_a_recovery(own) and own.resolve() not in {one.resolve() for one in paths}:

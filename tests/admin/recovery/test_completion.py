@@ -8,11 +8,12 @@ import pytest
 import trio
 
 from quorate.admin.client.quorum_health import Kind, QuorumView, Replica
-from quorate.admin.recovery import completion_check
+from quorate.admin.recovery import completion_check, known_addresses
 from quorate.admin.recovery.completion import (
     accepted_losses,
     expected_ends,
     missing_messages,
+    remaining_risks,
     unfinished_steps,
 )
 from quorate.admin.recovery.disks import Disks
@@ -20,6 +21,7 @@ from quorate.admin.recovery.inventories import read_inventories
 from quorate.library.cluster.node_client import RequestOptions
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import quorum_name
+from quorate.metadata.network.failures import Failure, FailureKind
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.offsets import EARLIEST
 from quorate.metadata.records import ConfigRecord
@@ -142,6 +144,12 @@ def test_without_a_stop_the_check_waits_for_the_followers_and_for_an_absent_brok
     assert "concerns t-1." in leaderless
     assert "concerns t-0." in lagging
     assert "throttled in the configs of broker 2" in lagging
+    assert "reset connections" in lagging
+    assert "password" not in lagging
+    throttled, duplicates = remaining_risks(controller.image)
+    assert "throttled" in throttled
+    assert "duplicates" in duplicates
+    assert not list(accepted_losses(controller.image, None))
 
 
 def test_kafkas_controllers_pass_only_with_the_counters_of_a_recovery(site):
@@ -160,7 +168,8 @@ async def test_an_old_controller_of_kafka_fails_the_check_while_it_runs():
         view = attrs.evolve(view_of(), cluster_id=cluster_id)
         return await completion_check.ask_old_voters(view, image, ignored, RequestOptions(timeout_ms=3_000))
 
-    assert "does not respond" in (await ask()).accepted[0]
+    assert "does not respond" in (await ask()).warnings[0]
+    assert (await ask()).accepted == []
     async with kafka.serving():
         assert "runs outside the new quorum" in (await ask()).problems[0]
         assert (await ask("another cluster")).problems == (await ask(ignored=[70])).problems == []
@@ -184,3 +193,64 @@ async def test_our_controller_at_an_old_address_is_judged_by_its_quorum(monkeypa
     view = attrs.evolve(view_of(), recovery_id=uuid.UUID(int=800))
 
     assert bool((await completion_check.ask_old_voters(view, image, (), None)).problems) == is_old
+
+
+def test_running_brokers_that_have_not_found_the_quorum_are_not_to_be_started(site):
+    site.recover_running()
+    problems = " ".join(unfinished_steps(view_of(fetching=()), site.start().image, None))
+
+    assert "Restart none" in problems
+    assert "Start it" not in problems
+
+
+def test_replicas_without_a_leader_are_not_said_to_lag(site):
+    site.cluster.add_topic("t", [3, 1], isr=(3,))
+    site.recover_running("--absent-broker", 3, brokers=(1, 2))
+    controller = site.start()
+    controller.hear(1, 2, seconds=2)
+
+    assert steps(controller.image)[1:] == ["There is no leader for 1 partition"]
+
+
+@pytest.mark.parametrize("options", [(), ("--accept-message-loss",)])
+def test_uncompared_disks_are_accepted_only_with_the_option(site, options):
+    site.recover(site.copied_log(1), *options)
+
+    assert len(list(accepted_losses(site.image(), None))) == len(options)
+    assert len(list(remaining_risks(site.image()))) == 1 - len(options)
+
+
+def test_a_risk_that_an_earlier_controller_has_stored_is_only_a_warning(site):
+    site.recover_running()
+    risk = "Broker 1 was absent, and leads again without proof of a clean shutdown."
+    state = attrs.evolve(site.image().recovery_state, accepted_risks=(risk,))
+    image = attrs.evolve(site.image(), recovery_state=state)
+
+    assert not list(accepted_losses(image, None))
+    assert risk in remaining_risks(image)
+
+
+async def test_each_voter_address_that_a_broker_may_lack_is_named(site, monkeypatch):
+    def response(broker_id):
+        if broker_id == 3:
+            return Failure(kind=FailureKind.TIMED_OUT, written=True, text="no response")
+        servers = {1: "A:1, b:1,new:1", 2: "a:1"}[broker_id]
+        config = SimpleNamespace(name="controller.quorum.bootstrap.servers", value=servers)
+        return SimpleNamespace(results=[SimpleNamespace(configs=[config])])
+
+    async def respond(requests, options):
+        return {key: response(key[0]) for key in requests}
+
+    monkeypatch.setattr(known_addresses, "call_nodes", respond)
+    addresses = {3000: "a:1", 3001: "b:1", 3002: "new:1"}
+    replicas = tuple(
+        attrs.evolve(replica, address=addresses.get(replica.id)) for replica in view_of().replicas
+    )
+    state = SimpleNamespace(former_addresses=["3000@a:1", "3001@b:1", "3002@c:1"])
+    image = attrs.evolve(site.cluster.image, recovery_state=state)
+    asked, assumed = await known_addresses.address_warnings(
+        attrs.evolve(view_of(), replicas=replicas), image, None
+    )
+
+    assert "broker 2 lacks the controller address b:1, new:1." in asked
+    assert "broker 3 could not be read, and may lack the controller address new:1." in assumed

@@ -66,7 +66,8 @@ def test_the_recovery_without_a_stop_takes_seven_commands_for_three_controllers(
 def test_the_steps_with_stopped_brokers_lead_to_a_quorum_that_waits_only_for_them(site, monkeypatch):
     address = lose_two_controllers(site)
     inspect, recover, set_aside, alter, check = (
-        one.replace("host1:9093", address) for one in commands_of("Recover with stopped brokers")
+        one.replace("host1:9093", address).replace(" --wait", "")
+        for one in commands_of("Recover with stopped brokers")
     )
     start, join, start_other = commands_of("Recover while the brokers serve")[2:5]
     files = {one: site.broker_config(one).rename(site.root / f"server-{one}") for one in (1, 2, 3)}
@@ -87,7 +88,7 @@ def test_the_steps_with_stopped_brokers_lead_to_a_quorum_that_waits_only_for_the
         terminal.run(f"{start}\nuntil {alter}; do :; done")
         terminal.run(check, exit_code=10)
         assert "1 of 2 voters" in terminal.output
-        assert "Accepted: Old voter 3002" in terminal.output
+        assert "warning: Old voter 3002" in terminal.output
         terminal.run(join)
         terminal.run(f"{start_other}\nwhile {check} 2>&1 | tee said | grep '1 of 2 voters'; do :; done")
 

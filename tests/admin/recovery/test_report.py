@@ -2,6 +2,8 @@
 
 import pytest
 
+from quorate.metadata.network.addresses import parse_server
+from quorate.metadata.records import ConfigRecord
 from tests.admin.recovery.site import DAY_MS, NOW_MS
 from tests.controller.cluster_state import directory
 
@@ -65,6 +67,7 @@ def test_the_lines_that_do_not_lead_to_the_new_quorum_are_printed(site):
             servers,
         ],
         "broker 2": [servers],
+        "broker 3": [servers],
     }
 
 
@@ -109,8 +112,38 @@ def test_the_steps_have_real_values_and_leave_running_brokers_alone(site):
         f"quorate controller start {config}",
         "quorate storage join CONFIG",
         "quorate controller start CONFIG",
-        f"quorate quorum check-recovery --bootstrap 127.0.0.1:3000 {' '.join(map(str, inventories))}",
+        f"quorate quorum check-recovery --wait --bootstrap 127.0.0.1:3000 {' '.join(map(str, inventories))}",
     ]
     assert f"quorate.stop.former.voters={stopped['recovery_id']}" in str(stopped["next_steps"])
     assert "brokers unregister --id 3" in str(stopped["next_steps"])
     assert "set-aside" not in str(site.recover_running()["next_steps"])
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "silent"),
+    [
+        (["127.0.0.1:3000", "127.0.0.1:9"], set(), {"127.0.0.1:9"}),
+        (["127.0.0.1:3000", "old:2"], {"127.0.0.1:9"}, {"old:2"}),
+        (["old:1"], {"127.0.0.1:3000", "127.0.0.1:9"}, {"old:1"}),
+    ],
+)
+def test_a_live_recovery_names_new_addresses_and_hosts_that_may_be_silent(
+    site, monkeypatch, old, new, silent
+):
+    voters = dict(enumerate(map(parse_server, old), 3000))
+    monkeypatch.setattr("quorate.admin.recovery.plan.voter_addresses", lambda _: voters)
+    document = site.recover_running()
+    steps = [step["text"] for step in document["next_steps"]]
+
+    assert {subject for kind, subject in named(document) if kind == "controller_address"} == new
+    assert {subject for kind, subject in named(document) if kind == "silent_host"} == silent
+    assert "reset connections" in str(steps[: steps.index("Start controller 3000:")])
+    assert ("stopped brokers" in steps[0]) == ("127.0.0.1:3000" in new)
+    assert ("rolling restart" in steps[-1]) == bool(new)
+
+
+def test_a_live_recovery_names_throttles_and_duplicates(site):
+    rate = "leader.replication.throttled.rate"
+    site.cluster.replay([ConfigRecord(resource_type=4, resource_name="2", name=rate, value="1")])
+
+    assert named(site.recover_running()) >= {("throttle", "broker 2"), ("leader_alone", "duplicates")}

@@ -1,0 +1,163 @@
+"""`quorate quorum check-recovery`."""
+
+import functools
+import math
+import pathlib
+from collections.abc import Awaitable, Callable
+from typing import Annotated, Final
+
+import attrs
+import trio
+import typer
+
+from quorate.admin.cli.command import CommandSession, cluster_command, login_from
+from quorate.admin.cli.output import announce
+from quorate.admin.client.quorum_health import QuorumView
+from quorate.admin.client.quorum_view import quorum_view
+from quorate.admin.client.running_brokers import with_broker_findings
+from quorate.admin.commands.quorum.status import check_reachable, headline
+from quorate.admin.errors import TimedOut, Unhealthy
+from quorate.admin.recovery.completion_check import Verdict, judge_recovery
+from quorate.admin.recovery.disks import Disks
+from quorate.admin.recovery.inventories import read_inventories
+from quorate.library.cluster.node_client import PROBE_MS
+from quorate.metadata.explained import ExplainedError, Kind
+
+_PAUSE_S: Final = 2
+_WAITING_TIMEOUT_MS: Final = 40_000
+"""The longest request timeout with --wait, so that a silent node cannot use up the whole wait."""
+_PROBE_ROUNDS: Final = 5
+"""One check probes nodes in up to four rounds, and needs time to read the log too."""
+
+_InventoryOption = Annotated[
+    list[pathlib.Path] | None,
+    typer.Option(
+        "--inventory", metavar="FILE", help="Check that this broker's messages are served. Repeatable."
+    ),
+]
+_VotersOption = Annotated[
+    int | None,
+    typer.Option("--voters", metavar="N", min=1, help="Intended number of voters. Default: as before."),
+]
+_BrokerConfigOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--broker-command-config", metavar="FILE", help="Client settings for the brokers, if they differ."
+    ),
+]
+_IgnoredVoterOption = Annotated[
+    list[int] | None,
+    typer.Option("--ignore-old-voter", metavar="ID", min=0, help="Do not ask its old address. Repeatable."),
+]
+_WaitOption = Annotated[
+    bool,
+    typer.Option("--wait", help="Repeat the check until it passes, needs a decision, or --timeout is over."),
+]
+
+_Result = tuple[QuorumView, Verdict]
+
+
+@cluster_command
+async def check_recovery(
+    session: CommandSession,
+    inventory: _InventoryOption = None,
+    voter_count: _VotersOption = None,
+    broker_config: _BrokerConfigOption = None,
+    ignored: _IgnoredVoterOption = None,
+    wait: _WaitOption = False,
+) -> None:
+    """Checks that a recovery or restore is finished. Exit code 10 if not.
+
+    The quorum must be healthy and have all its voters. Every broker must serve, and every partition must have a leader
+    and its replicas in sync. With inventories, no partition may end earlier than it did on the disks.
+    No voter of the old quorum may run. The losses that were accepted are listed.
+    In an ensemble, every member with a server line must have the new tree, and every participant must vote.
+    """
+    session = _with_timeouts(session, waits=wait)
+    at_brokers = session.request_options
+    if broker_config is not None:
+        at_brokers = attrs.evolve(at_brokers, security=login_from(broker_config))
+
+    @functools.cache
+    def read_disks(cluster_id: str | None) -> Disks | None:
+        if not inventory or cluster_id is None:
+            return None
+        return Disks(inventories=read_inventories(inventory, cluster_id))
+
+    async def check() -> _Result:
+        view = await with_broker_findings(session, await quorum_view(session))
+        check_reachable(view)
+        disks = read_disks(view.cluster_id)
+        return view, await judge_recovery(
+            session,
+            view,
+            voters=voter_count,
+            disks=disks,
+            at_brokers=at_brokers,
+            ignored_voters=ignored or (),
+        )
+
+    view, verdict = await last_result(check, session.given_timeout_s, waits=wait)
+    lines = [headline(view), *(f"Accepted: {loss}" for loss in verdict.accepted)]
+    if not verdict.problems:
+        compared = " No partition ends earlier than in the inventories." if inventory else ""
+        lines.append(f"The recovery is finished.{compared}")
+    document = {
+        "finished": not verdict.problems,
+        "problems": verdict.problems,
+        "accepted": verdict.accepted,
+        "warnings": verdict.warnings,
+    }
+    session.printer.show(document, *lines)
+    session.printer.warn(verdict.warnings)
+    if verdict.problems:
+        raise Unhealthy("The recovery is not finished.", why="\n".join(verdict.problems), remedy=view.remedy)
+
+
+def _with_timeouts(session: CommandSession, *, waits: bool) -> CommandSession:
+    """Gives each node a share of the timeout, because a cluster is often slow after a disaster."""
+    timeout_ms = min(session.timeout_ms, _WAITING_TIMEOUT_MS) if waits else session.timeout_ms
+    shortest_ms = PROBE_MS if session.given_timeout_s is None else 1
+    return attrs.evolve(
+        session, timeout_ms=timeout_ms, probe_ms=max(timeout_ms // _PROBE_ROUNDS, shortest_ms)
+    )
+
+
+async def last_result(
+    check: Callable[[], Awaitable[_Result]], limit_s: float | None, *, waits: bool
+) -> _Result:
+    """Runs the check once, or until waiting is of no more use. Raises the error of a last check without a result."""
+    outcome: _Result | ExplainedError = TimedOut(
+        "The check did not finish in time.", remedy="raise --timeout, or run `quorate quorum status`"
+    )
+    announced: list[str] = []
+    with trio.move_on_after(math.inf if limit_s is None else limit_s):
+        if not waits:
+            return await check()
+        while True:
+            outcome = await _result_or_timeout(check)
+            if isinstance(outcome, ExplainedError):
+                problems = [outcome.what]
+            else:
+                _, verdict = outcome
+                problems = verdict.problems
+                if not problems or verdict.needs_election:
+                    break
+            for problem in problems:
+                if problem not in announced:
+                    announce(f"Waiting: {problem}")
+            announced = problems
+            await trio.sleep(_PAUSE_S)
+    if isinstance(outcome, ExplainedError):
+        raise outcome
+    return outcome
+
+
+async def _result_or_timeout(check: Callable[[], Awaitable[_Result]]) -> _Result | ExplainedError:
+    """A controller that does not respond may be starting. Other errors, such as a wrong password, end the wait."""
+    try:
+        return await check()
+    except ExplainedError as error:
+        if error.kind is not Kind.NO_ANSWER:
+            raise
+        return error
