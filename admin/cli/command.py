@@ -11,10 +11,11 @@ latter. Commands without a cluster are made by `make_command.offline_command`.
 import contextlib
 import pathlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any, Concatenate, Final, ParamSpec
+from typing import Annotated, Any, Concatenate, Final, ParamSpec
 
 import attrs
 import trio
+import typer
 
 from quorate.admin.cli import options
 from quorate.admin.cli.make_command import OUTPUT, Common, make_command
@@ -35,6 +36,13 @@ CLUSTER_OPTIONS: Final[tuple[Common, ...]] = (
     ("command_config", options.CommandConfigOption, None),
 )
 
+BrokerConfigOption = Annotated[
+    pathlib.Path | None,
+    typer.Option(
+        "--broker-command-config", metavar="FILE", help="Client settings for the brokers, if they differ."
+    ),
+]
+
 
 @attrs.frozen(kw_only=True)
 class CommandSession(Session):
@@ -43,6 +51,8 @@ class CommandSession(Session):
     printer: Printer
     given_timeout_s: float | None = None
     """The value of --timeout. A command that waits without a limit by default gives up after it."""
+    command_config: pathlib.Path | None = None
+    """The value of --command-config, for the commands that this one suggests."""
 
 
 class NoClusterGiven(WrongUsage):
@@ -85,7 +95,10 @@ async def command_session(
         security=settings.login(printer.warn),
     ) as session:
         yield CommandSession(
-            **attrs.asdict(session, recurse=False), printer=printer, given_timeout_s=common["timeout"]
+            **attrs.asdict(session, recurse=False),
+            printer=printer,
+            given_timeout_s=common["timeout"],
+            command_config=common["command_config"],
         )
 
 

@@ -10,7 +10,7 @@ from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.recovery.remarks import is_accepted
 from quorate.admin.recovery.throttles import throttle_warnings
 from quorate.admin.text.wording import plural
-from quorate.controller.handlers import recovery
+from quorate.controller.handlers import former_isr, recovery
 from quorate.controller.handlers.roll_call import called_brokers
 from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode
@@ -52,6 +52,11 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
             f"There is no leader for {plural(leaderless, 'partition')}. "
             f"That concerns {listed(_partitions_with(image, Trait.LEADERLESS))}. "
             "`quorate topics describe --unavailable-partitions` shows the brokers that they wait for."
+        )
+    if held := [f"{name}-{index}" for name, index in sorted(former_isr.held_partitions(image))]:
+        yield (
+            f"The controller keeps {listed(held)} offline, because the last leader may have lost messages that its "
+            "former followers have. Their logs must be compared."
         )
     yield from _lagging_replicas(image)
     known = {*image.cluster.brokers, *image.awaited_brokers}
@@ -133,7 +138,7 @@ def _causes_of_lag(image: MetadataImage) -> Iterator[str]:
         )
     yield "If the list does not shrink, look for failed fetches in that broker's log."
     if not _was_live(image):
-        yield "The recovered metadata may have an outdated password of the brokers (`quorate users alter`), or lack an ACL."
+        yield "The metadata may have an outdated broker password (`quorate users alter`), or lack an ACL."
 
 
 def _missing_voters(view: QuorumView, image: MetadataImage, wanted: int | None) -> Iterator[str]:

@@ -23,7 +23,7 @@ from quorate.admin.recovery.completion import (
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.known_addresses import address_warnings
 from quorate.admin.recovery.member_completion import ensemble_problems
-from quorate.controller.handlers import recovery
+from quorate.controller.handlers import former_isr, recovery
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import is_quorum_of, quorum_name
@@ -77,7 +77,7 @@ async def judge_recovery(
         missing, removed = await compare_offsets(image, disks, at_brokers)
         problems += missing
         warnings += removed
-    return Verdict(problems, accepted, warnings)
+    return Verdict(problems, accepted, warnings, needs_election=bool(former_isr.held_partitions(image)))
 
 
 async def ask_old_voters(

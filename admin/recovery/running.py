@@ -24,6 +24,7 @@ _WHILE_LEADERS_ARE_ALONE = {
     "acks=all": "producers get NOT_ENOUGH_REPLICAS and retry. With min.insync.replicas=1, one disk acknowledges",
     "duplicates": "a retry can store a message twice outside transactions, even with librdkafka's idempotence",
     "restarts": "stop no broker until `quorum check-recovery` passes",
+    "a leader that crashes": "its partitions stay offline until `partitions recover` has compared the logs",
     "a broker that does not answer": "it counts as absent, and its partitions stay offline",
 }
 

@@ -47,6 +47,8 @@ class LogComparison:
     """The logs of one partition's candidates, in the order in which they were given."""
 
     logs: Sequence[ReplicaLog]
+    needs_every_log: bool = False
+    """Whether an offline candidate is a reason for doubt too."""
 
     @property
     def ranking(self) -> list[ReplicaLog]:
@@ -60,12 +62,16 @@ class LogComparison:
 
     @property
     def doubts(self) -> list[str]:
-        """The signs that another online replica may be a better leader than the longest."""
+        """The signs that another replica may be a better leader than the longest."""
         doubts = [
             f"broker {log.broker} may be running, but did not report its log"
             for log in self.logs
             if log.is_online and log.end_offset is None
         ]
+        if self.needs_every_log:
+            doubts += [
+                f"broker {log.broker} is offline, and may have more" for log in self.logs if not log.is_online
+            ]
         longest = self.longest
         if longest is not None and longest.epoch is not None:
             doubts += [
@@ -76,10 +82,13 @@ class LogComparison:
         return doubts
 
 
-async def compare_logs(session: Session, candidates: Assignments) -> dict[Place, LogComparison]:
-    """Asks the given replicas of each partition for their logs. It changes nothing."""
+async def compare_logs(
+    session: Session, candidates: Assignments, listeners: Mapping[int, Address] | None = None
+) -> dict[Place, LogComparison]:
+    """Asks the given replicas of each partition for their logs. `listeners` overrides their listed addresses."""
     brokers = await read_brokers(session)
-    addresses = brokers.running_with_data
+    listeners = listeners or {}
+    addresses = {id: listeners.get(id, listed) for id, listed in brokers.running_with_data.items()}
     unlisted = await read_unlisted(
         session, brokers, (id for replicas in candidates.values() for id in replicas)
     )

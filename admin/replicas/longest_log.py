@@ -14,7 +14,7 @@ from quorate.admin.client.session import Session
 from quorate.admin.replicas.checks import grouped_reasons, partition_names
 from quorate.admin.replicas.log_comparison import LogComparison
 from quorate.admin.replicas.reading import read_replicas
-from quorate.admin.replicas.reorder import predict_failures, reorder, wait_until_visible
+from quorate.admin.replicas.reorder import REASSIGNING, predict_failures, reorder, wait_until_visible
 from quorate.admin.text.partition_files import Assignments, Place
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.records import NO_LEADER
@@ -36,10 +36,15 @@ class LongestLogElection:
     assignments: Assignments
     comparisons: Mapping[Place, LogComparison]
     allows_uncertain: bool
+    is_held: bool = False
+    """Whether a recovery keeps these partitions offline. Then only a reassignment prevents their reordering."""
 
     async def preview(self) -> ElectionResult:
         """Returns the expected result of `run`, and changes nothing."""
-        refusals = await self._refusals(await predict_failures(self.session, self._orders()))
+        failures = await predict_failures(self.session, self._orders())
+        if self.is_held:
+            failures = {place: reason for place, reason in failures.items() if reason == REASSIGNING}
+        refusals = await self._refusals(failures)
         leaders = {place: self._order(place)[0] for place in self.comparisons if place not in refusals}
         successes: elections.Outcomes = dict.fromkeys(leaders, (ErrorCode.none, None))
         return ElectionResult(outcomes=refusals | successes, leaders=leaders)

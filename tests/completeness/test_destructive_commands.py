@@ -18,7 +18,7 @@ DESTROYS = named("""
     topics alter|delete; brokers drain|unregister; partitions elect-leaders; configs alter; acls remove; quotas alter;
     users alter|delete; tokens expire; features upgrade|downgrade|disable; snapshot rotate; storage recover|restore;
     quorum remove-controller|replace-controller|unregister-controller; migrate run|finalize|rollback;
-    migrate offline convert|prepare|repair|revert; partitions reassign execute; partitions rebalance
+    migrate offline convert|prepare|repair|revert; partitions reassign execute; partitions rebalance|recover
 """)
 DESTROYS_NOTHING = {
     "it only reads": """

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from quorate.admin.cli.command import CommandSession
+from quorate.admin.cli.output import Printer
 from quorate.admin.client import elections, reach
 from quorate.admin.client.partitions import has_leader, has_unlisted_leader, read_partitions
 from quorate.admin.client.results import ItemError, check_items, error_document
@@ -41,17 +42,35 @@ async def elect_longest_logs(
             if not has_unlisted_leader(partition):
                 leaders[place] = partition.leader_id
     comparisons = await compare_logs(session, leaderless)
-    warnings += _warnings(comparisons, allows_uncertain=allows_uncertain)
+    warnings += election_warnings(comparisons, allows_uncertain=allows_uncertain)
     session.printer.warn(warnings)
     election = LongestLogElection(
         session=session, assignments=leaderless, comparisons=comparisons, allows_uncertain=allows_uncertain
     )
     result = await (election.preview() if dry_run else election.run())
     result = ElectionResult(outcomes=outcomes | result.outcomes, leaders={**leaders, **result.leaders})
+    remedy = "see docs/leaders.md#partitions-that-stay-offline"
+    if any(log.is_online and log.problem for comparison in comparisons.values() for log in comparison.logs):
+        remedy = (
+            f"check that --bootstrap and --command-config are for a listener of the brokers, and {remedy}"
+        )
+    show_result(session.printer, result, comparisons, warnings, remedy=remedy, dry_run=dry_run)
+
+
+def show_result(
+    printer: Printer,
+    result: ElectionResult,
+    comparisons: Mapping[Place, LogComparison],
+    warnings: Sequence[str],
+    *,
+    remedy: str,
+    dry_run: bool,
+) -> None:
+    """Prints the logs and the leaders, and fails if a partition stays offline."""
     documents = [_document(place, result, comparisons.get(place)) for place in sorted(result.outcomes)]
-    session.printer.show(
+    printer.show(
         {"dry_run": dry_run, "warnings": warnings, "partitions": documents},
-        _table(comparisons, result.leaders, "would lead" if dry_run else "leads"),
+        comparison_table(comparisons, result.leaders, "would lead" if dry_run else "leads"),
         _summary(result.outcomes, dry_run=dry_run),
     )
     errors = [
@@ -59,15 +78,10 @@ async def elect_longest_logs(
         for (topic, index), (code, message) in sorted(result.outcomes.items())
         if code not in elections.SUCCESSES
     ]
-    remedy = "see docs/leaders.md#partitions-that-stay-offline"
-    if any(log.is_online and log.problem for comparison in comparisons.values() for log in comparison.logs):
-        remedy = (
-            f"check that --bootstrap and --command-config are for a listener of the brokers, and {remedy}"
-        )
-    check_items("recovered from the longest log", errors, len(places), remedy)
+    check_items("recovered from the longest log", errors, len(result.outcomes), remedy)
 
 
-def _warnings(comparisons: Mapping[Place, LogComparison], *, allows_uncertain: bool) -> Iterator[str]:
+def election_warnings(comparisons: Mapping[Place, LogComparison], *, allows_uncertain: bool) -> Iterator[str]:
     if not comparisons:
         return
     yield reach.unclean_election_warning(comparisons)
@@ -80,7 +94,7 @@ def _warnings(comparisons: Mapping[Place, LogComparison], *, allows_uncertain: b
         yield f"there is no answer from broker {broker_names(unanswered)}, whose logs may be longer or complete"
     uncertain = [place for place, comparison in comparisons.items() if comparison.doubts]
     if uncertain and allows_uncertain:
-        yield f"another running replica may have newer messages in {reach.partition_names(uncertain)}"
+        yield f"another replica may have newer messages in {reach.partition_names(uncertain)}"
 
 
 def _document(place: Place, result: ElectionResult, comparison: LogComparison | None) -> dict[str, Any]:
@@ -98,7 +112,9 @@ def _document(place: Place, result: ElectionResult, comparison: LogComparison | 
     }
 
 
-def _table(comparisons: Mapping[Place, LogComparison], leaders: Mapping[Place, int], verb: str) -> Table:
+def comparison_table(
+    comparisons: Mapping[Place, LogComparison], leaders: Mapping[Place, int], verb: str
+) -> Table:
     rows = []
     for (topic, index), comparison in comparisons.items():
         for log in comparison.logs:

@@ -3,6 +3,7 @@
 import functools
 import math
 import pathlib
+import shlex
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Final
 
@@ -10,7 +11,7 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.command import CommandSession, cluster_command, login_from
+from quorate.admin.cli.command import BrokerConfigOption, CommandSession, cluster_command, login_from
 from quorate.admin.cli.output import announce
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.quorum_view import quorum_view
@@ -39,12 +40,6 @@ _VotersOption = Annotated[
     int | None,
     typer.Option("--voters", metavar="N", min=1, help="Intended number of voters. Default: as before."),
 ]
-_BrokerConfigOption = Annotated[
-    pathlib.Path | None,
-    typer.Option(
-        "--broker-command-config", metavar="FILE", help="Client settings for the brokers, if they differ."
-    ),
-]
 _IgnoredVoterOption = Annotated[
     list[int] | None,
     typer.Option("--ignore-old-voter", metavar="ID", min=0, help="Do not ask its old address. Repeatable."),
@@ -62,7 +57,7 @@ async def check_recovery(
     session: CommandSession,
     inventory: _InventoryOption = None,
     voter_count: _VotersOption = None,
-    broker_config: _BrokerConfigOption = None,
+    broker_config: BrokerConfigOption = None,
     ignored: _IgnoredVoterOption = None,
     wait: _WaitOption = False,
 ) -> None:
@@ -102,16 +97,28 @@ async def check_recovery(
     if not verdict.problems:
         compared = " No partition ends earlier than in the inventories." if inventory else ""
         lines.append(f"The recovery is finished.{compared}")
+    commands = [_election_command(session, broker_config)] if verdict.needs_election else []
     document = {
         "finished": not verdict.problems,
         "problems": verdict.problems,
         "accepted": verdict.accepted,
         "warnings": verdict.warnings,
+        "commands": commands,
     }
     session.printer.show(document, *lines)
     session.printer.warn(verdict.warnings)
     if verdict.problems:
-        raise Unhealthy("The recovery is not finished.", why="\n".join(verdict.problems), remedy=view.remedy)
+        remedy = f"compare the logs, and confirm the leaders:\n{commands[0]}" if commands else view.remedy
+        raise Unhealthy("The recovery is not finished.", why="\n".join(verdict.problems), remedy=remedy)
+
+
+def _election_command(session: CommandSession, broker_config: pathlib.Path | None) -> str:
+    args = ["quorate", "partitions", "recover", "--bootstrap", ",".join(map(str, session.servers))]
+    if session.command_config is not None:
+        args += ["--command-config", str(session.command_config)]
+    if broker_config is not None:
+        args += ["--broker-command-config", str(broker_config)]
+    return shlex.join(args)
 
 
 def _with_timeouts(session: CommandSession, *, waits: bool) -> CommandSession:

@@ -1,0 +1,67 @@
+"""`quorate partitions recover`: elects leaders for the partitions that a live recovery keeps offline."""
+
+from typing import Annotated
+
+import attrs
+import typer
+
+from quorate.admin.cli.command import BrokerConfigOption, CommandSession, cluster_command, login_from
+from quorate.admin.cli.make_command import confirm
+from quorate.admin.cli.options import YesOption
+from quorate.admin.cli.reach import DryRunOption
+from quorate.admin.client.session import Session
+from quorate.admin.commands.partitions.longest_log import comparison_table, election_warnings, show_result
+from quorate.admin.errors import Refused
+
+_UncertainOption = Annotated[
+    bool,
+    typer.Option("--allow-uncertain", help="Elect even if a former member does not answer, or looks newer."),
+]
+_REMEDY = (
+    "start the brokers that did not answer. If they need other credentials than the controllers, add "
+    "--broker-command-config. See docs/recovery.md#a-leader-has-crashed"
+)
+
+
+@cluster_command
+async def recover(
+    session: CommandSession,
+    broker_config: BrokerConfigOption = None,
+    allow_uncertain: _UncertainOption = False,
+    dry_run: DryRunOption = False,
+    yes: YesOption = False,
+) -> None:
+    """Elects leaders that a live recovery has left open.
+
+    A partition stays offline if its leader has crashed before the followers rejoined the ISR. This command compares
+    the logs of the former ISR, asks for confirmation, and elects the longest.
+    """
+    at_brokers = (
+        session if broker_config is None else attrs.evolve(session, security=login_from(broker_config))
+    )
+    await recover_partitions(session, at_brokers, allows_uncertain=allow_uncertain, dry_run=dry_run, yes=yes)
+
+
+async def recover_partitions(
+    session: CommandSession, at_brokers: Session, *, allows_uncertain: bool, dry_run: bool, yes: bool
+) -> None:
+    # The image is slow to import, and no other command of this group needs it.
+    from quorate.admin.recovery.former_isr_election import plan_election
+
+    election = await plan_election(session, at_brokers, allows_uncertain=allows_uncertain)
+    comparisons = election.comparisons
+    warnings = [*election_warnings(comparisons, allows_uncertain=allows_uncertain)]
+    session.printer.warn(warnings)
+    result = await election.preview()
+    if result.leaders and not dry_run:
+        if not yes:
+            confirm([comparison_table(comparisons, result.leaders, "would lead")], "Elect these leaders?")
+            election = await plan_election(session, at_brokers, allows_uncertain=allows_uncertain)
+            if election.comparisons != comparisons or await election.preview() != result:
+                raise Refused(
+                    "No leader was elected.",
+                    why="the partitions or their logs have changed since they were shown",
+                    remedy="repeat the command",
+                )
+        result = await election.run()
+    show_result(session.printer, result, comparisons, warnings, remedy=_REMEDY, dry_run=dry_run)
