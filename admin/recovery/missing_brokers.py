@@ -99,16 +99,10 @@ def _what_absence_means(image: MetadataImage, broker_id: int) -> str:
             f"with its inventory. Or confirm that it has stopped with {unregister}, and risk the messages that "
             "only it has"
         )
-    if image.recovery_state is not None and image.recovery_state.running_brokers:
-        return (
-            "it leads again when it returns. After an unclean shutdown, `quorate partitions recover` must compare the "
-            f"logs first. If it has stopped, {unregister} lets the former ISRs lead, which can lack the messages "
-            "since a lost change"
-        )
     return (
-        f"it leads its partitions again when it returns. If it has stopped, {unregister} lets their former ISRs lead, "
-        "which can lack the messages since a lost change. Do that before it starts if its host has lost power, "
-        "because then its own logs can lack their ends"
+        "it leads again when it returns. After an unclean shutdown, `quorate partitions recover` must compare the "
+        f"logs first. If it has stopped, {unregister} lets the former ISRs lead, which can lack the messages "
+        "since a lost change"
     )
 
 

@@ -1,8 +1,8 @@
 """`quorate partitions`."""
 
+from quorate.admin.commands.partitions import recover
 from quorate.admin.commands.partitions.group import app
-from quorate.admin.commands.partitions.recover import recover
 
-app.command("recover")(recover)
+app.command("recover")(recover.recover)
 
 __all__ = ["app"]
