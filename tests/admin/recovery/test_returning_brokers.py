@@ -97,7 +97,7 @@ def test_a_follower_whose_disks_nobody_has_read_gives_way(either_site, is_given_
 
 
 @pytest.mark.parametrize("has_crashed", [False, True])
-def test_the_check_names_a_leader_that_has_returned_from_a_crash(site, has_crashed):
+def test_a_leader_that_returns_from_a_crash_waits_and_no_loss_is_accepted(site, has_crashed):
     site.cluster.add_topic("t", [3, 1, 2])
     controller = recovered(site, "--absent-broker", 3)
     if has_crashed:
@@ -105,5 +105,5 @@ def test_the_check_names_a_leader_that_has_returned_from_a_crash(site, has_crash
     else:
         restart_cleanly(controller, 3)
 
-    assert controller.partition("t").leader == 3
-    assert ("lost power" in "".join(accepted_losses(controller.image, None))) is has_crashed
+    assert controller.partition("t").leader == (-1 if has_crashed else 3)
+    assert not list(accepted_losses(controller.image, None))
