@@ -140,7 +140,7 @@ def _parser() -> argparse.ArgumentParser:
         "--clusters",
         type=int,
         default=DECK,
-        help=f"drawn clusters that leave ZooKeeper, and twice as many disasters (default {DECK}; 0: none)",
+        help=f"drawn clusters that leave ZooKeeper, and disasters in proportion (default {DECK}; 0: none)",
     )
     parser.add_argument("--no-kafka-suites", action="store_true", help="leave out Apache Kafka's own tests")
     parser.add_argument(

@@ -34,7 +34,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert sweep.words[2:] == ("tests.e2e.sweep", "--others", "kafka")
     assert own_sweep.words == (*sweep.words[:-1], "quorate")
     assert offline.words[2:] == ("tests.e2e.offline", "--seed", "0", "--count", "12")
-    assert disasters.words[2:] == ("tests.e2e.disasters", "--seed", "0", "--count", "24")
+    assert disasters.words[2:] == ("tests.e2e.disasters", "--seed", "0", "--count", "30")
     assert [run.words[2:4] for run in suites] == [
         ("tests.e2e.kafka_suites", part) for part in ("whole", "kills")
     ]

@@ -1,9 +1,9 @@
 """`python -m tests.e2e.disasters --seed N --count K`: drawn clusters of Kafka's brokers lose their controllers' disks.
 
-Each is brought back by the commands of the manual, every second one while its brokers serve. Meanwhile the operator
-slips, and hosts fail or return. No acknowledged message may be lost unless a command has named that risk before.
+Each is brought back by the commands of the manual, most of them while its brokers serve. Meanwhile the operator
+slips, and hosts fail or return. No acknowledged message may be lost unless the operator has accepted that very risk.
 A seed fixes the cluster and the steps, but not the timing. On a fault the exit code is 1, and that cluster's directory
-is kept. It needs JDK 17 and Maven.
+is kept. It needs JDK 17 and Maven. Silent hosts also need `unshare`, `ip` and `nft`.
 """
 
 import functools
@@ -13,11 +13,13 @@ import trio
 
 from quorate.admin.clusters.cluster import QUORATE
 from tests.e2e.disasters import planted
-from tests.e2e.disasters.disaster import run_disaster
+from tests.e2e.disasters.disaster import CLIENT_RELEASE, run_disaster
 from tests.e2e.disasters.drawing import SERIES, draw
 from tests.e2e.drawn_runs import run_seeds, seed_parser
+from tests.rigs.firewall import firewall_if_possible
 from tests.rigs.fork_server import forking
 from tests.rigs.jvms import release
+from tests.rigs.namespaces import restart_in_own_namespace
 
 _COMMAND = "python -m tests.e2e.disasters"
 
@@ -39,9 +41,10 @@ def main() -> int:
     if arguments.list:
         print("\n".join(f"seed {seed}: {text}" for seed, text in descriptions.items()))
         return 0
-    for seed in seeds:
-        release(draw(seed).release)  # a download would stall the running clusters
-    run = functools.partial(run_disaster, launcher)
+    for version in {CLIENT_RELEASE, *(draw(seed).release for seed in seeds)}:
+        release(version)  # downloads it
+    restart_in_own_namespace()
+    run = functools.partial(run_disaster, launcher, firewall_if_possible())
     with forking():
         return trio.run(run_seeds, command, descriptions, arguments.at_once, run)
 

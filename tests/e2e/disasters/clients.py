@@ -1,4 +1,4 @@
-"""Drives Witness.java, and keeps the topics that it has made and the promises that it was given."""
+"""Drives Witness.java and the librdkafka producer, and tracks their topics and acknowledged messages."""
 
 import pathlib
 from collections.abc import Collection, Iterable, Sequence
@@ -7,8 +7,10 @@ from typing import Final
 import attrs
 import trio
 
+from tests.e2e.disasters import librdkafka
 from tests.e2e.disasters.judge import Message, Promises
 from tests.e2e.offline.site import ask_clients
+from tests.rigs.waiting import until
 
 LEDGER: Final = "ledger"
 """The topic of the transactions."""
@@ -16,6 +18,7 @@ TRAFFIC: Final = "traffic"
 """The topic that is written to all through the disaster."""
 PAIR: Final = "pair"
 """A topic with one partition on the brokers 1 and 2. Mishaps write to it while only one of them takes part."""
+_LIBRDKAFKA_PARTITIONS: Final = [f"{librdkafka.TOPIC}-{index}" for index in librdkafka.PARTITIONS]
 
 
 class Complaint(Exception):
@@ -30,8 +33,9 @@ class Topic:
 
 
 class Clients:
-    def __init__(self, process: trio.Process, directory: pathlib.Path) -> None:
-        self._process, self._directory = process, directory
+    def __init__(self, process: trio.Process, directory: pathlib.Path, nursery: trio.Nursery) -> None:
+        self._process, self._directory, self._nursery = process, directory, nursery
+        self._librdkafka: librdkafka.LibrdkafkaProducer | None = None
         self._live: set[int] = set()
         self._uncommitted: list[Message] = []
         self.topics: dict[str, Topic] = {}
@@ -100,6 +104,14 @@ class Clients:
     async def begin_traffic(self) -> None:
         await self.ask("begin-traffic", *self.partitions(TRAFFIC))
 
+    async def start_librdkafka(self, bootstrap: str) -> None:
+        """Starts a producer that writes until the verdict. No other client writes to its topic."""
+        await self.ask("create", librdkafka.TOPIC, "1:2,2:1", "min.insync.replicas=2")
+        await self.ask("in-sync", *_LIBRDKAFKA_PARTITIONS)
+        producer = self._librdkafka = librdkafka.LibrdkafkaProducer(bootstrap, self._directory)
+        self._nursery.start_soon(producer.run)
+        await until(lambda: producer.acknowledged, "librdkafka cannot write", within_s=150, every_s=0.2)
+
     async def end_traffic(self) -> None:
         await self._note_acknowledged("end-traffic")
 
@@ -143,7 +155,20 @@ class Clients:
                 faults.append(str(complaint))
         faults += self.promises.judge_topics(stored) + self.promises.judge_group(consumed)
         self.promises.consumed.update(consumed)
+        if self._librdkafka is not None:
+            faults += await self._librdkafka_verdict(self._librdkafka)
         return faults
+
+    async def _librdkafka_verdict(self, producer: librdkafka.LibrdkafkaProducer) -> list[str]:
+        await producer.finish()
+        faults = [f"librdkafka has failed: {error}" for error in sorted(producer.errors)]
+        stored: list[Message] = []
+        try:
+            await self.ask("read", *_LIBRDKAFKA_PARTITIONS, answer=stored)
+        except Complaint as complaint:
+            faults.append(str(complaint))
+        self.promises.librdkafka_values = producer.acknowledged
+        return faults + self.promises.judge_librdkafka(stored)
 
 
 def _ids(brokers: Iterable[int]) -> str:

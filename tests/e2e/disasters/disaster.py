@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Final
 
 import attrs
+import trio
 
 from tests.e2e.disasters.clients import Clients, Complaint
 from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn, OpenTransaction, Runbook, draw
@@ -16,22 +17,26 @@ from tests.e2e.disasters.servers import LEADER, Servers, partition_files
 from tests.e2e.drawn_runs import Trial
 from tests.e2e.offline.site import java_clients
 from tests.rigs import jvms
+from tests.rigs.firewall import Firewall
 
+CLIENT_RELEASE: Final = "4.4.0"
 _EARLY_COLLECT: Final = Slip(Step.COLLECT, Manner.EARLY)
 _WITNESS: Final = pathlib.Path(__file__).with_name("Witness.java")
 
 
-async def run_disaster(launcher: Sequence[str], trial: Trial) -> None:
+async def run_disaster(launcher: Sequence[str], firewall: Firewall | None, trial: Trial) -> None:
     drawn = draw(trial.seed)
-    witness = jvms.program(_WITNESS, "4.4.0", ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"])
-    async with Servers(drawn, trial.directory, launcher) as servers:
+    witness = jvms.program(_WITNESS, CLIENT_RELEASE, ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"])
+    async with Servers(drawn, trial.directory, launcher, firewall) as servers:
         await servers.format_cluster()
         try:
             async with (
                 servers.proxies(),
                 java_clients([*witness, servers.bootstrap], trial.directory) as process,
+                trio.open_nursery() as nursery,
             ):
-                await _live(drawn, servers, Clients(process, trial.directory), trial)
+                await _live(drawn, servers, Clients(process, trial.directory, nursery), trial)
+                nursery.cancel_scope.cancel()
         finally:
             trial.faults += servers.crashes()
     await jvms.share_classes(drawn.release, servers.nodes[LATE].files.home)
@@ -96,6 +101,9 @@ class Disaster:
             await self._strike()
         if step is Step.CHECK:
             await self._end_mishap()
+            await self._end_silence()
+        if step is Step.BROKERS and drawn.mishap is Mishap.SIGTERM:
+            await self._expect_handover()
         for slip in drawn.slips:
             if slip.step is step and slip.manner in (Manner.SKIPPED, Manner.INTERRUPTED):
                 await operator.slip(slip)
@@ -118,7 +126,7 @@ class Disaster:
         match self._drawn.mishap:
             case Mishap.OLD_CONTROLLERS:
                 await self._hosts.boot_old_controllers()
-            case Mishap.LATE_BROKER | Mishap.CUT_OFF_BROKER:
+            case Mishap.LATE_BROKER | Mishap.CUT_OFF_BROKER | Mishap.REBOOT | Mishap.LATE_REBOOT:
                 if servers.voters[0].running:
                     await self._operator.check()
                 await self._hosts.bring_back(LATE)
@@ -134,6 +142,27 @@ class Disaster:
             case Mishap.LEADER_RESTARTS:
                 await servers.stop_broker(LEADER)
                 await self._hosts.lose_power(LEADER)
+            case Mishap.REBOOT_WHILE_ALONE:
+                await self._operator.await_new_leaders()
+                await self._hosts.lose_unflushed_writes()
+                await self._hosts.bring_back(LATE)
+            case Mishap.SIGTERM:
+                servers.nodes[LEADER].terminate()
+
+    async def _expect_handover(self) -> None:
+        """After a graceful shutdown, the other replicas must lead without any help from the operator."""
+        servers = self._servers
+        await servers.until(lambda: not servers.nodes[LEADER].running, f"broker {LEADER} shuts down")
+        self._trial.say(f"broker {LEADER} has shut down")
+        await self._clients.await_brokers(servers.running_ids)
+        await self._clients.produce()
+
+    async def _end_silence(self) -> None:
+        """The ISRs must grow back while the old controllers' hosts are still silent. Those then return empty."""
+        if self._drawn.has_silent_hosts:
+            await self._operator.await_full_isrs()
+            for node in self._servers.voters[1:]:
+                self._servers.reconnect(node)
 
     async def _end_mishap(self) -> None:
         """The new quorum serves by now, so it has had its chance to do harm."""
@@ -165,4 +194,7 @@ class Disaster:
             faults.append(f"judge: {complaint}")
         faults += [f"judge: {fault}" for fault in await clients.verdict()]
         promises = clients.promises
-        self._trial.say(f"judged {len(promises.old)} old and {len(promises.new)} new messages")
+        self._trial.say(
+            f"judged {len(promises.old)} old and {len(promises.new)} new messages, "
+            f"and {len(promises.librdkafka_values)} of librdkafka"
+        )

@@ -12,6 +12,7 @@ from tests.e2e.disasters.mishaps import (
     LATE_BROKERS,
     LOST_BROKERS,
     LOST_CHANGES,
+    REBOOTS,
     STEPS_WITH_STOP,
     STEPS_WITHOUT_STOP,
     Manner,
@@ -23,8 +24,8 @@ from tests.e2e.disasters.mishaps import (
 
 _T = TypeVar("_T")
 
-SERIES: Final = 24
-"""So many seeds, from a multiple of this number, have every trait. The odd ones recover without a stop."""
+SERIES: Final = 30
+"""So many seeds, from a multiple of this number, have every trait. The odd ones and the last six recover live."""
 RELEASES: Final = ("4.4.0", "3.9.2")
 THIRD_BROKER: Final = 3
 """Every cluster has the brokers 1 and 2. A third one is either added or lost, because each JVM is costly."""
@@ -97,6 +98,8 @@ class Drawn:
     mishap: Mishap | None
     mishap_before: Step | None
     slips: tuple[Slip, ...]
+    has_silent_hosts: bool = False
+    """Failed hosts drop packets instead of refusing connections. The active controller's host is one of them."""
 
     @property
     def stops(self) -> bool:
@@ -134,6 +137,7 @@ class Drawn:
             self.open_transaction and f"an open transaction is {self.open_transaction}",
             self.runbook,
             self.is_one_host and "on one host",
+            self.has_silent_hosts and "silent hosts",
             f"{self.mishap} before {self.mishap_before}" if self.mishap_before else self.mishap,
             *(slip.text() for slip in self.slips),
         ]
@@ -183,6 +187,15 @@ _MISHAPS_WITHOUT_STOP: Final = (
     Mishap.LEADER_RESTARTS,
     Mishap.LEADER_RESTARTS,
 )
+_HOST_FAILURES: Final = (
+    (Mishap.REBOOT, False),
+    (Mishap.LATE_REBOOT, True),
+    (Mishap.REBOOT_WHILE_ALONE, True),
+    (Mishap.SIGTERM, False),
+    (Mishap.SIGTERM, True),
+    (None, True),
+)
+"""The mishaps of the last seeds of a series, and whether failed hosts are silent, which delays the ISRs' growth."""
 _COMMANDS: Final = (Step.COLLECT, Step.CREATE, Step.SET_ASIDE, Step.JOIN)
 SLIPS: Final = (
     *(Slip(step, Manner.REPEATED) for step in _COMMANDS),
@@ -217,12 +230,24 @@ def draw(seed: int) -> Drawn:
 @functools.cache
 def _series(number: int) -> list[Drawn]:
     dealer = _Dealer(number)
-    return [_with_slips(dealer, _disaster(dealer, stops=index % 2 == 0)) for index in range(SERIES)]
+    series: list[Drawn] = []
+    for index in range(SERIES - len(_HOST_FAILURES)):
+        stops = index % 2 == 0
+        mishap = dealer.deal(("mishap", stops), _MISHAPS_WITH_STOP if stops else _MISHAPS_WITHOUT_STOP)
+        series.append(_with_slips(dealer, _disaster(dealer, mishap, stops=stops)))
+    for mishap, is_silent in _HOST_FAILURES:
+        drawn = attrs.evolve(
+            _disaster(dealer, mishap, stops=False),
+            outage=None,  # these failures need followers that are in sync
+            has_silent_hosts=is_silent,
+            controllers=3 if is_silent else 1,
+        )
+        series.append(_with_slips(dealer, drawn))
+    return series
 
 
-def _disaster(dealer: _Dealer, *, stops: bool) -> Drawn:
+def _disaster(dealer: _Dealer, mishap: Mishap | None, *, stops: bool) -> Drawn:
     deal = dealer.deal
-    mishap = deal(("mishap", stops), _MISHAPS_WITH_STOP if stops else _MISHAPS_WITHOUT_STOP)
     possible_moments = moments(mishap, STEPS_WITH_STOP if stops else STEPS_WITHOUT_STOP)
     runbook = _runbook_with_stop(dealer, mishap) if stops else Runbook.WITHOUT_STOP
     outage = _outage(dealer, mishap, stops=stops)
@@ -302,7 +327,9 @@ def _can_happen(drawn: Drawn, slip: Slip) -> bool:
     if slip.step is Step.BROKERS:
         return drawn.stops
     if slip.step is Step.JOIN:
-        return drawn.mishap is not Mishap.OLD_CONTROLLERS
+        return drawn.mishap is not Mishap.OLD_CONTROLLERS and not drawn.has_silent_hosts
+    if slip.step is Step.COLLECT and drawn.mishap in (*REBOOTS, Mishap.SIGTERM):
+        return slip.manner is Manner.REPEATED  # the others can change which brokers count as absent
     if slip == Slip(Step.COLLECT, Manner.SKIPPED):
         is_one_away = drawn.mishap in (*LATE_BROKERS, Mishap.LEADER_DIES, Mishap.LEADER_IS_GIVEN_UP)
         return not is_one_away and drawn.runbook is not Runbook.BROKERS_LOGS

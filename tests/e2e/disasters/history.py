@@ -43,6 +43,8 @@ class History:
         await self._live_through(*self.drawn.events)
         await self.clients.consume()
         await self.clients.await_in_sync()
+        if not self.drawn.stops:
+            await self.clients.start_librdkafka(self.servers.bootstrap)
         if self.drawn.outage:
             await self._go_on_without(self.drawn.outage)
         await self._leave_work_unfinished()

@@ -9,32 +9,40 @@ import trio
 
 from tests.e2e.disasters.clients import PAIR, Clients, Complaint
 from tests.e2e.disasters.drawing import THIRD_BROKER, Drawn, Runbook
-from tests.e2e.disasters.mishaps import LATE_BROKERS, LOST_CHANGES, Mishap
+from tests.e2e.disasters.mishaps import LATE_BROKERS, LOST_CHANGES, REBOOTS, Mishap
+from tests.e2e.disasters.page_cache import drop_unflushed, segment_sizes
 from tests.e2e.disasters.servers import LEADER, METADATA_LOG, Servers, partition_files, values_on
 from tests.e2e.drawn_runs import Trial
 from tests.rigs.nodes import Node
 from tests.rigs.waiting import until
 
 LATE: Final = 2
-"""The broker that is late, or whose disk does not mount."""
+"""The broker that is late, that reboots, or whose disk does not mount."""
 _REJECTED: Final = "Unable to register"
 """Kafka's brokers log this for each registration that fails."""
 _REJECTIONS: Final = 3
 _SUCCESSOR_IS_MET_S: Final = 60.0
 
 
-@attrs.frozen
+@attrs.define
 class Hosts:
     drawn: Drawn
     servers: Servers
     clients: Clients
     trial: Trial
+    _flushed_sizes: dict[pathlib.Path, int] = attrs.field(factory=dict)
 
     # The loss
 
     async def fail(self) -> pathlib.Path:
         """Returns a copy of the last controller's directory."""
         mishap, servers = self.drawn.mishap, self.servers
+        if self.drawn.has_silent_hosts:
+            await self._connect_brokers_to_doomed_controller()
+        if mishap in REBOOTS:
+            await self.clients.reassign(PAIR, 0, (LATE, LEADER))
+            self._flushed_sizes = segment_sizes(servers.nodes[LATE].files.home)
+            await self.clients.produce()
         if mishap in LOST_CHANGES:
             await self._shrink_isr_unseen()
         self.clients.promises.note_disaster()
@@ -44,6 +52,8 @@ class Hosts:
             servers.unreachable.add(LATE)
         elif mishap in LATE_BROKERS:
             await self.lose_power(LATE)
+        elif mishap in (Mishap.REBOOT, Mishap.LATE_REBOOT):
+            await self.lose_unflushed_writes()
         elif mishap is Mishap.LEADER_IS_GIVEN_UP:
             await self.lose_power(LEADER)
         elif mishap is Mishap.MISSING_DISK:
@@ -55,6 +65,17 @@ class Hosts:
                 await broker.crash()
                 servers.move_aside(broker.files.data / METADATA_LOG)
         return surviving
+
+    async def _connect_brokers_to_doomed_controller(self) -> None:
+        """Opens each broker's connection for AlterPartition, to a controller whose host will be silent."""
+        servers, survivor = self.servers, self.servers.voters[0]
+        while await servers.leader() is survivor:
+            await survivor.stop()
+            await servers.leader()
+            await servers.start_nodes([survivor.id])
+        await self.clients.create("expanded", [(1,), (2,)])
+        await self.clients.reassign("expanded", 0, (1, 2))
+        await self.clients.reassign("expanded", 1, (2, 1))
 
     async def _shrink_isr_unseen(self) -> None:
         """The controllers confirm that the leader is alone in its ISR, but no broker fetches that record."""
@@ -69,6 +90,9 @@ class Hosts:
     async def _lose_controllers(self) -> pathlib.Path:
         servers = self.servers
         self.trial.faults += servers.crashes()
+        keep_disks = servers.voters[1:] if self.drawn.mishap is Mishap.OLD_CONTROLLERS else []
+        for node in servers.voters[1:] if self.drawn.has_silent_hosts else keep_disks:
+            servers.disconnect(node)
         for node in servers.voters:
             node.kill()
         for node in servers.voters:
@@ -76,16 +100,22 @@ class Hosts:
         servers.remove_voters_proxies()
         servers.superseded.update(servers.places)
         copy = shutil.copytree(servers.voters[-1].files.data, servers.directory / "last-controller")
-        if self.drawn.mishap is Mishap.OLD_CONTROLLERS:
-            servers.unreachable.update(node.id for node in servers.voters[1:])
-        for node in servers.reachable(servers.voters):
-            servers.move_aside(node.files.data)
+        for node in servers.voters:
+            if node not in keep_disks:
+                servers.move_aside(node.files.data)
         return servers.move_aside(copy)
 
     async def lose_power(self, id: int) -> None:
+        self.servers.disconnect(self.servers.nodes[id])
         await self.servers.nodes[id].crash()
-        self.servers.unreachable.add(id)
         self.servers.reconnect_fetchers()
+
+    async def lose_unflushed_writes(self) -> None:
+        await self.lose_power(LATE)
+        other_homes = [broker.files.home for broker in self.servers.brokers if broker.id != LATE]
+        truncated = drop_unflushed(self._flushed_sizes, other_homes)
+        assert f"{PAIR}-0" in truncated, "the leader has lost no acknowledged message"
+        self.trial.say(f"broker {LATE} has lost the ends of {', '.join(truncated)}")
 
     async def lose_broker(self, id: int) -> None:
         broker = self.servers.lost[id] = self.servers.nodes.pop(id)
@@ -109,7 +139,7 @@ class Hosts:
 
     async def bring_back(self, id: int) -> None:
         node = self.servers.nodes[id]
-        self.servers.unreachable.remove(id)
+        self.servers.reconnect(node)
         if node.is_paused:
             node.resume()
         else:
@@ -120,7 +150,7 @@ class Hosts:
         """While they have no successor, they are the quorum, and running brokers follow them."""
         servers = self.servers
         for node in servers.voters[1:]:
-            servers.unreachable.remove(node.id)
+            servers.reconnect(node)
             await node.start()
         if servers.voters[0].running:
             await self.expect_old_controllers_to_stop()

@@ -63,10 +63,15 @@ class Mishap(enum.StrEnum):
     LEADER_DIES = "the last change of an ISR is lost, and its leader loses power"
     LEADER_IS_GIVEN_UP = "the last change of an ISR is lost, and its leader is given up"
     LEADER_RESTARTS = "the last change of an ISR is lost, and its leader restarts"
+    REBOOT = "broker 2 loses its unflushed writes, and reboots"
+    LATE_REBOOT = "broker 2 loses its unflushed writes, is named as absent, and reboots"
+    REBOOT_WHILE_ALONE = "broker 2 loses its unflushed writes while it is alone in its ISRs, and reboots"
+    SIGTERM = "broker 1 gets SIGTERM during the outage"
 
 
 LOST_BROKERS: Final = frozenset({Mishap.LOST_BROKER, Mishap.LOST_BROKER_RETURNS})
 LATE_BROKERS: Final = frozenset({Mishap.LATE_BROKER, Mishap.CUT_OFF_BROKER})
+REBOOTS: Final = frozenset({Mishap.REBOOT, Mishap.LATE_REBOOT, Mishap.REBOOT_WHILE_ALONE})
 LOST_CHANGES: Final = frozenset({Mishap.LEADER_DIES, Mishap.LEADER_IS_GIVEN_UP, Mishap.LEADER_RESTARTS})
 
 
@@ -81,7 +86,13 @@ def moments(mishap: Mishap | None, steps: Sequence[Step]) -> Sequence[Step]:
             return (Step.BROKERS,)
         case Mishap.LEADER_DIES:
             return (Step.COLLECT, Step.START)
-        case Mishap.LEADER_RESTARTS:
+        case Mishap.LEADER_RESTARTS | Mishap.LATE_REBOOT:
             return (Step.CHECK,)
+        case Mishap.REBOOT:
+            return (Step.COLLECT,)
+        case Mishap.REBOOT_WHILE_ALONE:
+            return (Step.JOIN,)
+        case Mishap.SIGTERM:
+            return (Step.COLLECT, Step.START)
         case _:
             return ()

@@ -13,7 +13,7 @@ import attrs
 
 from quorate.admin.entry import main
 from quorate.admin.recovery import disks_comparison, outdated
-from quorate.controller.handlers import absence, recovery
+from quorate.controller.handlers import absence, former_isr, recovery
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.raft.core import recovery_ids
 from quorate.metadata.records import PartitionRecord
@@ -82,6 +82,11 @@ BUGS: Final = {
     "lost-isr-change": Bug(
         patches=(mock.patch.object(absence, "with_safe_isr", lambda image, partition: partition),),
         seed=3,
+        verdict="acknowledged messages that a disk held are lost, in .*pair-0",
+    ),
+    "rebooted-leader": Bug(
+        patches=(mock.patch.object(former_isr, "must_hold", return_value=False),),
+        seed=24,
         verdict="acknowledged messages that a disk held are lost, in .*pair-0",
     ),
 }

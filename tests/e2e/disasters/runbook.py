@@ -2,6 +2,7 @@
 
 import pathlib
 import re
+import shlex
 import shutil
 import signal
 from collections.abc import Awaitable, Callable, Sequence
@@ -32,7 +33,6 @@ _RAISED_EPOCHS: Final = 10_000
 # What the operator looks for in a refusal, and in a problem of the check.
 _NODE_RUNS: Final = re.compile(r"is running|in use|still runs")
 _DISK_IS_MISSING: Final = re.compile(r"log\.dirs")
-_WAS_INTERRUPTED: Final = re.compile(r"move this one away. A directory without meta.properties")
 _VOTERS_RUN: Final = re.compile(r"voter of this cluster")
 _NEEDS_FILES: Final = re.compile(r"is outdated|--absent-broker")
 _RECOVER_AGAIN: Final = re.compile(r"is ahead: |is held back, ")
@@ -65,6 +65,8 @@ class Operator:
     _logs: dict[int, pathlib.Path] = attrs.field(factory=dict)
     _epoch: int = _GUESSED_EPOCH
     _attempt: int = 1
+    _advised_commands: Sequence[str] = ()
+    """The command lines that the last `check-recovery` has printed."""
     _slip: Slip | None = None
     """While the operator slips, no refusal is mended."""
 
@@ -155,8 +157,6 @@ class Operator:
             await self.take(Step.COLLECT)
         elif refusal.says(_NODE_RUNS):
             await node.crash()
-        elif refusal.says(_WAS_INTERRUPTED) and not (node.files.data / "meta.properties").exists():
-            self.servers.move_aside(node.files.data)
         elif refusal.says(_DISK_IS_MISSING):
             node.override({"log.dirs": str(node.files.data)})
         else:
@@ -286,9 +286,13 @@ class Operator:
         epoch = _RAISED_EPOCHS if has_old_metadata else -1
         await self._wait(lambda: self.servers.serve_above(epoch), "the brokers follow the new quorum")
 
+    async def await_full_isrs(self) -> None:
+        await self._wait(self.servers.are_isrs_full, "all replicas are in sync")
+
     async def give_up(self, id: int) -> None:
         """Confirms that an absent broker has stopped for good."""
         await self._administer("brokers", "unregister", "--id", id)
+        self.clients.promises.note_given_up(id)
 
     async def _administer(self, *words: object) -> None:
         await self._run(*words, "--bootstrap", self.servers.voters[0].place.advertised)
@@ -302,15 +306,16 @@ class Operator:
         ran = await servers.try_quorate(
             "quorum", "check-recovery", *self._inventory_options(), *at, "--output", "json"
         )
+        self._advised_commands = ran.json().get("commands", ()) if ran.out else ()
         if ran.code != 0:
             return ran.json().get("problems", [ran.output]) if ran.out else [ran.err]
         silent = [broker.id for broker in servers.brokers if not broker.responds]
         if missing := sorted({*silent, *servers.lost, *servers.superseded}):
             self.trial.faults.append(f"judge: the check passes without the nodes {missing}")
-        if self.drawn.mishap and self.clients.promises.gone and not ran.json()["accepted"]:
-            self.trial.faults.append(
-                "judge: the check passes and names no accepted risk, but messages are gone"
-            )
+        promises = self.clients.promises
+        has_loss = bool(self.drawn.mishap and promises.gone)  # a second disaster has no mishap
+        faults = promises.judge_accepted(ran.json()["accepted"], must_name_loss=has_loss)
+        self.trial.faults += [f"judge: {fault}" for fault in faults]
         return []
 
     async def _wait(self, condition: Callable[[], Awaitable[bool]], what: str) -> None:
@@ -326,6 +331,8 @@ class Operator:
     async def _check_and_obey(self) -> list[str]:
         self.servers.check_alive()
         problems = await self.check()
+        for command in self._advised_commands:
+            await self._elect_from_former_isrs(command)
         for problem in problems:
             named = [self.servers.nodes[int(id)] for id in _HAS_OLD_LOG.findall(problem)]
             if named and self.drawn.stops and named[0] in self._stopped_brokers():
@@ -335,6 +342,12 @@ class Operator:
                 await self.begin_again(with_new_files=True)
                 break
         return problems
+
+    async def _elect_from_former_isrs(self, command: str) -> None:
+        """Runs the command as printed. It refuses while a broker is still starting, and is then advised again."""
+        self.trial.say(command)
+        ran = await self.servers.try_quorate(*shlex.split(command)[1:], "--yes")
+        assert "Traceback" not in ran.err, ran.transcript
 
     async def _finish(self) -> None:
         """Brings back the nodes that are still missing, and repeats the check until it passes."""
@@ -350,7 +363,7 @@ class Operator:
         for pause_s in range(1, 15):
             if not (problems := await self._check_and_obey()):
                 return
-            if has_lost_broker and any(map(_NO_LEADER.search, problems)):
+            if has_lost_broker and not self._advised_commands and any(map(_NO_LEADER.search, problems)):
                 await self._administer(
                     "partitions", "elect-leaders", "--election-type", "unclean", "--all-topic-partitions"
                 )

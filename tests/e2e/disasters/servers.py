@@ -13,21 +13,24 @@ import trio
 
 from quorate.admin.clusters.proxy import CLIENTS, Network, Party, Rule
 from quorate.metadata.protocol.cluster import MetadataRequest
+from quorate.metadata.records import NO_LEADER
 from tests.e2e.disasters.drawing import Drawn
 from tests.e2e.disasters.mishaps import LOST_CHANGES
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.commands import Ran
+from tests.rigs.firewall import Firewall
 from tests.rigs.nodes import Kind, Node, Place
 
 METADATA_LOG: Final = "__cluster_metadata-0"
 LEADER: Final = 1
-"""The broker whose last change of an ISR can be lost."""
+"""The broker whose last change of an ISR can be lost, or that gets SIGTERM."""
 _PROXIED: Final = Party("the leader and the controllers")
 _FETCHERS: Final = Party("the brokers' fetchers of messages and of metadata")
 _FETCHER_ID: Final = re.compile(r"broker-\d-fetcher-\d+|raft-client-\d")
 _ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
 _RUNS: Final = "BrokerLifecycleManager"
 """It begins to log once the directories are locked, and goes on until the broker serves."""
+_CONTROLLER_ERRORS: Final = ("Traceback", "was fenced early, but its process is alive")
 _VALUE: Final = re.compile(rb"<value-\d+>")
 _CONTROLLER_SETTINGS: Final = {
     # A busy machine must neither fence a broker nor depose a leader.
@@ -82,7 +85,9 @@ class Servers(Cluster):
 
     within_s = 240.0
 
-    def __init__(self, drawn: Drawn, directory: pathlib.Path, launcher: Sequence[str]) -> None:
+    def __init__(
+        self, drawn: Drawn, directory: pathlib.Path, launcher: Sequence[str], firewall: Firewall | None
+    ) -> None:
         """`launcher` starts `quorate`, with or without a planted bug."""
         self._has_proxies = drawn.mishap in LOST_CHANGES
         super().__init__(directory, layout_of(drawn))
@@ -93,6 +98,8 @@ class Servers(Cluster):
         """The controllers that have not joined the newest quorum."""
         self.lost: dict[int, Node] = {}
         """The brokers that the operator calls lost, until they get new disks."""
+        self._firewall = firewall if drawn.has_silent_hosts else None
+        self._silences: dict[int, contextlib.ExitStack] = {}
         self._network = Network(random.Random(), _party_of)
         self._voters_proxies = trio.CancelScope()
         self._moves = itertools.count(1)
@@ -173,6 +180,14 @@ class Servers(Cluster):
                 return False
         return True
 
+    async def are_isrs_full(self) -> bool:
+        metadata = await self.ask(self.nodes[LEADER], _ALL_TOPICS, 10.0)
+        return metadata is not None and all(
+            partition.leader_id != NO_LEADER and len(partition.isr_nodes) == len(partition.replica_nodes)
+            for topic in metadata.topics
+            for partition in topic.partitions
+        )
+
     def may_exit(self, node: Node) -> bool:
         return node.id in self.superseded or node.id in self.lost
 
@@ -180,10 +195,30 @@ class Servers(Cluster):
         ended = [node for node in self.all_nodes if node.ended_by_itself and not self.may_exit(node)]
         exited = [f"{node} has exited:\n{node.last_output()}" for node in ended]
         return exited + [
-            f"{node} has logged a traceback" for node in self.voters if node.has_logged("Traceback")
+            f"{node} has logged {text!r}"
+            for node in self.voters
+            for text in _CONTROLLER_ERRORS
+            if node.has_logged(text)
         ]
 
     # The network
+
+    def disconnect(self, node: Node) -> None:
+        """Makes the host of a node unreachable, and silent if the seed says so. Call it before the node is killed."""
+        self.unreachable.add(node.id)
+        if self._firewall is None or node.pid is None:
+            return
+        silence = self._silences[node.id] = self._resources.enter_context(contextlib.ExitStack())
+        if node.kind is Kind.BROKER:
+            # Its clients get their resets after the reboot. Otherwise each would wait for its request timeout.
+            silence.enter_context(self._firewall.dropping([node.place.port]))
+        else:
+            silence.enter_context(self._firewall.silencing(node.pid))
+
+    def reconnect(self, node: Node) -> None:
+        self.unreachable.remove(node.id)
+        if node.id in self._silences:
+            self._silences.pop(node.id).close()
 
     @contextlib.asynccontextmanager
     async def proxies(self) -> AsyncIterator[None]:

@@ -13,7 +13,7 @@ def test_series_of_seeds_has_every_trait(first: int) -> None:
     deck = [draw(seed) for seed in range(first, first + SERIES)]
     outages = [one.outage for one in deck if one.outage]
 
-    assert [one.stops for one in deck] == [True, False] * (SERIES // 2)
+    assert [one.stops for one in deck] == [True, False] * 12 + [False] * 6
     assert {one.runbook for one in deck} == set(Runbook)
     # One seed of a series stops its brokers and takes no inventories.
     on_both_releases = set(Runbook) - {Runbook.BROKERS_LOGS}
@@ -32,6 +32,7 @@ def test_series_of_seeds_has_every_trait(first: int) -> None:
         "loses_broker",
         "outage",
         "is_one_host",
+        "has_silent_hosts",
     ):
         assert {bool(getattr(one, trait)) for one in deck} == {True, False}, trait
 
@@ -62,5 +63,5 @@ def test_draw_makes_only_disasters_that_can_be_played() -> None:
             assert drawn.brokers == (1, 2)
         if Event.OTHER_LOG_DIR in events:
             assert drawn.log_dirs == 2
-        if drawn.runbook is Runbook.CONTROLLER_BEHIND:
+        if drawn.runbook is Runbook.CONTROLLER_BEHIND or drawn.has_silent_hosts:
             assert drawn.controllers == 3

@@ -4,7 +4,7 @@ import attrs
 import pytest
 
 from quorate.admin.recovery.remarks import Kind
-from tests.e2e.disasters.judge import RISKS, Message, Promises
+from tests.e2e.disasters.judge import OTHER_DECISIONS, RISKS, Message, Promises
 
 CONSUMED = Message(topic="orders", partition=0, offset=0, value="consumed")
 WAITING = Message(topic="orders", partition=0, offset=1, value="waiting")
@@ -65,7 +65,14 @@ def test_judge_excuses_a_message_on_a_lost_disk_if_a_report_has_named_the_risk(
 
 
 @pytest.mark.parametrize(
-    ("kind", "subject"), [("moved", "orders-0"), ("lost_broker", "orders-1"), ("lost_broker", "broker 3")]
+    ("kind", "subject"),
+    [
+        ("moved", "orders-0"),
+        ("leader_alone", "orders-0"),
+        ("truncated", "orders-0"),
+        ("lost_broker", "orders-1"),
+        ("lost_broker", "broker 3"),
+    ],
 )
 def test_judge_names_a_loss_that_the_report_has_left_out(kind: str, subject: str) -> None:
     promises = recovered()
@@ -75,6 +82,46 @@ def test_judge_names_a_loss_that_the_report_has_left_out(kind: str, subject: str
     (fault,) = promises.judge_topics([CONSUMED, NEW])
 
     assert "no command has named that risk, in orders-0" in fault
+
+
+@pytest.mark.parametrize(("given_up", "is_excused"), [(1, True), (2, False)])
+def test_offline_warning_excuses_a_loss_only_after_its_broker_is_unregistered(
+    given_up: int, is_excused: bool
+) -> None:
+    promises = recovered()
+    promises.note_destroyed({"waiting"})
+    promises.note_report(
+        [{"kind": "waits", "subject": "orders-0", "text": "it waits for broker 1; the rest"}]
+    )
+    assert promises.judge_topics([CONSUMED, NEW])
+
+    promises.note_given_up(given_up)
+
+    assert (promises.judge_topics([CONSUMED, NEW]) == []) is is_excused
+
+
+@pytest.mark.parametrize("risk", ["Messages may be lost.", "Broker 12 was absent, and leads again."])
+def test_judge_rejects_an_accepted_risk_that_the_operator_has_not_chosen(risk: str) -> None:
+    promises = recovered()
+    promises.note_report([{"kind": "absent_broker", "subject": "broker 12"}])
+    promises.note_given_up(1)
+
+    unchosen, unnamed = promises.judge_accepted([risk], must_name_loss=True)
+
+    assert "the operator has not accepted" in unchosen
+    assert "names no accepted loss" in unnamed
+    assert promises.judge_accepted(["Broker 1 was given up."], must_name_loss=True) == []
+
+
+def test_judge_excuses_announced_duplicates_of_librdkafka_but_no_loss() -> None:
+    promises = Promises(librdkafka_values={"waiting", "new"})
+    with_duplicate = [WAITING, NEW, attrs.evolve(NEW, offset=8)]
+    assert "duplicates" in promises.judge_librdkafka(with_duplicate)[0]
+
+    promises.note_report([{"kind": "leader_alone", "subject": "duplicates"}])
+
+    assert promises.judge_librdkafka(with_duplicate) == []
+    assert "are lost, such as waiting" in promises.judge_librdkafka([NEW])[0]
 
 
 def test_report_excuses_no_message_that_a_disk_held() -> None:
@@ -94,7 +141,7 @@ def test_judge_excuses_a_group_only_where_it_had_read_what_is_gone() -> None:
 
 
 def test_risks_are_kinds_of_the_report() -> None:
-    assert RISKS.issubset(kind.name.lower() for kind in Kind)
+    assert {*RISKS, *OTHER_DECISIONS, "waits", "leader_alone"}.issubset(kind.name.lower() for kind in Kind)
 
 
 def test_judge_excuses_a_deleted_topic_and_rejects_its_messages_in_a_successor() -> None:

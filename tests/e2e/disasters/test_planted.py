@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from tests.e2e.disasters.drawing import draw
 from tests.e2e.disasters.planted import BUGS
 
 
@@ -16,6 +17,22 @@ def test_planted_bug_patches_functions_that_exist(bug: str) -> None:
     for patch in BUGS[bug].patches:
         original, _ = patch.get_original()
         assert callable(original)
+
+
+@pytest.mark.parametrize(
+    ("bug", "scenario"),
+    [
+        ("producer-ids", "a controller that was behind"),
+        ("leader-epochs", ", elections.*a controller that was behind"),
+        ("backup-isr", "starts first.*a controller that was behind"),
+        ("no-successor-rule", "two old controllers return"),
+        ("outdated-inventory", "with inventories.*begins again with the same files"),
+        ("lost-isr-change", "its leader loses power"),
+        ("rebooted-leader", "loses its unflushed writes, and reboots"),
+    ],
+)
+def test_seed_of_planted_bug_has_the_scenario_that_exposes_it(bug: str, scenario: str) -> None:
+    assert re.search(scenario, draw(BUGS[bug].seed).text())
 
 
 @pytest.mark.full
