@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 import trio
 
 from quorate.library.pending import Pending
+from quorate.library.unlisted_tasks import start_unlisted
 
 _CANCEL_AGAIN_S: Final = 1.0
 _OUR_CANCELLATION: Final = "the lock is lost"
@@ -74,18 +75,36 @@ async def until_done_shielded(outcome: Pending[Any], within_s: float) -> None:
 async def shielded(work: Awaitable[T]) -> T:
     """Awaits `work` to its end, and then passes on a cancellation that has come meanwhile."""
     if _asyncio_task() is None:
+        result = await run_to_end(work)
+        await checkpoint()
+        return result
+    future = start_unlisted(work)
+    await _outlast_cancellations(future)
+    await checkpoint()
+    return future.result()
+
+
+async def run_to_end(work: Awaitable[T]) -> T:
+    """Does what `shielded` does, but leaves a cancellation by trio or anyio to the caller's next checkpoint.
+
+    Under asyncio, the tasks that are already scheduled start before `work`.
+    """
+    if _asyncio_task() is None:
         results = []
         with trio.CancelScope(shield=True):
             results.append(await work)
-        await trio.lowlevel.checkpoint()
         return results[0]
-    future = asyncio.ensure_future(work)
-    if isinstance(future, asyncio.Task):
-        # The end of `asyncio.run` cancels all listed tasks, as many programs do. The function is documented.
-        asyncio.tasks._unregister_task(future)
+    future = start_unlisted(work)
     await _outlast_cancellations(future)
-    await asyncio.sleep(0)  # anyio delivers its cancellation here
     return future.result()
+
+
+async def checkpoint() -> None:
+    """Lets other tasks run. trio and anyio deliver their cancellations here."""
+    if _asyncio_task() is None:
+        await trio.lowlevel.checkpoint()
+    else:
+        await asyncio.sleep(0)
 
 
 async def _outlast_cancellations(future: "asyncio.Future[Any]") -> None:

@@ -6,6 +6,7 @@ import importlib
 import os
 import sys
 import threading
+from collections.abc import Callable
 from typing import Final, Protocol
 
 from quorate.library.errors import Error
@@ -18,12 +19,11 @@ class Closable(Protocol):
         """Begins to close."""
         ...
 
-    def close_at_exit(self) -> None:
-        """Does the same when only daemon threads are left, so that nobody works for the main thread any more."""
-        ...
+    def close_at_exit(self) -> Callable[[], None]:
+        """Does the same when only daemon threads are left, so that nobody works for the main thread any more.
 
-    def wait_closed(self) -> None:
-        """Blocks for a bounded time."""
+        Returns a function that waits for the closing. Repeated calls do not extend its deadline.
+        """
         ...
 
 
@@ -54,11 +54,9 @@ def _close_at_exit() -> None:
 
 def _close_all() -> None:
     """All begin before the first is awaited, because a holder of one may wait for another."""
-    connections = list(open_connections.copy())
-    for connection in connections:
-        connection.close_at_exit()
-    for connection in connections:
-        connection.wait_closed()
+    waits = [connection.close_at_exit() for connection in open_connections.copy()]
+    for wait in waits:
+        wait()
 
 
 def _close_after_crash() -> None:

@@ -62,20 +62,23 @@ class LoopThread(Generic[Connection]):
         *,
         lingers_s: float = 0,
         on_close: Callable[[], None] = lambda: None,
-        at_exit: Callable[[], None] = lambda: None,
+        at_exit: Callable[[], Callable[[], None]] | None = None,
     ) -> None:
         """
         name: the public class, for errors and for the thread.
         lingers_s: how long the end of `connect` may wait before it disconnects.
         on_close: is called first by each `close`.
         at_exit: is called after the `close` of the interpreter's exit, when only daemon threads are left.
+            It returns the function that the exit calls in place of `wait_closed`.
         """
         self._name = name
         self._connect = connect
         self._lingers_s = lingers_s
         self._on_close = on_close
         self._at_exit = at_exit
+        self._exit_wait: Callable[[], None] | None = None
         self._closed_by = 0.0
+        """The deadline of all waits for the disconnection. The first wait sets it."""
         self.connection: Connection | None = None
         """Other threads may read its plain attributes."""
         self._pid = os.getpid()
@@ -92,6 +95,11 @@ class LoopThread(Generic[Connection]):
     def is_forked(self) -> bool:
         """Whether this is a child process, which has the memory of its parent but not its threads."""
         return os.getpid() != self._pid
+
+    @property
+    def can_run(self) -> bool:
+        """Whether the thread was started in this process, and the interpreter still schedules it."""
+        return self._token is not None and not self.is_forked and not sys.is_finalizing()
 
     @property
     def is_open(self) -> bool:
@@ -127,14 +135,14 @@ class LoopThread(Generic[Connection]):
     def close(self) -> None:
         """Cancels all jobs, and then ends the connection. It returns at once, and may be called anywhere."""
         self._on_close()
-        if not self._closed_by and self._token is not None:
-            self._closed_by = system.elapsed_s() + self._lingers_s + _DISCONNECT_S
         self._is_stopping = True
         self._call_soon(self._cancel_work)
 
-    def close_at_exit(self) -> None:
+    def close_at_exit(self) -> Callable[[], None]:
         self.close()
-        self._at_exit()
+        if self._exit_wait is None:
+            self._exit_wait = self.wait_closed if self._at_exit is None else self._at_exit()
+        return self._exit_wait
 
     def wait_closed(self) -> None:
         """Blocks until `close` has had its effect, or its time is over."""
@@ -149,8 +157,10 @@ class LoopThread(Generic[Connection]):
             self._closed.result()
 
     def _closing_s(self) -> float:
-        if self.is_forked or sys.is_finalizing():  # the thread does not run
+        if not self.can_run or not self._is_stopping:
             return 0
+        if not self._closed_by:
+            self._closed_by = system.elapsed_s() + self._lingers_s + _DISCONNECT_S
         return max(0, self._closed_by - system.elapsed_s())
 
     def cancel_soon(self, scope: trio.CancelScope) -> None:

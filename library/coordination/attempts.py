@@ -12,6 +12,7 @@ import trio
 
 from quorate.library.callers import current_caller
 from quorate.library.coordination.deadline import Deadline
+from quorate.library.coordination.shielded_work import ShieldedWork
 from quorate.library.errors import Closed
 from quorate.library.pending import Pending
 from quorate.metadata.zookeeper.lock_queue import Place
@@ -51,7 +52,10 @@ class Attempt:
         self.owner = current_caller()
         self.wanted: Final = trio.CancelScope()
         """Cancelling it releases the lock, or ends the wait."""
-        self.is_given_up = False
+        self._is_given_up = False
+        self.work: Final = ShieldedWork()
+        self.unused: Final[Pending[None]] = Pending()
+        """The holder has left and its shielded work has finished, or the connection has ended."""
         self.acquired: Final[Pending[Held]] = Pending()
         self.released: Final[Pending[None]] = Pending()
         """The znode is deleted, or the ensemble is slow and the deletion goes on in the background."""
@@ -71,12 +75,21 @@ class Attempt:
     @property
     def encloses_caller(self) -> bool:
         """Whether the caller has inherited its context from the holder, which may therefore be waiting for it."""
-        return self.released in _enclosing.get()
+        return self.released in _enclosing.get() or self.work.encloses_caller
 
     def give_up(self) -> None:
-        """Has the znode deleted, and returns at once."""
-        self._cancel(self.wanted)
-        self.is_given_up = True
+        """Has the znode deleted as soon as no shielded work runs. It returns at once."""
+        self.work.accepts_steps = False
+        self._is_given_up = True
+        if self.work.is_running and self.held is not None:
+            self.held.deadline.release()
+        self.release_if_unused()
+
+    def release_if_unused(self) -> None:
+        """Every voluntary release goes through here."""
+        if self._is_given_up and not self.work.is_running:
+            self._cancel(self.wanted)
+            self.unused.set_result(None)
 
     def interrupt(self, why: str) -> None:
         """Ends the wait or the tenure. A holder keeps its znode, because it may still work."""
@@ -91,6 +104,7 @@ class Attempt:
         """Ends the caller's waits. `failure` is the reason why the lock was not acquired."""
         if failure is not None:
             self.acquired.set_exception(failure)
+        self.unused.set_result(None)
         self.released.set_result(None)
 
 
@@ -116,6 +130,6 @@ class Attempts:
             attempt.interrupt(self._why_closed)
 
     def holding(self) -> dict[Attempt, Held]:
-        """Returns those whose holder has not left, even if the tenure has ended."""
-        wanted = [attempt for attempt in self._unfinished.copy() if not attempt.is_given_up]
+        """Returns those whose holder has not left or whose shielded work runs, even if the tenure has ended."""
+        wanted = [attempt for attempt in self._unfinished.copy() if not attempt.unused.done()]
         return {attempt: attempt.held for attempt in wanted if attempt.held is not None}

@@ -7,14 +7,15 @@ Tenure.check ────────────── Deadline ◀─ Keeper: 
 
 import math
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from types import TracebackType
 from typing import Final, Literal, Self
 
 import attrs
 
-from quorate.library.callers import current_caller
+from quorate.library.callers import current_caller, run_to_end
 from quorate.library.coordination.attempts import Attempts
+from quorate.library.coordination.closing import ClosingWait
 from quorate.library.coordination.holding import Holder, open_holder
 from quorate.library.coordination.leaders import Leaders
 from quorate.library.coordination.locks import Election, Lock
@@ -22,6 +23,7 @@ from quorate.library.coordination.ticket import Candidate
 from quorate.library.errors import Closed, InvalidArgument, public_error
 from quorate.library.loop_thread import LoopThread
 from quorate.library.settings import Config, check_seconds, log, log_warnings, raw_settings
+from quorate.metadata import system
 from quorate.metadata.zookeeper.client.server_addresses import why_invalid_hosts
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.paths import is_reserved, why_invalid
@@ -48,6 +50,7 @@ class Coordinator:
         session_timeout: float | None = None,
         timeout: float | None = None,
         close_timeout: float = 10,
+        disconnect_on_close_timeout: bool = False,
         require_rising_tokens: bool = False,
         config: Config | None = None,
     ) -> None:
@@ -55,7 +58,8 @@ class Coordinator:
         hosts: `HOST:PORT,HOST:PORT`, optionally followed by a chroot.
         session_timeout: how many seconds a dead holder keeps its locks. The ensemble limits it. Default: 18.
         timeout: how many seconds to wait for the first connection. Default: 10.
-        close_timeout: how many seconds closing waits for holders to leave their blocks.
+        close_timeout: how many seconds a caller of `close` waits for holders to leave their blocks.
+        disconnect_on_close_timeout: let the session expire after `close_timeout`, even though a holder still works.
         require_rising_tokens: give up, and do not only warn, if the servers come back with lower tokens.
         config: TLS and logins, by Kafka's `zookeeper.` keys: a mapping, or the path of a file.
 
@@ -70,17 +74,22 @@ class Coordinator:
             check_seconds("timeout", timeout, least=0.1, most=_LONGEST_S)
             settings = attrs.evolve(settings, connect_timeout_ms=round(timeout * 1000))
         check_seconds("close_timeout", close_timeout, least=0, most=_LONGEST_S)
+        _check_flag("disconnect_on_close_timeout", disconnect_on_close_timeout)
         _check_flag("require_rising_tokens", require_rising_tokens)
         settings = attrs.evolve(settings, requires_rising_zxids=require_rising_tokens)
         self._waits_at_start = True
         self._wanted_timeout_s = session_timeout
+        self._close_timeout_s = close_timeout
+        self._disconnects = disconnect_on_close_timeout
         self._attempts = Attempts("Coordinator")
-        self._thread = LoopThread(
+        self._thread: LoopThread[Holder] = LoopThread(
             "Coordinator",
-            lambda: open_holder(settings, close_timeout, waits=self._waits_at_start),
-            lingers_s=close_timeout + settings.session_timeout_ms / 1000 / 2,
+            lambda: open_holder(
+                settings, close_timeout, waits=self._waits_at_start, disconnects=self._disconnects
+            ),
+            lingers_s=(close_timeout if self._disconnects else 0) + settings.session_timeout_ms / 1000 / 2,
             on_close=self._attempts.close,
-            at_exit=self._release_abandoned_locks,
+            at_exit=self._prepare_exit,
         )
 
     @property
@@ -121,21 +130,25 @@ class Coordinator:
         self._finish_start()
         return self
 
-    def close(self) -> None:
-        """Ends all waits and tenures, waits until the holders have left, and only then releases their locks.
+    def close(self, *, wait: bool = True) -> None:
+        """Ends all waits and tenures, and releases each lock when its holder has left. Any thread may call it.
 
-        After `close_timeout` it disconnects, and the remaining locks stay taken until the session expires. Any thread
-        or signal handler may call it. If the caller is a holder, it returns at once, and closing goes on.
+        It waits for the holders for at most `close_timeout`, and not at all if that would block one of them. Closing
+        then continues in the background.
+
+        wait: if false, it only starts the closing. Use that in a signal handler, because the interrupted code may
+            have a mutex that a holder needs.
         """
+        _check_flag("wait", wait)
         self._thread.close()
-        if not self._would_wait_for_caller(blocks_thread=True):
-            self._thread.wait_closed()
+        if wait and not self._would_wait_for_caller(blocks_thread=True):
+            self._closing_wait().block()
 
     async def aclose(self) -> None:
         """Does what `close` does, under asyncio or trio. A cancellation takes effect only afterwards."""
         self._thread.close()
         if not self._would_wait_for_caller(blocks_thread=False):
-            await self._thread.until_closed()
+            await run_to_end(self._closing_wait().wait())
 
     def lock(
         self, path: str, *, name: str | None = None, timeout: float | None = None, container: bool = False
@@ -213,6 +226,10 @@ class Coordinator:
                 "The ensemble has granted a session timeout of %g s in place of %g s.", granted_s, wanted_s
             )
 
+    def _closing_wait(self) -> ClosingWait:
+        deadline = system.elapsed_s() + self._close_timeout_s
+        return ClosingWait(self._thread, self._attempts, deadline, self._disconnects)
+
     def _would_wait_for_caller(self, *, blocks_thread: bool) -> bool:
         """Tells whether a holder cannot leave while the caller waits."""
         caller = current_caller()
@@ -230,11 +247,14 @@ class Coordinator:
             if attempt.owner == caller:
                 attempt.give_up()
 
-    def _release_abandoned_locks(self) -> None:
+    def _prepare_exit(self) -> Callable[[], None]:
+        """Releases the locks of the threads that have ended, and returns the wait for the others."""
+        # Before Python 3.13, `is_alive` is false for a running thread after Ctrl-C has interrupted its `join`.
+        running = set(threading.enumerate()) - {threading.main_thread()}
         for attempt in self._attempts.holding():
-            thread = attempt.owner.thread
-            if thread is threading.main_thread() or not thread.is_alive():
+            if attempt.owner.thread not in running:
                 attempt.give_up()
+        return self._closing_wait().block
 
 
 def session_of(coordinator: Coordinator) -> tuple[int, bytes]:

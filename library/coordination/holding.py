@@ -1,6 +1,7 @@
 """The part of a `Coordinator` that runs in its thread: it takes locks, keeps them, and releases them (shell)."""
 
 import contextlib
+import math
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Final
 
@@ -20,6 +21,7 @@ from quorate.library.errors import (
     Unreachable,
     public_error,
 )
+from quorate.library.pending import Pending
 from quorate.library.settings import log
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.zookeeper.client.queue_client import QueueClient
@@ -50,6 +52,8 @@ class Holder:
         """The holders of these have not left."""
         self._fewer = trio.Event()
         """One of the two sets has lost an attempt."""
+        self.close_reported: Final[Pending[None]] = Pending()
+        """`close` has warned of the remaining holders, or there are none."""
         tasks.start_soon(self._keeper.run)
 
     async def contend(self, attempt: Attempt) -> None:
@@ -57,22 +61,36 @@ class Holder:
         self._queued.add(attempt)
         self._tasks.start_soon(self._hold_and_leave, attempt)
 
-    async def close(self, within_s: float) -> None:
-        """Waits until the holders have left, and decides whether the session may be closed. The checks go on."""
+    async def close(self, within_s: float, *, disconnects: bool = False) -> None:
+        """Waits until the holders have left, and keeps checking their locks meanwhile.
+
+        After `within_s` it logs a warning. With `disconnects` it then returns, and leaves the session to expire.
+        """
         await self._until(lambda: not self._holding, within_s)
         self._keeper.report_losses()
-        if self._holding:  # no other lock should have to wait for the expiry
+        if self._holding and not disconnects:
+            self._warn_of_holders(within_s, "It stays connected until that work ends or the process exits.")
+        if self._holding:  # no other lock should have to wait for an expiry
             await self._until(lambda: self._queued == self._holding, SILENCE_SHARE * self.session.timeout_s)
-        if self._holding:
+        if self._holding and disconnects:
             self.session.zookeeper.keep_session()
-            log.warning(
-                "The Coordinator has waited %g s in vain for the program to leave %s. It disconnects, so the next "
-                "holder begins when the session expires. Check the tenure more often, or raise close_timeout.",
-                within_s,
-                locks_text([attempt.path for attempt in self._holding]),
+            self._warn_of_holders(
+                within_s, "It disconnects, so the next holder begins when the session expires."
             )
-        elif self._queued:
+            return
+        self.close_reported.set_result(None)
+        await self._until(lambda: not self._holding, math.inf)
+        if self._queued:
             await self.session.prepare_closing()
+
+    def _warn_of_holders(self, waited_s: float, consequence: str) -> None:
+        log.warning(
+            "The Coordinator has waited %g s for the program to leave %s. %s "
+            "Check the tenure more often, or raise close_timeout.",
+            waited_s,
+            locks_text([attempt.path for attempt in self._holding]),
+            consequence,
+        )
 
     async def _until(self, is_true: Callable[[], bool], within_s: float) -> None:
         with trio.move_on_after(within_s):
@@ -162,7 +180,7 @@ def rejections(path: str) -> Iterator[None]:
 
 @contextlib.asynccontextmanager
 async def open_holder(
-    settings: ConnectSettings, close_timeout_s: float, *, waits: bool = True
+    settings: ConnectSettings, close_timeout_s: float, *, waits: bool, disconnects: bool
 ) -> AsyncIterator[Holder]:
     """Raises: Unreachable, Rejected, InvalidArgument: there is no session."""
     async with contextlib.AsyncExitStack() as stack:
@@ -177,7 +195,7 @@ async def open_holder(
                 tasks.start_soon(report_outages, session, settings.hosts)
                 holder = Holder(session, tasks)
                 yield holder
-                await holder.close(close_timeout_s)
+                await holder.close(close_timeout_s, disconnects=disconnects)
         except Exception:
             zookeeper.keep_session()  # holders may still work
             raise

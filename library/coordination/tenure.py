@@ -6,7 +6,6 @@ from collections.abc import Awaitable
 from types import TracebackType
 from typing import Final, Self, TypeVar
 
-from quorate.library.callers import shielded
 from quorate.library.coordination.attempts import Held
 from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.ticket import Ticket
@@ -91,9 +90,13 @@ class Tenure:
     async def shield(self, work: Awaitable[T]) -> T:
         """Awaits `work` to its end, and only then lets a cancellation through.
 
-        So the block is not left while `work` runs. `asyncio.shield` would let it run on beside the next holder.
+        The lock is kept and its async block is not left while `work` runs, whichever task awaits this.
+        `asyncio.shield` would let it run on beside the next holder.
+
+        Raises:
+            LockLost: another task calls this after the end of the block, other than to clean up after an exception.
         """
-        return await shielded(work)
+        return await self._ticket.shield(self._held, work)
 
     def __enter__(self) -> Self:
         self._enter_once()

@@ -1,22 +1,32 @@
 """One attempt on a lock, in the caller's own thread or task (shell). `holding.py` has the other side."""
 
 import contextlib
+import inspect
 import math
 import os
 import socket
 import sys
 import weakref
-from collections.abc import AsyncIterator, Iterator
-from typing import Final
+from collections.abc import AsyncIterator, Awaitable, Iterator
+from typing import Final, TypeVar
 
 import attrs
 
-from quorate.library.callers import cancelled_at, until_done_shielded
+from quorate.library.callers import (
+    cancelled_at,
+    checkpoint,
+    current_caller,
+    run_to_end,
+    shielded,
+    until_done_shielded,
+)
 from quorate.library.coordination.attempts import Attempt, Attempts, Held
 from quorate.library.coordination.holding import Holder
 from quorate.library.errors import LockLost
 from quorate.library.loop_thread import Job, LoopThread
 from quorate.metadata import system
+
+T = TypeVar("T")
 
 _RELEASE_S: Final = 10
 """A holder waits no longer for its release, even if the Coordinator's thread is stuck."""
@@ -31,7 +41,7 @@ class Ticket:
         self._thread: Final = thread
         self._attempt: Final = attempt
         self._losses: Final[weakref.WeakSet[LockLost]] = weakref.WeakSet()
-        """The errors that `check` has raised."""
+        """The errors that `check` and `shield` have raised."""
         self.path: Final = attempt.path
 
     def __del__(self) -> None:
@@ -56,9 +66,27 @@ class Ticket:
         """Raises: LockLost: the deadline has ended."""
         why = held.deadline.why_ended()
         if why is not None:
-            loss = LockLost(f"The lock {self.path} is not held any more.", why=why)
-            self._losses.add(loss)
-            raise loss
+            raise self._loss(why)
+
+    async def shield(self, held: Held, work: Awaitable[T]) -> T:
+        """Keeps the znode while `work` runs. Raises: LockLost: another task starts a step after the end of the block.
+
+        Without that refusal, a forgotten task that loops over shielded steps would keep the lock for ever.
+        """
+        attempt = self._attempt
+        is_cleanup = sys.exception() is not None
+        is_exempt = is_cleanup or attempt.work.encloses_caller or current_caller() == attempt.owner
+        with attempt.work.step(attempt.release_if_unused):
+            if attempt.work.accepts_steps or is_exempt or not inspect.iscoroutine(work):
+                return await shielded(work)
+            work.close()
+        await checkpoint()  # a loop that retries must not block the other tasks
+        raise self._loss(held.deadline.why_ended() or "it was released")
+
+    def _loss(self, why: str) -> LockLost:
+        loss = LockLost(f"The lock {self.path} is not held any more.", why=why)
+        self._losses.add(loss)
+        return loss
 
     @contextlib.contextmanager
     def block(self, held: Held) -> Iterator[None]:
@@ -77,7 +105,8 @@ class Ticket:
 
     @contextlib.asynccontextmanager
     async def async_block(self, held: Held) -> AsyncIterator[None]:
-        """Does what `block` does, and cancels the block at a loss."""
+        """Does what `block` does, and cancels the block at a loss. Its end waits for the shielded work."""
+        can_wait = True
         try:
             self._attempt.take_over()
             self.check(held)
@@ -85,11 +114,22 @@ class Ticket:
                 yield
             self.check(held)
         except GeneratorExit:
-            self._begin_release(held)  # the garbage collector may run this in any thread, so it must not wait
+            can_wait = False  # the garbage collector may run this in any thread
             raise
         finally:
-            if self._begin_release(held):
-                await until_done_shielded(self._attempt.released, _RELEASE_S)
+            try:
+                if can_wait and self._thread.can_run and current_caller().task_id is not None:
+                    was_held = held.deadline.why_ended() is None
+                    held.deadline.release()
+                    await run_to_end(self._release_after_work(waits=was_held))
+            finally:
+                self._begin_release(held)
+
+    async def _release_after_work(self, *, waits: bool) -> None:
+        await self._attempt.work.drain()
+        self.release_soon()
+        if waits and self._attempt.unused.done():
+            await until_done_shielded(self._attempt.released, _RELEASE_S)
 
     @contextlib.contextmanager
     def ignoring_loss(self) -> Iterator[None]:
@@ -109,7 +149,7 @@ class Ticket:
         was_held = held.deadline.why_ended() is None
         held.deadline.release()
         self.release_soon()
-        return was_held and not sys.is_finalizing()
+        return was_held and self._attempt.unused.done() and not sys.is_finalizing()
 
 
 @attrs.frozen

@@ -277,3 +277,45 @@ def test_the_end_of_asyncio_run_does_not_cancel_shielded_work():
 
     assert steps == ["whole"]
     assert tasks[0].cancelled()
+
+
+@pytest.mark.parametrize("form", ["gather", "task group"])
+def test_the_end_of_asyncio_run_does_not_cancel_the_tasks_of_shielded_work(form):
+    steps, tasks = [], []
+
+    async def step(begun):
+        begun.set()
+        for _ in range(50):
+            await asyncio.sleep(0)
+        steps.append("whole")
+
+    async def in_task_group(work):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(work)
+
+    async def main():
+        begun = asyncio.Event()
+        start = asyncio.gather if form == "gather" else in_task_group
+        tasks.append(asyncio.create_task(shielded(start(step(begun)))))
+        await begun.wait()
+
+    asyncio.run(main())
+
+    assert steps == ["whole"]
+
+
+@pytest.mark.parametrize(
+    "factory", [None, lambda loop, work, **options: asyncio.Task(work, loop=loop, **options)]
+)
+def test_shielded_work_leaves_the_task_factory_and_its_surviving_tasks_to_the_loop(factory):
+    async def start_task():
+        return asyncio.create_task(asyncio.Event().wait())
+
+    async def main():
+        loop = asyncio.get_running_loop()
+        loop.set_task_factory(factory)
+        survivor = await shielded(start_task())
+        assert loop.get_task_factory() is factory
+        return survivor
+
+    assert asyncio.run(main()).cancelled()

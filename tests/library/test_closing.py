@@ -1,5 +1,6 @@
 """How elections, Coordinators and whole programs end, on a real server. No session expires within these tests."""
 
+import asyncio
 import contextlib
 import subprocess
 import sys
@@ -55,8 +56,149 @@ def test_closing_ends_waits_and_tenures_and_releases_only_after_the_holder_has_l
     assert client.get_children(path) == []
 
 
-def test_past_the_bound_only_the_lock_of_the_slow_holder_stays_taken(server, client, path, threads):
+def test_close_returns_after_its_timeout_and_releases_when_the_holder_leaves(
+    server, client, path, threads, caplog
+):
     with connect(server, close_timeout=0) as coordinator:
+        leader = SlowLeader(coordinator.election(path), threads)
+
+    wait_until(lambda: "It stays connected" in caplog.text, "the warning")
+    assert client.exists(leader.tenure.znode)
+    leader.step_ends.set()
+    leader.loop.result(WITHIN_S)
+    coordinator.close()
+    assert client.get_children(path) == []
+
+
+def test_close_without_waiting_only_ends_the_tenure(server, client, path, threads):
+    with connect(server, close_timeout=3600) as coordinator:
+        leader = SlowLeader(coordinator.election(path), threads)
+
+        coordinator.close(wait=False)
+
+        assert leader.tenure.lost.is_set()
+        assert client.exists(leader.tenure.znode)
+        leader.step_ends.set()
+    assert client.get_children(path) == []
+
+
+def is_kept(coordinator, client, tenure):
+    """A release is asynchronous, so the znode alone would not show one that has just begun."""
+    return bool(coordinator._attempts.holding() and client.exists(tenure.znode))
+
+
+@both_backends
+@pytest.mark.parametrize("how", ["close", "aclose", "with", "async with"])
+def test_a_task_closes_while_another_task_of_its_thread_holds_a_lock(backend, how, server, client, path):
+    coordinator = connect(server, close_timeout=3600).start()
+    events = []
+
+    async def hold(task_status):
+        with contextlib.suppress(quorate.LockLost):
+            async with coordinator.lock(path) as tenure:
+                with anyio.CancelScope(shield=True), contextlib.suppress(asyncio.CancelledError):
+                    task_status.started()
+                    await anyio.to_thread.run_sync(tenure.lost.wait)
+                events.append("kept" if is_kept(coordinator, client, tenure) else "released")
+
+    async def main():
+        async with anyio.create_task_group() as tasks:
+            await tasks.start(hold)
+            match how:
+                case "close":
+                    coordinator.close()
+                case "with":
+                    coordinator.__exit__(None, None, None)
+                case "aclose":
+                    await coordinator.aclose()
+                case "async with":
+                    await coordinator.__aexit__(None, None, None)
+            events.append("returned")
+
+    anyio.run(main, backend=backend)
+
+    blocks_loop = how in ("close", "with")
+    assert events == (["returned", "kept"] if blocks_loop else ["kept", "returned"])
+    queue_has(client, path, 0)
+
+
+async def let_other_tasks_run():
+    for _ in range(100):
+        await anyio.lowlevel.checkpoint()
+
+
+@pytest.mark.parametrize("form", ["gather", "wait_for", "create_task"])
+def test_shielded_work_of_another_task_keeps_the_lock_and_the_block(
+    form, coordinator, client, path, monkeypatch
+):
+    monkeypatch.setattr("quorate.library.callers._CANCEL_AGAIN_S", 0)
+    events, tasks = [], []
+
+    async def step(tenure):
+        coordinator.close(wait=False)
+        await let_other_tasks_run()
+        await tenure.shield(let_other_tasks_run())
+        events.append(is_kept(coordinator, client, tenure))
+
+    async def work(tenure):
+        try:
+            await tenure.shield(step(tenure))
+        except asyncio.CancelledError:
+            await tenure.shield(step(tenure))
+            raise
+
+    async def main():
+        async for tenure in coordinator.election(path):
+            async with tenure:
+                match form:
+                    case "gather":
+                        await asyncio.gather(work(tenure), asyncio.Event().wait())
+                    case "wait_for":
+                        await asyncio.wait_for(work(tenure), 3600)
+                    case "create_task":
+                        tasks.extend(asyncio.create_task(work(tenure)) for _ in range(2))
+        events.append("left")
+
+    asyncio.run(main())
+
+    assert events == [True, True, "left"]
+    queue_has(client, path, 0)
+
+
+@both_backends
+def test_a_task_that_outlives_the_block_finishes_its_step_and_starts_no_other(
+    backend, coordinator, client, path
+):
+    kept = []
+
+    async def step(tenure, started):
+        started.set()
+        await let_other_tasks_run()
+        kept.append(is_kept(coordinator, client, tenure))
+
+    async def work(tenure, started):
+        await tenure.shield(step(tenure, started))
+        with pytest.raises(quorate.LockLost):
+            await tenure.shield(let_other_tasks_run())
+
+    async def main():
+        async with anyio.create_task_group() as tasks:
+            with coordinator.lock(path) as tenure:  # a blocking block cannot wait for the step
+                started = anyio.Event()
+                tasks.start_soon(work, tenure, started)
+                await started.wait()
+            await tenure.shield(anyio.lowlevel.checkpoint())
+        queue_has(client, path, 0)
+
+    anyio.run(main, backend=backend)
+
+    assert kept == [True]
+
+
+def test_with_the_disconnect_option_only_the_lock_of_the_slow_holder_stays_taken(
+    server, client, path, threads
+):
+    with connect(server, close_timeout=0, disconnect_on_close_timeout=True) as coordinator:
         leader = SlowLeader(coordinator.election(path), threads)
         threads.submit(coordinator.lock(path).__enter__)
         queue_has(client, path, 2)
@@ -290,6 +432,32 @@ def test_a_program_that_closes_nothing_exits_and_releases(server, client, path, 
     assert client.get_children(path) == []
 
 
+_INTERRUPTED_JOIN = """
+def hang():
+    for tenure in election:
+        main = threading.main_thread().ident
+        while sys._current_frames()[main].f_code.co_name not in ("join", "_wait_for_tstate_lock"):
+            exits.wait(0.01)
+        while not exits.wait(0.1):
+            signal.pthread_kill(main, signal.SIGTERM)
+        threading.Event().wait()
+signal.signal(signal.SIGTERM, lambda *_: exits.is_set() or exit_again())
+coordinator.start()
+thread = threading.Thread(target=hang, daemon=True)
+thread.start()
+thread.join()
+"""
+
+
+def test_the_exit_after_an_interrupted_join_neither_hangs_nor_releases_a_working_thread(server, client, path):
+    program = _PROGRAM.replace("close_timeout=3600", "close_timeout=0") + _INTERRUPTED_JOIN
+
+    ran = run_program(program, server.hosts, path)
+
+    assert ran.returncode == 0
+    assert len(client.get_children(path)) == 1
+
+
 _EXIT_AMID_TRIO = """
 import trio
 async def main():
@@ -308,6 +476,16 @@ def test_an_exit_from_within_trios_scheduler_releases(server, client, path):
 
     assert "OSError" not in ran.stderr
     assert client.get_children(path) == []
+
+
+def test_an_exit_from_within_trios_scheduler_keeps_the_lock_of_a_shielded_thread(server, client, path):
+    program = _PROGRAM.replace("close_timeout=3600", "close_timeout=0") + _EXIT_AMID_TRIO
+    program = program.replace("[2]):\n        trio", "[2]) as tenure:\n        trio")
+    step = "trio.to_thread.run_sync(exits.wait)"
+
+    run_program(program.replace("trio.sleep_forever()", f"tenure.shield({step})"), server.hosts, path)
+
+    assert len(client.get_children(path)) == 1
 
 
 @pytest.mark.parametrize("name", ["Coordinator", "Feed"])

@@ -1,5 +1,6 @@
 """The programs of docs/coordination.md, and the README's election, run as printed, except for the server's address."""
 
+import asyncio
 import contextlib
 import http.client
 import os
@@ -109,6 +110,20 @@ def test_a_web_service_leads_and_has_released_when_it_has_ended(serving, client,
         assert workers > 1 or "leads: True" in answer_at(port)
 
     assert client.get_children(election) == []
+
+
+def test_the_fastapi_service_starts_twice(server, client, path):
+    module = {}
+    exec(_SERVICES["api.py"].replace("127.0.0.1:2181", server.hosts + path), module)
+    app = module["app"]
+
+    async def serve():
+        async with app.router.lifespan_context(app):
+            await asyncio.to_thread(wait_until, lambda: "leads: True" in module["health"](), "the leader")
+
+    for _ in range(2):
+        asyncio.run(serve())
+        assert client.get_children(f"{path}/jobs/leader") == []
 
 
 _SENDER = """

@@ -82,14 +82,34 @@ async def test_only_a_long_outage_is_logged_each_minute_and_at_its_end(rig, auto
     ]
 
 
-async def test_closing_goes_on_checking_and_keeps_the_session_past_its_bound(rig, autojump_clock, caplog):
+async def test_closing_warns_after_its_timeout_and_keeps_the_lock_until_the_holder_leaves(
+    rig, autojump_clock, caplog
+):
+    client = rig.client()
+    attempt = await client.contend()
+    waiter = await rig.client().contend()
+
+    attempt.interrupt("closed")
+    async with trio.open_nursery() as closing:
+        closing.start_soon(client.holder.close, 10)
+        await trio.sleep(60)
+        assert closing.child_tasks
+        assert not waiter.acquired.done()
+        assert caplog.text.count(f"to leave the lock {PATH}. It stays connected") == 1
+        attempt.give_up()
+    await quiet()
+
+    assert waiter.held is not None
+
+
+async def test_closing_with_the_disconnect_option_leaves_the_session_to_expire(rig, autojump_clock, caplog):
     client = rig.client()
     attempt = await client.contend()
     waiter = await rig.client().contend()
     calls = rig.record_calls()
 
     attempt.interrupt("closed")
-    await client.holder.close(30.5)
+    await client.holder.close(30.5, disconnects=True)
     await quiet()
 
     assert client.zookeeper.kept_at == 30.5

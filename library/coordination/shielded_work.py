@@ -1,0 +1,58 @@
+"""Counts the running `Tenure.shield` calls of one tenure, in any task or thread (shell).
+
+It has no mutex (`pending.py`). A step is counted before it reads `accepts_steps`, and a holder that leaves clears that
+flag before it reads the count. So either the step is refused, or the lock is kept for it.
+"""
+
+import contextlib
+import contextvars
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from quorate.library.callers import current_caller, until_done
+from quorate.library.pending import Pending
+
+_enclosing_steps: Final[contextvars.ContextVar[tuple[Pending[None], ...]]] = contextvars.ContextVar(
+    "steps", default=()
+)
+
+
+class ShieldedWork:
+    def __init__(self) -> None:
+        self._steps: Final[set[Pending[None]]] = set()
+        self.accepts_steps = True
+        """It is cleared when the holder reaches the end of its block."""
+
+    @property
+    def is_running(self) -> bool:
+        return bool(self._steps)
+
+    @property
+    def encloses_caller(self) -> bool:
+        """Whether the caller is part of a running step."""
+        return any(step in self._steps for step in _enclosing_steps.get())
+
+    @contextlib.contextmanager
+    def step(self, on_end: Callable[[], None]) -> Iterator[None]:
+        """Counts the block as a step. If its event loop is destroyed it stays counted, as its thread may still run."""
+        step: Pending[None] = Pending()
+        outer_steps = tuple(outer for outer in _enclosing_steps.get() if not outer.done())
+        caller = current_caller()
+        try:
+            self._steps.add(step)
+            _enclosing_steps.set((*outer_steps, step))
+            yield
+        finally:
+            if current_caller() == caller:  # otherwise the garbage collector is closing the coroutine
+                self._steps.discard(step)
+                _enclosing_steps.set(outer_steps)
+                step.set_result(None)
+                on_end()
+
+    async def drain(self) -> None:
+        """Stops accepting steps, and waits for the running ones, except those that the caller is part of."""
+        self.accepts_steps = False
+        while steps := self._steps.copy().difference(_enclosing_steps.get()):
+            for step in steps:
+                if not step.done():
+                    await until_done(step)
