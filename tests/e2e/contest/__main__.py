@@ -17,11 +17,15 @@ import time
 from collections import Counter
 from collections.abc import Iterable
 
-from tests.e2e.contest.contender import RUNTIMES, runtime_of
+import attrs
+
+from tests.e2e.contest.contender import FORMS, RUNTIMES, runtime_of
+from tests.e2e.contest.ends import long_endings
 from tests.e2e.contest.history import (
     EXIT_CODES,
     History,
     ends_at_work,
+    ends_past_timeout,
     orderly_ends,
     recovery_s,
     smallest_margin_s,
@@ -76,7 +80,10 @@ def _print_summary(history: History) -> None:
     pairs = {(runtime_of(history.kinds[end.pid]), end.how) for end in orderly}
     print(f"ends of programs: {len(history.ends)}; orderly ones: {_counts(end.how for end in orderly)}")
     print(f"pairs of a runtime and an orderly end: {len(pairs)} of {len(RUNTIMES) * len(EXIT_CODES)}")
-    print(f"orderly ends that met a holder at work: {len(ends_at_work(history))}")
+    print(f"orderly ends that met a holder at work: {_counts(end.form for end in ends_at_work(history))}")
+    print(
+        f"of these, with work after close_timeout: {_counts(end.form for end in ends_past_timeout(history))}"
+    )
     if history.shards:
         holders = [history.kinds[tenure.pid] for shard in history.shards.values() for tenure in shard]
         print(f"tenures of the heavy contender's contested locks: {_counts(holders)}")
@@ -85,8 +92,10 @@ def _print_summary(history: History) -> None:
 def _why_inconclusive(history: History) -> str | None:
     if not takeovers(history):
         return "no holder's session has expired"
-    if not ends_at_work(history):
-        return "no orderly end has met a holder at work"
+    if missing := set(FORMS) - {end.form for end in ends_at_work(history)}:
+        return f"no orderly end has met a holder at work under {' or '.join(sorted(missing))}"
+    if not ends_past_timeout(history):
+        return "no step has outlasted close_timeout at an orderly end"
     return None
 
 
@@ -112,6 +121,7 @@ def main() -> int:
         has_heavy=arguments.heavy,
         first_rounds=HEAVY_ROUNDS if arguments.heavy else (),
     )
+    plan = attrs.evolve(plan, first_endings=long_endings(plan.session_s))
     history = contest(directory, plan, say)
     took_s = time.monotonic() - began
     cores = sum(os.times()[:4]) / took_s

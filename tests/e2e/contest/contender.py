@@ -27,7 +27,10 @@ KINDS: Final = ("blocking-lock", "blocking-election", "asyncio-lock", "asyncio-e
 HEAVY: Final = "blocking-heavy"
 """The optional sixth contender, which also holds the locks of `shards.py`."""
 RUNTIMES: Final = ("blocking", "asyncio", "trio")
+FORMS: Final = ("await", "gather", "wait_for")
+"""How a holder awaits its shielded steps. Only asyncio has the last two."""
 
+_PROGRESS_EVERY_S: Final = 0.25
 _STEP_S: Final = 0.01
 _LONGEST_WORK_S: Final = 0.4
 _RECHECK_S: Final = 0.1
@@ -57,7 +60,7 @@ class Contender:
     |---|---|
     | `check` | a holder stays, and calls `check()` at every step |
     | `wait` | a holder stays and never checks, so only the event or the cancellation can stop it |
-    | `toil SECONDS` | a holder stays, and checks before each step of that length, which a loss does not interrupt |
+    | `toil SECONDS FORM` | a holder stays, and checks before each step of that length, which no loss interrupts |
     | `go` | a holder releases the lock after a moment |
     | `burst`, `calm` | it begins, or ceases, to take other locks on the same `Coordinator` |
     | `compute`, `count` | the heavy one keeps threads busy until `calm`; it reports when it has all its locks |
@@ -72,6 +75,7 @@ class Contender:
         self._former: quorate.Tenure | None = None
         self._watched: queue.SimpleQueue[tuple[quorate.Tenure, threading.Event]] = queue.SimpleQueue()
         self._toil_s = 0.0
+        self._form = "await"
         self.shall_end = threading.Event()
         self.shall_compute = threading.Event()
         self.shall_count = threading.Semaphore(0)
@@ -105,7 +109,8 @@ class Contender:
                     self.shall_count.release()
                 case ["end"]:
                     self.shall_end.set()
-                case ["toil", seconds]:
+                case ["toil", seconds, form]:
+                    self._form = form
                     self._toil_s = float(seconds)
                 case [order]:
                     self._order = order
@@ -135,7 +140,8 @@ class Contender:
     def _toil(self, tenure: quorate.Tenure) -> None:
         def step(seconds: float) -> None:
             with self._step(tenure):
-                time.sleep(seconds)
+                for pause_s in self._pauses(tenure, seconds):
+                    time.sleep(pause_s)
 
         self.note("stays", tenure.token)
         try:
@@ -148,15 +154,32 @@ class Contender:
     async def _toil_async(self, tenure: quorate.Tenure) -> None:
         async def step(seconds: float) -> None:
             with self._step(tenure):
-                await anyio.sleep(seconds)
+                for pause_s in self._pauses(tenure, seconds):
+                    await anyio.sleep(pause_s)
+
+        async def shielded_step(seconds: float) -> None:
+            await tenure.shield(step(seconds))
 
         self.note("stays", tenure.token)
         try:
             while True:
                 self.check(tenure)
-                await tenure.shield(step(self._toil_s))
+                match self._form:
+                    case "gather":  # it returns with its first cancelled child
+                        await asyncio.gather(shielded_step(self._toil_s / 2), shielded_step(self._toil_s))
+                    case "wait_for":
+                        await asyncio.wait_for(shielded_step(self._toil_s), 3600)
+                    case _:
+                        await shielded_step(self._toil_s)
         finally:
-            await tenure.shield(step(_CLEANUP_S))
+            await shielded_step(_CLEANUP_S)
+
+    def _pauses(self, tenure: quorate.Tenure, seconds: float) -> Iterator[float]:
+        """Splits a step, and reports its progress, so that the judge also sees a step that the exit cuts short."""
+        began = now()
+        while (remaining_s := began + seconds - now()) > 0:
+            yield min(remaining_s, _PROGRESS_EVERY_S)
+            self.note("progressed", tenure.token, since=began)
 
     @contextlib.contextmanager
     def _step(self, tenure: quorate.Tenure) -> Iterator[None]:

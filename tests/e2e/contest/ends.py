@@ -13,8 +13,8 @@ from kazoo.exceptions import KazooException, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError
 
 from quorate.admin.clusters.proxy import Rule
-from tests.e2e.contest.contender import KINDS, LOCK, RUNTIMES, now, runtime_of
-from tests.e2e.contest.history import EXIT_CODES, STALL_S, End
+from tests.e2e.contest.contender import FORMS, KINDS, LOCK, RUNTIMES, now, runtime_of
+from tests.e2e.contest.history import CLOSE_TIMEOUT_S, EXIT_CODES, SHORT_CLOSE_TIMEOUT_S, STALL_S, End
 from tests.e2e.contest.processes import Contenders
 from tests.e2e.contest.stage import MEMBERS, Stage
 
@@ -31,23 +31,45 @@ class Ending:
     after_s: float = 0.0
     """The time from an acquisition to the end."""
     is_cut_off: bool = False
+    form: str = "await"
+    close_timeout_s: float = CLOSE_TIMEOUT_S
+
+
+def long_step_s(session_s: float) -> float:
+    """Returns a step length that outlasts the short `close_timeout` and a session expiry after it."""
+    return SHORT_CLOSE_TIMEOUT_S + 2 * session_s
+
+
+def long_endings(session_s: float) -> list[Ending]:
+    """Returns an ending for each form, in a step that is longer than `close_timeout`. Each run begins with them."""
+    kinds = ("blocking-election", "asyncio-election", "asyncio-lock")
+    step_s = long_step_s(session_s)
+    return [
+        Ending(kind=kind, how="SIGTERM", step_s=step_s, form=form, close_timeout_s=SHORT_CLOSE_TIMEOUT_S)
+        for kind, form in zip(kinds, FORMS, strict=True)
+    ]
 
 
 def drawn_endings(rng: random.Random, session_s: float) -> Iterator[Ending]:
     """Deals each end in each runtime before it repeats one. The first deal has no faults.
 
-    Some steps outlast the session, which closing must therefore keep alive.
+    Some steps outlast `close_timeout` and the session, which closing must therefore keep alive.
     """
     pairs = list(itertools.product(RUNTIMES, EXIT_CODES))
+    long_s = long_step_s(session_s)
     for deal in itertools.count():
         for runtime, how in rng.sample(pairs, len(pairs)):
-            (step_s,) = rng.choices((None, rng.uniform(0.5, 2), 2 * session_s), (3, 6, 1))
+            (step_s,) = rng.choices((None, rng.uniform(0.5, 2), long_s), (2, 5, 3))
             yield Ending(
                 kind=rng.choice([kind for kind in KINDS if runtime_of(kind) == runtime]),
                 how=how,
                 step_s=step_s,
                 after_s=rng.uniform(0, 1.2),
                 is_cut_off=deal > 0 and rng.random() < 0.25,
+                form=rng.choice(FORMS) if runtime == "asyncio" and step_s else "await",
+                close_timeout_s=SHORT_CLOSE_TIMEOUT_S
+                if step_s == long_s and rng.random() < 0.75
+                else CLOSE_TIMEOUT_S,
             )
 
 
@@ -108,6 +130,7 @@ def end_program(ending: Ending, stage: Stage, contenders: Contenders, witness: W
     if ending.is_cut_off:
         stage.links.cut([ending.kind], MEMBERS, Rule(stalled=True))
     end = contenders.end(ending.kind, meanwhile=witness.probe)
+    end.form = ending.form
     end.znodes = witness.znodes_of(end.pid)
     witness.probe()
     stage.links.heal()

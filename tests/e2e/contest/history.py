@@ -13,7 +13,9 @@ from tests.rigs.firewall import Recoveries
 TOLD_WITHIN_S: Final = 3.0
 """The event must be set before a successor has the lock. A busy machine may run the waiting thread this much later."""
 CLOSE_TIMEOUT_S: Final = 30.0
-"""The contenders' bound on closing. It is far above their longest step."""
+"""The contenders' usual `close_timeout`. It is far above their longest step."""
+SHORT_CLOSE_TIMEOUT_S: Final = 1.0
+"""The `close_timeout` of a contender whose step is meant to outlast it."""
 STALL_S: Final = 1.0
 """A machine that stalls for this long is a fault, after which a session may expire."""
 EXIT_CODES: Final = {
@@ -39,9 +41,8 @@ class Tenure:
     steps: list[float] = attrs.Factory(list)
     """When async work went on after an `await`."""
     work: list[tuple[float, float]] = attrs.Factory(list)
-    """When each step of work began and ended."""
-    is_working: bool = False
-    """A step has begun, and has not ended."""
+    """When each step of work began, and when it ended or reported progress."""
+    running_steps: int = 0
     stays: bool = False
     """The holder will not release the lock before it is ordered to."""
     told: float = math.inf
@@ -71,6 +72,14 @@ class End:
     """Those of the process that were still in the queue after its exit."""
     stall_s: float = math.inf
     """The longest stall of the process or of a member. It is infinite under a fault, or if nobody measured it."""
+    close_timeout_s: float = CLOSE_TIMEOUT_S
+    form: str = "await"
+    has_daemon_holder: bool = False
+
+    @property
+    def may_abandon_holder(self) -> bool:
+        """The exit waits for a daemon thread only for `close_timeout`. Its lock is then left to expire."""
+        return self.has_daemon_holder and self.exited - self.began >= self.close_timeout_s
 
     @property
     def is_orderly(self) -> bool:
@@ -194,8 +203,8 @@ def _work_after(history: History, end: End) -> Iterator[tuple[float, float]]:
     """Yields when each step ended that the closing had to wait for, and when its successor had the lock."""
     for tenure, succeeded in history.successions():
         if tenure.pid == end.pid and succeeded > end.began:
-            for began, ended in tenure.work:
-                if ended > end.began and ended - began < CLOSE_TIMEOUT_S:
+            for _, ended in tenure.work:
+                if ended > end.began:
                     yield ended, succeeded
 
 
@@ -208,6 +217,15 @@ def ends_at_work(history: History) -> list[End]:
     return [end for end in orderly_ends(history) if any(_work_after(history, end))]
 
 
+def ends_past_timeout(history: History) -> list[End]:
+    """Returns the orderly ends whose holder still worked after `close_timeout`."""
+    return [
+        end
+        for end in orderly_ends(history)
+        if any(ended > end.began + end.close_timeout_s for ended, _ in _work_after(history, end))
+    ]
+
+
 def _overlapping_work(history: History) -> Iterator[str]:
     for end in orderly_ends(history):
         overlap_s = max((ended - succeeded for ended, succeeded in _work_after(history, end)), default=0)
@@ -217,9 +235,9 @@ def _overlapping_work(history: History) -> Iterator[str]:
 
 def _unfinished_work(history: History) -> Iterator[str]:
     """The exit stops a daemon thread before it can report an overlap. Ctrl-C may strike the report itself."""
-    working = {tenure.pid for tenure in history.tenures if tenure.is_working}
+    working = {tenure.pid for tenure in history.tenures if tenure.running_steps}
     for end in orderly_ends(history):
-        if end.pid in working and end.how != "Ctrl-C":
+        if end.pid in working and end.how != "Ctrl-C" and not end.may_abandon_holder:
             yield f"{history.describe_end(end)} exited in the middle of a step"
 
 
@@ -236,7 +254,7 @@ def _bad_exits(history: History) -> Iterator[str]:
 
 def _abandoned_znodes(history: History) -> Iterator[str]:
     for end in orderly_ends(history):
-        if end.znodes:
+        if end.znodes and not end.may_abandon_holder:
             yield f"{history.describe_end(end)} left {', '.join(end.znodes)} in the queue"
 
 

@@ -12,6 +12,7 @@ from typing import Any, Final
 from tests import ROOT
 from tests.e2e.contest import contender
 from tests.e2e.contest.history import CLOSE_TIMEOUT_S, End, History, Tenure
+from tests.e2e.contest.program import works_in_daemon
 from tests.rigs.waiting import wait_until
 from tests.rigs.zookeeper_servers import WITHIN_S
 
@@ -35,12 +36,15 @@ class Contenders:
         """Pids with `connected`, `finished` or a report on the shards."""
         self.built_for: Final[dict[str, str]] = {}
         """How the program of each kind will end."""
+        self.close_timeouts: Final[dict[str, float]] = {}
+        """The `close_timeout` of the next program of each kind, if it is not the usual one."""
         self._stalls: list[tuple[int, float, float]] = []
         self._judged_log_bytes: dict[str, int] = {}
         self._ending: str | None = None
 
     def start(self, kind: str, how: str) -> None:
         words = [kind, self._hosts[kind], str(self._journal), "--end", how, *self._options]
+        words += ["--close-timeout", str(self.close_timeouts.get(kind, CLOSE_TIMEOUT_S))]
         with self._log(kind).open("ab") as log:
             command = [sys.executable, "-m", "tests.e2e.contest.program", *words]
             process = subprocess.Popen(
@@ -113,6 +117,8 @@ class Contenders:
         if not self.wait_for(has_exited, _EXITS_WITHIN_S):
             self._log_stacks(kind)
         end = End(how=how, pid=process.pid, began=began, exited=contender.now(), code=process.poll())
+        end.close_timeout_s = self.close_timeouts.get(kind, CLOSE_TIMEOUT_S)
+        end.has_daemon_holder = works_in_daemon(kind, how)
         self.kill(kind)
         self._ending = None
         self._read_journal()
@@ -160,9 +166,11 @@ class Contenders:
                 tenures = self.history.shards.setdefault(shard, []) if shard else self.history.tenures
                 tenures.append(self._tenures[pid, token])
             case "works":
-                self._tenures[pid, token].is_working = True
+                self._tenures[pid, token].running_steps += 1
             case "worked":
-                self._tenures[pid, token].is_working = False
+                self._tenures[pid, token].running_steps -= 1
+                self._tenures[pid, token].work.append((since, at))
+            case "progressed":
                 self._tenures[pid, token].work.append((since, at))
             case "stalled":
                 self._stalls.append((pid, since, at))

@@ -1,7 +1,7 @@
 """A contender's program, which is built for one end. It uses only public names, unless it plants a bug.
 
-- SIGTERM: the handler calls `close()` in the thread that works. In async code, one task leaves the `Coordinator`'s
-  block while another works.
+- SIGTERM: the handler calls `close(wait=False)` in the thread that works, or `close()` if that holds a plain lock.
+  In async code, one task leaves the `Coordinator`'s block while another works.
 - Ctrl-C: it strikes the thread that works, or the runtime passes it to the task that works.
 - exception: it ends the `Coordinator`'s block while a thread works, or the group of the task that works.
 - close: another thread calls `close()`.
@@ -29,10 +29,22 @@ import trio
 import quorate
 from tests.e2e.contest import shards
 from tests.e2e.contest.contender import HEAVY, KINDS, LOCK, Contender, in_background, runtime_of, session_of
-from tests.e2e.contest.history import CLOSE_TIMEOUT_S, EXIT_CODES
+from tests.e2e.contest.history import EXIT_CODES
 
-BUGS: Final = ("late-deadline", "no-cancellation", "release-at-close", "no-exit-hook")
+BUGS: Final = (
+    "late-deadline",
+    "no-cancellation",
+    "release-at-close",
+    "no-exit-hook",
+    "disconnect-at-timeout",
+    "uncounted-shield",
+)
 _POLL_S: Final = 0.1
+
+
+def works_in_daemon(kind: str, end: str) -> bool:
+    """Tells whether the holder is a daemon thread, which the interpreter's exit does not join."""
+    return end == "plain exit" or (runtime_of(kind) == "blocking" and end in ("exception", "cancelled scope"))
 
 
 class _Crash(Exception):
@@ -60,7 +72,9 @@ class _Program:
 
     def _run_blocking(self, end: str) -> None:
         if end == "SIGTERM":
-            signal.signal(signal.SIGTERM, lambda *_: self._coordinator.close())
+            signal.signal(
+                signal.SIGTERM, lambda *_: self._coordinator.close(wait=self._kind.endswith("lock"))
+            )
         match end:
             case "exception":
                 with self._coordinator:
@@ -203,7 +217,7 @@ def _print_unless_intended(_kind: object, error: BaseException, _traceback: obje
 
 
 def _plant(bug: str) -> None:
-    from quorate.library import interpreter
+    from quorate.library import callers, interpreter
     from quorate.library.coordination import deadline, holding, ticket
 
     if bug == "late-deadline":
@@ -211,9 +225,11 @@ def _plant(bug: str) -> None:
     elif bug == "no-cancellation":
         ticket.cancelled_at = lambda ending: contextlib.nullcontext()
     elif bug == "release-at-close":
-        holding.Holder.close = lambda holder, within_s: holder.session.prepare_closing()
+        holding.Holder.close = lambda holder, within_s, disconnects: holder.session.prepare_closing()
     elif bug == "no-exit-hook":
-        atexit.unregister(interpreter._close_all)
+        atexit.unregister(interpreter._close_at_exit)
+    elif bug == "uncounted-shield":
+        quorate.Tenure.shield = lambda tenure, work: callers.shielded(work)
 
 
 def main() -> None:
@@ -223,6 +239,7 @@ def main() -> None:
     parser.add_argument("journal")
     parser.add_argument("--end", choices=list(EXIT_CODES), required=True)
     parser.add_argument("--session", type=float, required=True)
+    parser.add_argument("--close-timeout", type=float, required=True)
     parser.add_argument("--seed", required=True)
     parser.add_argument("--shards", action="store_true")
     parser.add_argument("--plant", choices=BUGS)
@@ -237,7 +254,11 @@ def main() -> None:
     in_background(contender.follow_orders)
     session_s = session_of(arguments.kind, arguments.session)
     coordinator = quorate.Coordinator(
-        arguments.hosts, session_timeout=session_s, timeout=120, close_timeout=CLOSE_TIMEOUT_S
+        arguments.hosts,
+        session_timeout=session_s,
+        timeout=120,
+        close_timeout=arguments.close_timeout,
+        disconnect_on_close_timeout=arguments.plant == "disconnect-at-timeout",
     )
     _Program(arguments.kind, contender, coordinator, arguments.shards).run(arguments.end)
 

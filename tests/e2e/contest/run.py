@@ -170,7 +170,9 @@ class _Nemesis:
     def _start(self, kind: str) -> None:
         while not any(ending.kind == kind for ending in self._endings):
             self._endings.append(next(self._drawn_endings))
-        self._contenders.start(kind, next(ending.how for ending in self._endings if ending.kind == kind))
+        ending = next(ending for ending in self._endings if ending.kind == kind)
+        self._contenders.close_timeouts[kind] = ending.close_timeout_s
+        self._contenders.start(kind, ending.how)
 
     def _end_as_planned(self, ending: Ending) -> None:
         """A stall excuses the library, so the end gets a second try."""
@@ -188,7 +190,7 @@ class _Nemesis:
         with member_clients(self._stage) as clients:
             ordered = now()
             if toils:
-                contenders.order(f"toil {ending.step_s}", [ending.kind])
+                contenders.order(f"toil {ending.step_s} {ending.form}", [ending.kind])
             self._wait_for_holder(lambda tenure: tenure.pid == pid and tenure.stays == toils, since=ordered)
             end = end_program(ending, self._stage, contenders, Witness(clients))
         self._say(

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.e2e.contest.contender import KINDS
-from tests.e2e.contest.ends import Ending
+from tests.e2e.contest.ends import Ending, long_endings
 from tests.e2e.contest.history import (
     ABANDONED,
     CHECKS,
@@ -81,3 +81,15 @@ def test_the_judge_finds_a_planted_bug_in_closing(tmp_path, bug, how, broken):
     history = contest(tmp_path, Plan(seed=1, seconds=0, first_endings=endings, bug=bug), print)
 
     assert violations(history)[broken]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("bug", "form"), [("disconnect-at-timeout", "await"), ("uncounted-shield", "gather")]
+)
+def test_the_judge_finds_a_lock_that_is_given_up_in_a_long_step(tmp_path, bug, form):
+    endings = [ending for ending in long_endings(session_s=4) if ending.form == form]
+
+    history = contest(tmp_path, Plan(seed=1, seconds=0, first_endings=endings, bug=bug), print)
+
+    assert violations(history)[OVERLAP]

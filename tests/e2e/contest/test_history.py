@@ -108,17 +108,31 @@ def test_an_end_after_the_last_step_meets_no_work(ended):
     assert ends_at_work(ended) == []
 
 
-@pytest.mark.parametrize(
-    ("step", "broken"), [((1.5, 4.001), [OVERLAP]), ((4.2, 4.3), [OVERLAP]), ((1.5, 2 + CLOSE_TIMEOUT_S), [])]
-)
-def test_only_a_step_beyond_the_bound_may_overlap_the_successor(ended, step, broken):
+@pytest.mark.parametrize("step", [(1.5, 4.001), (4.2, 4.3), (1.5, 2 + CLOSE_TIMEOUT_S)])
+def test_no_step_may_overlap_the_successor(ended, step):
     ended.tenures[0].work.append(step)
 
+    assert _broken(ended) == [OVERLAP]
+
+
+@pytest.mark.parametrize(
+    ("is_daemon", "close_timeout_s", "broken"),
+    [(True, 1, []), (False, 1, [UNFINISHED, ABANDONED]), (True, 4, [UNFINISHED, ABANDONED])],
+)
+def test_the_exit_may_abandon_only_a_daemon_thread_after_close_timeout(
+    ended, is_daemon, close_timeout_s, broken
+):
+    (end,) = ended.ends
+    end.has_daemon_holder, end.close_timeout_s, end.znodes = is_daemon, close_timeout_s, ["kept"]
+    ended.tenures[0].running_steps = 1
     assert _broken(ended) == broken
+
+    ended.tenures[0].work.append((3, 4.5))
+    assert OVERLAP in _broken(ended)
 
 
 def test_the_judge_finds_an_exit_in_the_middle_of_a_step(ended):
-    ended.tenures[0].is_working = True
+    ended.tenures[0].running_steps = 1
 
     assert _broken(ended) == [UNFINISHED]
 
