@@ -353,8 +353,12 @@ class SimNode:
                 raise PowerCut
 
     def write_election(self, election: ElectionState) -> None:
-        self.disk.election = election
-        if election.leader_id == self.id:
+        stored, self.disk.election = self.disk.election, election
+        # Equality covers the epoch, the leader and the vote. Storing a new participant is no election.
+        adds_participant = (
+            stored is not None and stored == election and stored.participants != election.participants
+        )
+        if election.leader_id == self.id and not adds_participant:
             self.laws.on_elected(self, election.epoch)
 
     def send_request(self, request: SendRequest) -> None:
