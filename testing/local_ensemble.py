@@ -10,6 +10,7 @@ import trio
 
 from quorate.admin.clusters.ensemble import MAX_MEMBERS, MemberProcess
 from quorate.library.coordination.coordinator import Coordinator, session_of
+from quorate.metadata.zookeeper.client.kazoo_changes import reconnects_paused
 from quorate.testing.calls import ClusterError, as_cluster_error, call_cluster, config_texts, unused_directory
 from quorate.testing.ensemble_faults import Faults, launch_ensemble
 from quorate.testing.isolation import in_thread
@@ -91,7 +92,9 @@ class LocalEnsemble:
         session = client if isinstance(client, tuple) else client.client_id
         if session is None or not session[0]:
             raise ClusterError("The client is not connected, so its session is unknown.")
-        self._call(self._faults.expire, *session)
+        # A handshake overtakes queued writes, so a client that reconnects could resume the session before its close.
+        with reconnects_paused(client):
+            self._call(self._faults.expire, *session)
 
     def _member(self, member_id: int) -> MemberProcess:
         if member_id not in self.members:

@@ -1,9 +1,12 @@
 """`quorate.testing.ensemble`: each fault has its effect on a real client."""
 
 import pytest
+import trio
 from kazoo.client import KazooState
 
-from quorate.testing import ClusterError, ensemble
+from quorate.metadata.zookeeper.jute import Writer
+from quorate.metadata.zookeeper.messages import framed
+from quorate.testing import ClusterError, ensemble, ensemble_faults
 from tests.testing.kazoo_client import WITHIN_S, client_of
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -59,3 +62,21 @@ def test_a_misspelt_key_fails_the_start_with_the_members_own_words():
         ensemble(members=1, config={"tickTim": 1}),
     ):
         pass
+
+
+def test_expire_keeps_the_client_from_resuming_its_session_before_a_slow_close(monkeypatch):
+    close_session = ensemble_faults._close_session
+
+    async def take_over_and_close_late(port, session, password):
+        monkeypatch.undo()
+        async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
+            await stream.send_all(framed(Writer().i32(0).i64(0).i32(2000).i64(session).buffer(password)))
+            async for _ in stream:  # until the client resumes the session, or it times out
+                pass
+        return await close_session(port, session, password)
+
+    monkeypatch.setattr(ensemble_faults, "_close_session", take_over_and_close_late)
+    with ensemble(members=1) as running, client_of(running.hosts) as (client, states):
+        running.expire(client)
+
+        assert [states.get(timeout=WITHIN_S) for _ in range(2)] == [KazooState.SUSPENDED, KazooState.LOST]

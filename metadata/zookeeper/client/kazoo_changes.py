@@ -1,9 +1,11 @@
 """What is changed in kazoo: its threads, its attempts to connect, and its transactions (shell)."""
 
+import contextlib
 import logging
 import math
 import ssl
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -411,3 +413,24 @@ class Client(KazooClient):  # type: ignore[misc]
 
 def _flags(ephemeral: bool, sequential: bool) -> int:
     return int(ephemeral) + 2 * int(sequential)
+
+
+@contextlib.contextmanager
+def reconnects_paused(client: object) -> Iterator[None]:
+    """Delays the new connections of a KazooClient until the block ends. It does nothing for other objects."""
+    if not isinstance(client, KazooClient):
+        yield
+        return
+    connection: Any = client._connection
+    connect, resumed = connection._connect, threading.Event()
+
+    def connect_later(*arguments: Any) -> Any:
+        resumed.wait()
+        return connect(*arguments)
+
+    connection._connect = connect_later
+    try:
+        yield
+    finally:
+        connection._connect = connect
+        resumed.set()
