@@ -102,12 +102,12 @@ class Disk:
         log.append([batch], flushed_to=end)
         log.flush()
 
-    def snapshot(self, log, end, records):
+    def snapshot(self, log, end, records, **header):
         """A whole snapshot with these records, right or wrong."""
         snapshot_id = OffsetAndEpoch(Offset(end), Epoch(1))
         composer = SnapshotComposer(snapshot_id, wall_ms=WALL_MS)
         writer = log.new_snapshot(snapshot_id)
-        writer.append(composer.header(last_contained_log_timestamp=WALL_MS + end - 1))
+        writer.append(composer.header(last_contained_log_timestamp=WALL_MS + end - 1, **header))
         for batch in composer.data(records):
             writer.append(batch)
         writer.append(composer.footer())

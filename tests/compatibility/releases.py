@@ -58,7 +58,10 @@ def check_out(release: str, directory: pathlib.Path) -> pathlib.Path:
     commit = COMMITS.get(release, release)
     packages = _PACKAGES.intersection(_git("ls-tree", "--name-only", commit).decode().split())
     extract(commit, directory / "quorate", *sorted(packages))
-    extract(f"{commit}:tools/package", directory / "quorate")
+    if _git("ls-tree", commit, "tools/package"):
+        extract(f"{commit}:tools/package", directory / "quorate")
+    else:  # the first release was a namespace package, which the installed one would hide
+        (directory / "quorate" / "__init__.py").touch()
     return directory
 
 

@@ -2,7 +2,7 @@
 
 import pathlib
 from collections.abc import Iterable, Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -36,6 +36,11 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.snapshot_formats import in_format_1, stored_format, unwrapped
 from quorate.metadata.server.voter_kinds import registered_as_kafkas
 
+_LOST_LOG: Final = (
+    "this voter has lost its log and has not caught up yet. A release before 0.6.0 lets it vote anyway, which can "
+    "lose acknowledged writes. Run it with the current release until it has caught up"
+)
+
 
 @offline_command
 def downgrade_storage(
@@ -67,6 +72,8 @@ def downgrade_storage(
     refuse_kafka_directory(directory)
     files = RealFiles()
     info = described(directory)  # before the lock file is created in a directory that is not a node's
+    if info.election is not None and info.election.has_lost_log:
+        printer.warn([_LOST_LOG])
     if release is not None and not RELEASES[release].needs_conversion:
         if info.log.end.offset:
             _tolerable_obstacles(directory, release)
