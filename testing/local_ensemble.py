@@ -9,7 +9,7 @@ from typing import Protocol, TypeVar
 import trio
 
 from quorate.admin.clusters.ensemble import MAX_MEMBERS, MemberProcess
-from quorate.library.coordination.coordinator import Coordinator, session_of
+from quorate.library.coordination.coordinator import Coordinator, kazoo_client_of
 from quorate.metadata.zookeeper.client.kazoo_changes import reconnects_paused
 from quorate.testing.calls import ClusterError, as_cluster_error, call_cluster, config_texts, unused_directory
 from quorate.testing.ensemble_faults import Faults, launch_ensemble
@@ -88,7 +88,7 @@ class LocalEnsemble:
         Its ephemeral znodes are deleted. The client learns of the expiry when it has reconnected.
         """
         if isinstance(client, Coordinator):
-            client = session_of(client)
+            client = kazoo_client_of(client)
         session = client if isinstance(client, tuple) else client.client_id
         if session is None or not session[0]:
             raise ClusterError("The client is not connected, so its session is unknown.")

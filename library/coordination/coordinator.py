@@ -24,6 +24,7 @@ from quorate.library.errors import Closed, InvalidArgument, public_error
 from quorate.library.loop_thread import LoopThread
 from quorate.library.settings import Config, check_seconds, log, log_warnings, raw_settings
 from quorate.metadata import system
+from quorate.metadata.zookeeper.client.kazoo_changes import Client
 from quorate.metadata.zookeeper.client.server_addresses import why_invalid_hosts
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.paths import is_reserved, why_invalid
@@ -257,9 +258,9 @@ class Coordinator:
         return self._closing_wait().block
 
 
-def session_of(coordinator: Coordinator) -> tuple[int, bytes]:
-    """Returns the id and the password with which `quorate.testing` ends the session. Raises: Closed."""
-    return coordinator._thread.require_open().session.zookeeper.session
+def kazoo_client_of(coordinator: Coordinator) -> Client:
+    """Returns the client whose session `quorate.testing` expires. Raises: Closed."""
+    return coordinator._thread.require_open().session.zookeeper._client
 
 
 def _settings(hosts: object, config: Config | None) -> ConnectSettings:
