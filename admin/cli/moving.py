@@ -2,6 +2,7 @@
 
 import contextlib
 import pathlib
+import sys
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
@@ -16,11 +17,12 @@ from quorate.admin.cli.output import announce
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas.checks import partition_names
 from quorate.admin.replicas.goals import Goal
+from quorate.admin.replicas.planning import Plan, Planner
+from quorate.admin.replicas.progress import bytes_to_copy, duration_text, throttled_seconds
 from quorate.admin.replicas.reading import read_sizes, require_applied_configs
 from quorate.admin.replicas.rights import read_rights_warnings
-from quorate.admin.replicas.run import Mover, Plan
+from quorate.admin.replicas.run import Mover
 from quorate.admin.replicas.state import MoveState, StateFile, open_state, read_state
-from quorate.admin.replicas.view import Move
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import Place
 from quorate.admin.text.table import Table
@@ -57,16 +59,14 @@ class MoveCommand:
             raise WrongUsage("--dry-run and --cancel exclude each other.")
         state = read_state(self.path, await self.session.cluster_id(), self.goal)
         self._choose(state)
-        plan = await self._mover().plan(state)
+        plan = await self._mover().planner.plan(state, may_wait=False)
         unplanned = {move.place for move in state.batch} - {move.place for move in plan.moves}
         begun = [move for move in state.batch if move.place in unplanned]
         plan = attrs.evolve(plan, moves=[*begun, *plan.moves])
-        self.session.printer.warn(
-            await read_rights_warnings(self.session, plan.moves, is_throttled=state.throttle is not None)
-        )
+        await self._check_rights(state, plan)
         if plan.moves or not plan.leaderless:
             sizes = await read_sizes(self.session, plan.moves)
-            document = self._document("planned", state, plan) | {"bytes": _bytes_to_copy(plan.moves, sizes)}
+            document = self._document("planned", state, plan) | {"bytes": bytes_to_copy(plan.moves, sizes)}
             self.session.printer.show(document, *_plan_text(state, plan, sizes))
         _refuse_leaderless(plan)
 
@@ -93,18 +93,24 @@ class MoveCommand:
         Raises:
             Refused: some partitions cannot move. The moves of the others have been made and printed.
         """
-        mover = self._mover()
         with self._opened(await self.session.cluster_id()) as file:
-            self._choose(file.state)
-            plan = None
-            if not file.state.has_changes:
-                plan = await mover.plan(file.state)
-                if plan.moves and not yes:
+            state = file.state
+            self._choose(state)
+            is_resumed = state.has_changes and not state.has_ended
+
+            async def confirm_plan(plan: Plan) -> None:
+                await self._check_rights(state, plan)
+                # A script may resume without --yes, also with another --to or a state file that has no limits.
+                is_approved = yes or (is_resumed and not sys.stdin.isatty())
+                if plan.moves and not is_approved:
                     sizes = await read_sizes(self.session, plan.moves)
-                    confirm(_plan_text(file.state, plan, sizes), "Move these replicas?")
-            if once_confirmed is not None:
+                    confirm(_plan_text(state, plan, sizes), "Move these replicas?")
+                if once_confirmed is not None and not is_resumed:
+                    await once_confirmed()
+
+            if once_confirmed is not None and is_resumed:
                 await once_confirmed()
-            done = await mover.run(file, plan)
+            done = await self._mover().run(file, confirm_plan)
         if done.leaderless and done.moves:
             self.show_moved("incomplete", file.state, done, "Others cannot move.")
         _refuse_leaderless(done)
@@ -116,28 +122,37 @@ class MoveCommand:
             f"Moved {plural(len(done.moves), 'partition')}. {verdict}",
         )
 
+    async def _check_rights(self, state: MoveState, plan: Plan) -> None:
+        self.session.printer.warn(
+            await read_rights_warnings(self.session, plan.moves, is_throttled=state.throttle is not None)
+        )
+
     def _mover(self) -> Mover:
         options = self.options
-        return Mover(
+        planner = Planner(
             session=self.session,
             goal=self.goal,
-            batch_size=options.batch_size,
-            is_rack_aware=not options.disable_rack_aware,
             allows_other_reassignments=options.additional,
             check_receivers=partial(
                 require_applied_configs, self.session, only_warns=options.allow_rejected_configs
             ),
             report=announce,
         )
+        return Mover(session=self.session, planner=planner, batch_size=options.batch_size, report=announce)
 
     def _choose(self, state: MoveState) -> None:
-        """Applies --to and --throttle. Without them, a resumed command keeps what it had."""
+        """Applies the options that the state file keeps. Without them, a resumed command keeps what it had."""
+        previous_receivers = state.receivers
+        if self.options.disable_rack_aware:
+            state.is_rack_aware = False
         if self.options.throttle is not None:
             state.throttle = self.options.throttle
         if self.options.to is not None:
             state.receivers = sorted(set(parsing.broker_ids("--to", [self.options.to])))
             if {*state.receivers} & {*state.brokers}:
                 raise WrongUsage("Invalid --to.", why="it names a broker that is to be drained")
+        if state.receivers != previous_receivers or not state.has_changes:
+            state.limits = None
 
     @contextlib.contextmanager
     def _opened(self, cluster_id: str | None) -> Iterator[StateFile]:
@@ -146,7 +161,9 @@ class MoveCommand:
             try:
                 yield file
             finally:
-                if file.state.has_changes:
+                if file.state.has_changes and file.state.has_ended:
+                    announce(f"No partition is moving. The rates to restore are in {file.path.absolute()}.")
+                elif file.state.has_changes:
                     announce(
                         f"The {self.goal.noun} is not finished: {plural(len(file.state.batch), 'partition')} may "
                         "still be moving, and any throttle stays. Repeat the command to resume it, or add --cancel. "
@@ -191,14 +208,6 @@ def _refuse_leaderless(plan: Plan) -> None:
         )
 
 
-def _bytes_to_copy(moves: Sequence[Move], sizes: Mapping[Place, int]) -> int | None:
-    """Returns None unless all sizes are known."""
-    copied = [move for move in moves if move.receivers]
-    if any(move.place not in sizes for move in copied):
-        return None
-    return sum(sizes[move.place] * len(move.receivers) for move in copied)
-
-
 def _plan_text(state: MoveState, plan: Plan, sizes: Mapping[Place, int]) -> list[str | Table]:
     moves = plan.moves
     rows = [
@@ -206,7 +215,7 @@ def _plan_text(state: MoveState, plan: Plan, sizes: Mapping[Place, int]) -> list
             f"{move.topic}-{move.partition}",
             listed_ids(move.before),
             listed_ids(move.after),
-            _bytes_to_copy([move], sizes),
+            bytes_to_copy([move], sizes),
         )
         for move in moves
     ]
@@ -217,11 +226,13 @@ def _plan_text(state: MoveState, plan: Plan, sizes: Mapping[Place, int]) -> list
         text += [f"Broker {id} {verb} {plural(count, 'replica')}." for id, count in sorted(counts.items())]
     if plan.leaderless:
         text.append(f"These have no leader, and stay: {partition_names(plan.leaderless)}.")
-    total = _bytes_to_copy(moves, sizes)
+    total = bytes_to_copy(moves, sizes)
     amount = "" if total is None else f" and {plural(total, 'byte')} to copy"
     speed = (
         "without a throttle"
         if state.throttle is None
         else f"at {state.throttle:,} bytes per second and broker"
     )
+    if total and state.throttle is not None:
+        speed += f". That takes at least {duration_text(throttled_seconds(moves, sizes, state.throttle))}"
     return [*text, f"{plural(len(moves), 'partition')} to move{amount}, {speed}."]

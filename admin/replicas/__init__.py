@@ -5,6 +5,10 @@ unlisted        whether a broker that the cluster does not list is running, fenc
 disks           what only a broker can tell: its replicas, their sizes, its cordon
 plan, planner/  choose the moves; `checks` says what forbids one
 goals           a drain, a replication factor or a balance, as the engine sees them
+racks           refuses incomplete rack information, and warns of unused or small racks
+planning        plans on a running cluster, within the `limits` of the confirmed plan
+progress        the remaining bytes and time
+log_dirs        compares the log directories of a plan file with those of the brokers
 run             the engine: moves one batch after the other, resumes and cancels
 requests        lists, starts and cancels reassignments
 rights          what the login may not do of a plan

@@ -83,17 +83,19 @@ def too_few_in_sync(places: Sequence[Place]) -> Refused:
     )
 
 
+def rack_count(brokers: Iterable[int], racks: Mapping[int, str | None]) -> int:
+    return len({rack for broker in brokers if (rack := racks.get(broker))})
+
+
 def rack_warnings(moves: Iterable[Move], racks: Mapping[int, str | None]) -> list[str]:
     """Returns a warning if partitions end up in fewer racks. A broker whose rack is unknown does not count.
 
     Nor does a lower factor, if each replica that stays has a rack of its own.
     """
-
-    def rack_count(replicas: Iterable[int]) -> int:
-        return len({racks.get(broker) for broker in replicas} - {None})
-
     narrowed = [
-        move.place for move in moves if rack_count(move.after) < min(rack_count(move.before), len(move.after))
+        move.place
+        for move in moves
+        if rack_count(move.after, racks) < min(rack_count(move.before, racks), len(move.after))
     ]
     if not narrowed:
         return []

@@ -30,6 +30,8 @@ class Disks:
 
     sizes: Mapping[Place, int] = attrs.field(factory=dict)
     """It has the replicas of all topics, also of those that the login may not describe."""
+    contents: Mapping[str, Collection[Place]] = attrs.field(factory=dict)
+    """The replicas in each working directory."""
     is_cordoned: bool | None = None
     """None if the broker did not tell."""
     gap: str | None = None
@@ -78,6 +80,15 @@ def _disks(response: DescribeLogDirsResponse | Failure) -> Disks:
             for directory in working
             for topic in directory.topics
             for partition in topic.partitions
+        },
+        contents={
+            directory.log_dir: {
+                (topic.name, partition.partition_index)
+                for topic in directory.topics
+                for partition in topic.partitions
+                if not partition.is_future_key
+            }
+            for directory in working
         },
         is_cordoned=bool(working) and all(directory.is_cordoned for directory in working),
         gap=_gap(response.results),

@@ -10,6 +10,7 @@ from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.partitions import read_partitions
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.disks import read_disks
+from quorate.admin.replicas.unlisted import read_unlisted
 from quorate.admin.text.partition_files import Place
 
 _LOOK_AGAIN_S: Final = 0.25
@@ -36,9 +37,21 @@ async def read_remains(session: Session, drained: Collection[int]) -> Remains:
     for id in {*drained} - asked.keys():
         is_running = id in brokers.running
         unconfirmed[id] = "a lightweight broker stores no replicas" if is_running else "it is not running"
+    for id, status in (await read_unlisted(session, brokers, drained)).items():
+        if status.may_be_running:
+            unconfirmed[id] = f"it is {status.value}"
     held = sorted({place for found in disks.values() for place in found.sizes})
     shown = await read_partitions(session) if held else {}
     return Remains(held=held, hidden=[place for place in held if place not in shown], unconfirmed=unconfirmed)
+
+
+async def read_hidden(session: Session, drained: Collection[int]) -> list[Place]:
+    """Returns the replicas that Metadata does not show, ignoring topics that were just created or deleted."""
+    hidden = set((await read_remains(session, drained)).hidden)
+    if hidden:
+        await trio.sleep(_DELETION_S)
+        hidden.intersection_update((await read_remains(session, drained)).hidden)
+    return sorted(hidden)
 
 
 async def wait_until_empty(session: Session, drained: Collection[int]) -> Remains:

@@ -17,6 +17,8 @@ class Goal(abc.ABC):
 
     noun: ClassVar[str]
     elects_leaders: ClassVar[bool] = False
+    follows_new_partitions: ClassVar[bool] = True
+    """Whether the command plans again after it has completed a plan."""
 
     @property
     @abc.abstractmethod
@@ -30,6 +32,9 @@ class Goal(abc.ABC):
     @abc.abstractmethod
     def demands_change(self, topic: str, replicas: Sequence[int]) -> bool:
         """Tells whether the goal is missed for as long as a partition has these replicas."""
+
+    def may_move(self, topic: str, replicas: Sequence[int]) -> bool:
+        return self.demands_change(topic, replicas)
 
     def shrinking_topics(self, view: View) -> set[str]:
         return set()
@@ -97,6 +102,7 @@ class Rebalance(Goal):
 
     noun: ClassVar[str] = "rebalance"
     elects_leaders: ClassVar[bool] = True
+    follows_new_partitions: ClassVar[bool] = False
     topics: frozenset[str] | None
 
     @property
@@ -108,6 +114,9 @@ class Rebalance(Goal):
 
     def demands_change(self, topic: str, replicas: Sequence[int]) -> bool:
         return False
+
+    def may_move(self, topic: str, replicas: Sequence[int]) -> bool:
+        return self.topics is None or topic in self.topics
 
     def warnings(self, view: View, moves: Sequence[Move], receivers: Collection[int] | None) -> list[str]:
         idle = sorted(view.brokers.keys() - view.receivers)

@@ -11,8 +11,9 @@ The plans differ in which replicas may move. Replicas are counted, and not weigh
 topic and partition, or raises `Refused`. Its `to` limits the brokers that get replicas.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Sequence
+from functools import cache
 from itertools import accumulate, chain, pairwise
 
 import attrs
@@ -63,10 +64,13 @@ def plan_factor(
     layout = _layout(view, places, receivers)
     layout.pinned = [*layout.before]
     unwanted = (view.cordoned, view.fenced)
+    successors: defaultdict[int, Counter[int]] = defaultdict(Counter)
     for partition, place in enumerate(places):
         if len(layout.before[partition]) == factor:
             continue
         _keep_only(layout, partition, view.brokers)
+        if len(layout.replicas[partition]) == 1 < factor:
+            choosing.add_successor(layout, partition, successors)
         if len(layout.replicas[partition]) <= factor:
             choosing.grow(layout, partition, factor)
         else:
@@ -86,15 +90,26 @@ def plan_rebalance(
 
     A registered broker that cannot get replicas keeps those that it has, and an unregistered one loses them.
     A partition stays as it is if it has no leader to copy from, or a replica on a cordoned broker.
+    A running broker outside `to` gives replicas up, but gets none.
     """
     places = _places(view, topics)
-    layout = _layout(view, places, _receivers(view, to))
+    targets = _receivers(view, to)
+    holders = view.receivers.intersection(chain.from_iterable(view.assignments.values()))
+    layout = _layout(view, places, targets | holders)
     fixed = {place for place, leader in view.leaders.items() if leader < 0}
     if cordoned := view.cordoned:
         fixed.update(place for place in places if not cordoned.isdisjoint(view.assignments[place]))
     movable = (place for place in places if place not in fixed)
-    _require_enough_brokers(view, movable, layout.brokers, keepers=view.brokers)
-    layout.allowed = [() if place in fixed else layout.brokers for place in places]
+    _require_enough_brokers(view, movable, targets, keepers=view.brokers)
+    sources = holders - targets
+
+    @cache
+    def allowed(own_sources: frozenset[int]) -> set[int]:
+        return targets | own_sources
+
+    layout.allowed = [
+        () if place in fixed else allowed(sources.intersection(view.assignments[place])) for place in places
+    ]
     is_subset = len(places) < len(view.assignments)
     _spread(layout, _leaders_outside(view, topics), keepers=set(view.brokers), topics_first=is_subset)
     while not is_subset and trade_leaders(layout):

@@ -7,14 +7,15 @@ import attrs
 
 from quorate.admin.client import running_brokers
 from quorate.admin.client.brokers import BrokerList, read_brokers
-from quorate.admin.client.partitions import read_partitions
+from quorate.admin.client.partitions import has_leader, read_partitions
 from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.checks import broker_names, partition_names
-from quorate.admin.replicas.disks import read_cordons, read_disks
+from quorate.admin.replicas.disks import Disks, read_cordons, read_disks
 from quorate.admin.replicas.requests import read_reassignments
+from quorate.admin.replicas.unlisted import BrokerStatus, read_unlisted
 from quorate.admin.replicas.view import Broker, Move, View
 from quorate.admin.text.partition_files import Place
 from quorate.library.cluster.node_client import API_VERSIONS
@@ -61,6 +62,7 @@ class Reading:
     view: View
     replicas: Replicas
     brokers: BrokerList
+    unlisted: Mapping[int, BrokerStatus]
     doubts: Sequence[str]
     """Warnings about what the view only assumes."""
 
@@ -80,9 +82,16 @@ async def read_replicas(
 
 
 async def read_cluster(
-    session: Session, topics: Iterable[str] | None = None, *, may_miss_moves: bool = False
+    session: Session,
+    topics: Iterable[str] | None = None,
+    *,
+    may_miss_moves: bool = False,
+    expected_brokers: Iterable[int] = (),
 ) -> Reading:
-    """Reads the brokers, and the partitions of these topics or of all. The view has no `min_isr` yet."""
+    """Reads the brokers, and the partitions of these topics or of all. The view has no `min_isr` yet.
+
+    An unlisted broker is looked up if it holds one of these partitions, or is among `expected_brokers`.
+    """
     listed = await read_brokers(session)
     disks = await read_cordons(session, listed.running_with_data)
     replicas = await read_replicas(session, topics, may_miss_moves=may_miss_moves)
@@ -100,20 +109,25 @@ async def read_cluster(
         id: Broker(rack=broker.rack, fenced=broker.is_fenced, cordoned=id in cordoned)
         for id, broker in listed.by_id.items()
     }
-    if not listed.has_fenced:
-        holders = {id for partition in partitions.values() for id in partition.replica_nodes}
-        for id in sorted(holders - brokers.keys()):
-            brokers[id] = Broker(fenced=True)
-            doubts.append(
-                f"broker {id} counts as fenced: this release does not tell if it is still registered"
-            )
+    holders = {id for partition in partitions.values() for id in partition.replica_nodes}
+    unlisted = await read_unlisted(session, listed, holders.union(expected_brokers))
+    for id, status in unlisted.items():
+        if status is BrokerStatus.UNKNOWN and _is_in_sync(id, partitions.values()):
+            unlisted[id] = BrokerStatus.RUNNING
+        if status is not BrokerStatus.UNREGISTERED:
+            brokers[id] = Broker(fenced=True, is_listed=False)
+            doubts.append(f"broker {id} is {unlisted[id].value}; its rack is unknown")
     view = View(
         brokers=brokers,
         assignments={place: replicas.target(place) for place in partitions},
         isr={place: partition.isr_nodes for place, partition in partitions.items()},
         leaders={place: partition.leader_id for place, partition in partitions.items()},
     )
-    return Reading(view=view, replicas=replicas, brokers=listed, doubts=doubts)
+    return Reading(view=view, replicas=replicas, brokers=listed, unlisted=unlisted, doubts=doubts)
+
+
+def _is_in_sync(broker: int, partitions: Iterable[MetadataResponsePartition]) -> bool:
+    return any(broker in partition.isr_nodes and has_leader(partition) for partition in partitions)
 
 
 async def _lightweight_beside_kafka(session: Session, brokers: BrokerList) -> list[int]:
@@ -195,11 +209,29 @@ def shrinking_topics(moves: Iterable[Move]) -> set[str]:
 async def read_sizes(session: Session, moves: Iterable[Move]) -> dict[Place, int]:
     """Returns the size of the largest replica of each partition to be copied, where a broker tells it."""
     copied = [move for move in moves if move.receivers]
-    sources = {broker for move in copied for broker in move.before}
+    return _source_sizes(copied, await _read_logs(session, {id for move in copied for id in move.before}))
+
+
+async def read_lag(session: Session, moves: Iterable[Move]) -> int | None:
+    """Returns the bytes that the new replicas of these moves still lack, or None if a size is unknown."""
+    copied = [move for move in moves if move.receivers]
+    disks = await _read_logs(session, {id for move in copied for id in (*move.before, *move.after)})
+    sizes = _source_sizes(copied, disks)
+    lag = 0
+    for move in copied:
+        for id in move.receivers:
+            if move.place not in sizes or id not in disks or not disks[id].contents:
+                return None
+            lag += max(0, sizes[move.place] - disks[id].sizes.get(move.place, 0))
+    return lag if copied else None
+
+
+async def _read_logs(session: Session, brokers: set[int]) -> dict[int, Disks]:
     running = (await read_brokers(session)).running_with_data
-    disks = await read_disks(
-        session, {id: running[id] for id in sources & running.keys()}, with_replicas=True
-    )
+    return await read_disks(session, {id: running[id] for id in brokers & running.keys()}, with_replicas=True)
+
+
+def _source_sizes(copied: Iterable[Move], disks: Mapping[int, Disks]) -> dict[Place, int]:
     sizes: dict[Place, int] = {}
     for move in copied:
         told = [

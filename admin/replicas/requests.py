@@ -10,6 +10,7 @@ from operator import itemgetter
 
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
+from quorate.admin.replicas.view import Move
 from quorate.admin.text.partition_files import Place
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import (
@@ -30,6 +31,12 @@ async def read_reassignments(session: Session) -> dict[Place, OngoingPartitionRe
         for topic in response.topics
         for partition in topic.partitions
     }
+
+
+def is_ongoing(move: Move, ongoing: Mapping[Place, OngoingPartitionReassignment]) -> bool:
+    """Tells whether this very move is in progress, and not a reassignment that has replaced it."""
+    current = ongoing.get(move.place)
+    return current is not None and {*current.replicas} - {*current.removing_replicas} == {*move.after}
 
 
 async def reassign(

@@ -15,6 +15,7 @@ import attrs
 
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.goals import Drain, Goal
+from quorate.admin.replicas.limits import PlanLimits
 from quorate.admin.replicas.view import Move
 from quorate.metadata import system
 
@@ -60,6 +61,13 @@ class MoveState:
     """The reassignments that may be in progress."""
     rates: list[OwnRate] = attrs.Factory(list)
     replicas: list[OwnReplicas] = attrs.Factory(list)
+    shared_brokers: list[int] = attrs.Factory(list)
+    """The brokers whose previous rate seemed to belong to another throttled reassignment."""
+    is_rack_aware: bool = True
+    limits: PlanLimits | None = None
+    """The limits of the confirmed plan. Releases up to 0.5.0 did not store them."""
+    has_ended: bool = False
+    """The plan was completed, cancelled or given up, so only rates are left to restore."""
 
     @property
     def has_changes(self) -> bool:
@@ -74,7 +82,17 @@ class StateFile:
         self.state: Final = state
 
     def save(self) -> None:
-        replace_file(self.path, json.dumps({"version": _VERSION, **attrs.asdict(self.state)}, indent=2))
+        document: dict[str, Any] = {
+            "version": _VERSION,
+            **attrs.asdict(attrs.evolve(self.state, limits=None)),
+        }
+        if (limits := self.state.limits) is not None:
+            document["limits"] = {
+                "targets": limits.targets,
+                "pending": [*limits.pending.items()],
+                "samples": limits.samples,
+            }
+        replace_file(self.path, json.dumps(document))
 
 
 def replace_file(path: pathlib.Path, text: str) -> None:
@@ -155,6 +173,21 @@ def _parse(document: Any) -> MoveState:
         batch=[Move(**_with_tuples(move)) for move in document["batch"]],
         rates=[OwnRate(**_with_tuples(rate)) for rate in document["rates"]],
         replicas=[OwnReplicas(**_with_tuples(replicas)) for replicas in document["replicas"]],
+        shared_brokers=[int(id) for id in document.get("shared_brokers", ())],
+        is_rack_aware=document.get("is_rack_aware", True),
+        limits=_parse_limits(document["limits"]) if document.get("limits") else None,
+        has_ended=document.get("has_ended", False),
+    )
+
+
+def _parse_limits(document: Any) -> PlanLimits:
+    targets = [int(id) for id in document["targets"]]
+    return PlanLimits(
+        targets=targets,
+        pending={(topic, int(index)): int(racks) for (topic, index), racks in document["pending"]},
+        samples={
+            id: [(topic, int(index)) for topic, index in document["samples"][str(id)]] for id in targets
+        },
     )
 
 

@@ -8,6 +8,9 @@ kafka-reassign-partitions, all present replicas of a partition are throttled as 
   one, and puts it back at the end, unless it has been changed meanwhile.
 - A rate that is deleted meanwhile is set again: the end of another command does that, and so does
   `kafka-reassign-partitions --verify`. A rate that is changed meanwhile stays.
+- List entries that are deleted meanwhile are added again. Any tool that replaces a topic's configs deletes them.
+- A rate that was lowered during another throttled reassignment probably belonged to that one, whose owner can no longer
+  recognize it. It is put back only while some topic still has throttled replicas.
 
 After each change the command waits until it reads that change back. Otherwise it could take its own removed throttle,
 which a lagging broker still shows, for somebody else's.
@@ -20,11 +23,15 @@ from typing import Final, TypeAlias
 import attrs
 import trio
 
+from quorate.admin.client.partitions import read_topics
+from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.replicas.requests import read_reassignments
 from quorate.admin.replicas.state import OwnRate, OwnReplicas, StateFile
 from quorate.admin.replicas.view import Move
+from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
@@ -60,13 +67,21 @@ class Throttle:
         """The brokers that are running. The caller keeps it up to date."""
         self._limited: set[int] = set()
         """The brokers whose rates this process has checked."""
+        self._has_listed = False
+        """Whether this process has added the entries of the current batch."""
 
     async def limit(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Throttles these moves. It may be repeated, also with another rate."""
-        await self.limit_rates(moves, bytes_per_s)
+        await self._limit_rates(moves, bytes_per_s)
         await self._list_replicas(moves)
+        self._has_listed = True
 
-    async def limit_rates(self, moves: Sequence[Move], bytes_per_s: int) -> None:
+    async def repair(self, moves: Sequence[Move], bytes_per_s: int) -> None:
+        """Restores what others have deleted. The lists come first, because a broker may not respond."""
+        await self._list_replicas(moves)
+        await self._limit_rates(moves, bytes_per_s)
+
+    async def _limit_rates(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Sets the rates of the running brokers of these moves. Later calls only replace deleted rates."""
         involved = {broker for move in moves for broker in (*move.before, *move.after)}
         for broker in sorted(involved.intersection(self.addresses)):
@@ -76,9 +91,15 @@ class Throttle:
     async def release_replicas(self) -> None:
         """Removes the command's entries from the topics. A list that has no others is deleted."""
         own = self._state.replicas
+        had_listed, self._has_listed = self._has_listed, False
         if not own:
             return
         lists = await self._read_lists(entry.topic for entry in own)
+        if had_listed:
+            self._warn_of_deletion(
+                {added.topic for added in own if _lacks(lists, added)},
+                "so part of this batch may have been copied at full speed",
+            )
         changes = defaultdict[str, list[IncrementalAlterableConfig]](list)
         for added in own:
             listed = lists.get((added.topic, added.key))
@@ -106,6 +127,7 @@ class Throttle:
         Raises:
             Refused: a broker that is down keeps a rate of the command. The others have lost theirs.
         """
+        await self._forget_abandoned_rates()
         for broker in sorted({rate.broker for rate in self._state.rates}):
             own = [rate for rate in self._state.rates if rate.broker == broker]
             if broker in self.addresses:
@@ -129,17 +151,56 @@ class Throttle:
         values: dict[str, str | None] = {}
         for key in RATES:
             if broker in self._limited:
-                if not _is_missing(found.get(key), bytes_per_s):
+                is_own = any((rate.broker, rate.key) == (broker, key) for rate in self._state.rates)
+                if not _is_missing(found.get(key), bytes_per_s, is_own=is_own):
                     continue
                 self._session.reporter.warn([f"the {key} of broker {broker} was deleted, and is set again"])
             rate = self._claim_rate(broker, key, found.get(key), bytes_per_s)
             if rate is not None:
+                is_takeover = rate.previous is not None and len(rate.values) == 1
+                if is_takeover and await self._is_other_move_throttled():
+                    self._state.shared_brokers = sorted({*self._state.shared_brokers, broker})
                 others = [other for other in self._state.rates if (other.broker, other.key) != (broker, key)]
                 self._state.rates = [*others, rate]
                 values[key] = rate.values[-1]
         if values:
             self._file.save()
             await self._set_rates(broker, values)
+
+    async def _is_other_move_throttled(self) -> bool:
+        others = (await read_reassignments(self._session)).keys() - {move.place for move in self._state.batch}
+        try:
+            lists = await self._read_lists(topic for topic, _ in others)
+        except Refused:
+            return False
+        return any(entries - {_ALL_REPLICAS} for entries in lists.values())
+
+    async def _forget_abandoned_rates(self) -> None:
+        """Avoids restoring the rate of another reassignment that has removed the rest of its throttle."""
+        shared = [
+            rate for rate in self._state.rates if rate.broker in self._state.shared_brokers and rate.previous
+        ]
+        if not shared or await self._may_have_throttled_topics():
+            return
+        self._session.reporter.warn(
+            [
+                f"the earlier {rate.key}={rate.previous} of broker {rate.broker} is not restored: "
+                "the reassignment that used it has ended"
+                for rate in shared
+            ]
+        )
+        self._state.rates = [
+            attrs.evolve(rate, previous=None) if rate in shared else rate for rate in self._state.rates
+        ]
+
+    async def _may_have_throttled_topics(self) -> bool:
+        try:
+            for topics in in_parts(sorted(await read_topics(self._session))):
+                if any((await self._read_lists(topics)).values()):
+                    return True
+        except Refused:
+            return True
+        return False
 
     def _claim_rate(
         self, broker: int, key: str, found: DescribeConfigsResourceResult | None, bytes_per_s: int
@@ -163,8 +224,12 @@ class Throttle:
             )
         return None
 
-    async def _restore(self, broker: int, own: Iterable[OwnRate]) -> None:
+    async def _restore(self, broker: int, own: Sequence[OwnRate]) -> None:
         found = await self._read_rates(broker)
+        if broker in self._limited and any(rate.key not in found for rate in own):
+            self._session.reporter.warn(
+                [f"another tool deleted the throttle rate of broker {broker} during the move"]
+            )
         values = {rate.key: rate.previous for rate in own if _own_value(found.get(rate.key)) in rate.values}
         if values:
             await self._set_rates(broker, values)
@@ -225,18 +290,24 @@ class Throttle:
         for added in missing:
             changes[added.topic].append(_change(added.key, AlterOperation.APPEND, ",".join(added.entries)))
         gone = await self._alter_topics(changes)
+        if self._has_listed:
+            self._warn_of_deletion(changes.keys() - gone, "so they are set again")
 
         async def are_listed() -> bool:
             now = await self._read_lists(changes)
-            return all(
-                added.topic in gone or now.get((added.topic, added.key), set()).issuperset(added.entries)
-                for added in missing
-            )
+            return all(added.topic in gone or not _lacks(now, added) for added in missing)
 
         await self._until(are_listed, "the throttled replicas")
 
+    def _warn_of_deletion(self, topics: Collection[str], consequence: str) -> None:
+        if topics:
+            names = first_names(sorted(topics))
+            self._session.reporter.warn(
+                [f"another tool removed the throttled replicas of topic {names}, {consequence}"]
+            )
+
     async def _read_lists(self, topics: Iterable[str]) -> _Lists:
-        """Returns the lists that are set on these topics. A topic that does not exist has none."""
+        """Returns the lists of these topics, which are empty if unset. A topic that does not exist has none."""
         keys = (LEADER_REPLICAS, FOLLOWER_REPLICAS)
         resources = tuple(
             DescribeConfigsResource(
@@ -246,11 +317,12 @@ class Throttle:
         )
         if not resources:
             return {}
-        lists = {}
+        lists: dict[tuple[str, str], set[str]] = {}
         for result in (await self._session.write(DescribeConfigsRequest(resources=resources))).results:
             if result.error_code is not ErrorCode.unknown_topic_or_partition:
                 what = f"Could not read the throttle of topic {result.resource_name}."
                 check_response(what, result.error_code, result.error_message)
+                lists.update({(result.resource_name, key): set() for key in keys})
             for config in result.configs:
                 if config.config_source == ConfigSource.TOPIC:
                     entries = {entry.strip() for entry in (config.value or "").split(",")}
@@ -296,6 +368,12 @@ def _wanted_lists(moves: Iterable[Move]) -> _Lists:
     return lists
 
 
+def _lacks(lists: _Lists, added: OwnReplicas) -> bool:
+    """Tells whether the topic exists, and does not throttle all of these replicas."""
+    listed = lists.get((added.topic, added.key))
+    return listed is not None and _ALL_REPLICAS not in listed and not listed.issuperset(added.entries)
+
+
 def _merged(additions: Iterable[OwnReplicas]) -> list[OwnReplicas]:
     """Returns one item for each list, because a request may name a key only once."""
     lists = defaultdict[tuple[str, str], set[str]](set)
@@ -314,12 +392,13 @@ def _own_value(config: DescribeConfigsResourceResult | None) -> str | None:
     return config.value
 
 
-def _is_missing(config: DescribeConfigsResourceResult | None, bytes_per_s: int) -> bool:
-    """Tells whether a broker has no rate of its own, and that of all brokers does not do instead."""
+def _is_missing(config: DescribeConfigsResourceResult | None, bytes_per_s: int, *, is_own: bool) -> bool:
+    """Tells whether the rate that limited a broker is gone. An operator may raise the command's own rate."""
     if config is None:
         return True
-    is_shared = config.config_source == ConfigSource.DYNAMIC_DEFAULT_BROKER
-    return is_shared and config.value is not None and int(config.value) > bytes_per_s
+    if is_own and _own_value(config) is not None:
+        return False
+    return config.value is not None and int(config.value) > bytes_per_s
 
 
 def _change(key: str, operation: AlterOperation, value: str | None = None) -> IncrementalAlterableConfig:

@@ -1,6 +1,6 @@
 """Determines the status of brokers that DescribeCluster does not list.
 
-A broker lists only the brokers that have the client's listener, and Kafka 3.9 also omits fenced ones. An unlisted broker
+A broker lists only the brokers that have the client's listener, and Kafka 3.9 also omits fenced ones. Such a broker
 may therefore be unregistered, fenced or running. The controller reveals which when it validates a replica assignment,
 so this module sends a CreateTopics request with `validate_only`, which creates nothing.
 """

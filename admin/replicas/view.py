@@ -9,12 +9,14 @@ from quorate.admin.text.partition_files import Assignments, Place
 
 @attrs.frozen(kw_only=True)
 class Broker:
-    """A registered broker."""
+    """A broker that is registered, or may be."""
 
     rack: str | None = None
     fenced: bool = False
     cordoned: bool = False
     """All of its log directories are cordoned, so the controller rejects every reassignment that names it."""
+    is_listed: bool = True
+    """An unlisted broker has an unknown rack. It counts as fenced, so it keeps its replicas and gets no new ones."""
 
 
 @attrs.frozen(kw_only=True)
@@ -44,6 +46,10 @@ class View:
     @property
     def cordoned(self) -> frozenset[int]:
         return frozenset(id for id, broker in self.brokers.items() if broker.cordoned)
+
+    @property
+    def unlisted(self) -> frozenset[int]:
+        return frozenset(id for id, broker in self.brokers.items() if not broker.is_listed)
 
     @property
     def racks(self) -> dict[int, str | None]:

@@ -5,13 +5,18 @@ move: `{"version": 1, "topics": [{"topic": …}]}`; elections: `{"partitions": [
 
 The whole output of `reassign generate` and `execute`, ours and Kafka's, is accepted too: of `generate` the proposed
 assignment is used, of `execute` the one to roll back to.
+A file with any further plan, or with a repeated JSON key, is rejected instead of being read in part.
 """
 
 import itertools
 import json
 import pathlib
+import re
 from collections.abc import Iterator, Mapping
+from functools import partial
 from typing import Any, Final, TypeAlias
+
+import attrs
 
 from quorate.admin.errors import WrongUsage
 from quorate.metadata.configs.spelling import closest
@@ -24,6 +29,9 @@ Assignments: TypeAlias = Mapping[Place, tuple[int, ...]]
 
 _PRINTED: Final = "Current partition replica assignment"
 """The first words of what `generate` and `execute` print."""
+_PROPOSED: Final = "Proposed partition reassignment configuration"
+_JSON_FRAGMENT: Final = re.compile(r'[{}]|"(?:topic|partitions?|replicas)"')
+_ONE_PLAN: Final = 'merge the plans into one list "partitions", or use one file for each'
 _VERSION: Final = 1
 _ANY_DIRECTORY: Final = "any"
 _HIGHEST_NUMBER: Final = 2**31 - 1
@@ -37,13 +45,23 @@ _SYNTAX_HINTS: Final = {
 """By the characters at which the parser stops."""
 
 
-def read_assignments(path: pathlib.Path) -> dict[Place, tuple[int, ...]]:
-    """The wanted assignments.
+@attrs.frozen(kw_only=True)
+class PlanFile:
+    """The content of a reassignment file."""
+
+    assignments: Assignments
+    directories: Mapping[tuple[Place, int], str]
+    """The log directories other than "any", by partition and broker."""
+
+
+def read_plan(path: pathlib.Path) -> PlanFile:
+    """Reads a reassignment file.
 
     Raises:
-        WrongUsage: no such file, or malformed; or it names log directories, which controllers do not reassign.
+        WrongUsage: the file is missing or malformed.
     """
     found: dict[Place, tuple[int, ...]] = {}
+    named_directories: dict[tuple[Place, int], str] = {}
     for one in _items(path, "partitions"):
         place = _place(path, one)
         replicas = one.get("replicas")
@@ -58,22 +76,28 @@ def read_assignments(path: pathlib.Path) -> dict[Place, tuple[int, ...]]:
         directories = one.get("log_dirs", [_ANY_DIRECTORY] * len(replicas))
         if not isinstance(directories, list) or len(directories) != len(replicas):
             raise _unusable(path, f"{_name(place)} needs one entry of log_dirs for each replica")
-        if any(directory != _ANY_DIRECTORY for directory in directories):
-            raise _unusable(
-                path,
-                f"{_name(place)} names log directories; use kafka-reassign-partitions to move replicas between them",
-            )
+        for replica, directory in zip(replicas, directories, strict=True):
+            if directory == _ANY_DIRECTORY:
+                continue
+            if (
+                not isinstance(directory, str) or not pathlib.PureWindowsPath(directory).root
+            ):  # accepts both slashes
+                raise _unusable(
+                    path,
+                    f'log_dirs of {_name(place)} has {_shown(directory)}; it must be "any" or an absolute path',
+                )
+            named_directories[place, replica] = directory
         if place in found:
             raise _unusable(path, f"{_name(place)} is listed twice")
         found[place] = tuple(replicas)
-    return found
+    return PlanFile(assignments=found, directories=named_directories)
 
 
 def read_topics(path: pathlib.Path) -> list[str]:
     """The topics to move, each once.
 
     Raises:
-        WrongUsage: see `read_assignments`.
+        WrongUsage: see `read_plan`.
     """
     names: dict[str, None] = {}
     for one in _items(path, "topics"):
@@ -85,7 +109,7 @@ def read_places(path: pathlib.Path) -> list[Place]:
     """The partitions to elect leaders for, each once.
 
     Raises:
-        WrongUsage: see `read_assignments`.
+        WrongUsage: see `read_plan`.
     """
     return list(dict.fromkeys(_place(path, one) for one in _items(path, "partitions", versioned=False)))
 
@@ -111,15 +135,49 @@ def _document(path: pathlib.Path) -> Any:
         text = read_text(path)
     except InvalidSettings as error:
         raise _unusable(path, error.problems[0].why) from None
-    printed = [line for line in text.splitlines() if line.startswith("{")]
-    if printed and text.lstrip().startswith(_PRINTED):
-        text = printed[-1]
+    decoder = json.JSONDecoder(object_pairs_hook=partial(_object, path))
     try:
-        document = json.loads(text)
+        is_printed = text.lstrip().startswith(_PRINTED)
+        document = _printed_plan(path, text, decoder) if is_printed else decoder.decode(text)
     except (ValueError, RecursionError) as error:
         raise _unusable(path, f"it is not valid JSON: {error}{_syntax_hint(error)}") from error
-    if isinstance(document, dict):
-        return next((document[one] for one in ("proposed", "previous") if one in document), document)
+    if not isinstance(document, dict):
+        return document
+    if "proposed" in document and ("previous" in document or "partitions" in document):
+        raise _unusable(path, f'it has another plan beside "proposed"; {_ONE_PLAN}')
+    # In the output of `execute`, "partitions" has only the results.
+    results = document.get("partitions") if "previous" in document else None
+    if isinstance(results, list) and any(
+        isinstance(entry, dict) and "replicas" in entry for entry in results
+    ):
+        raise _unusable(path, f'it has another plan beside "previous"; {_ONE_PLAN}')
+    return next((document[key] for key in ("proposed", "previous") if key in document), document)
+
+
+def _object(path: pathlib.Path, members: list[tuple[str, Any]]) -> dict[str, Any]:
+    unique: dict[str, Any] = {}
+    for key, value in members:
+        if key in unique:
+            raise _unusable(path, f"an object has the key {_shown(key)} twice")
+        unique[key] = value
+    return unique
+
+
+def _printed_plan(path: pathlib.Path, text: str, decoder: json.JSONDecoder) -> Any:
+    """Returns the plan in the output of one `generate` or `execute`, where each heading has one JSON document."""
+    if text.count(_PRINTED) > 1 or text.count(_PROPOSED) > 1:
+        raise _unusable(path, f"it has the output of several commands; {_ONE_PLAN}")
+    headings = [heading for heading in (_PRINTED, _PROPOSED) if heading in text]
+    bounds = itertools.pairwise([*map(text.index, headings), len(text)])
+    document = None
+    for heading, (start, stop) in zip(headings, bounds, strict=True):
+        opening = _JSON_FRAGMENT.search(text, start, stop)
+        if opening is None:
+            raise _unusable(path, f'no assignment follows "{heading}"')
+        document, end = decoder.raw_decode(text, opening.start())
+        if extra := _JSON_FRAGMENT.search(text, end, stop):
+            line = text.count("\n", 0, extra.start()) + 1
+            raise _unusable(path, f"line {line} has more JSON after the end of an assignment; {_ONE_PLAN}")
     return document
 
 
@@ -130,6 +188,8 @@ def _syntax_hint(error: Exception) -> str:
     if not error.doc.strip():
         return "; the file is empty"
     before, found = error.doc[: error.pos].rstrip()[-1:], error.doc[error.pos : error.pos + 1]
+    if error.msg == "Extra data" and found == "{":
+        return f"; {_ONE_PLAN}"
     if (before == "," and found in ("]", "}")) or "trailing comma" in error.msg:
         return "; remove the comma before the closing bracket"
     return next((f"; {hint}" for starts, hint in _SYNTAX_HINTS.items() if found and found in starts), "")

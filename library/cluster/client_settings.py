@@ -136,4 +136,8 @@ def _forbids_quotes(key: str) -> bool:
 
 def _may_be_secret(key: str) -> bool:
     """Passwords are not shown in error messages about other keys."""
-    return key.startswith(("sasl.", "ssl.")) and is_sensitive(ResourceType.BROKER, key)
+    return (
+        key != "sasl.mechanism"
+        and key.startswith(("sasl.", "ssl."))
+        and is_sensitive(ResourceType.BROKER, key)
+    )

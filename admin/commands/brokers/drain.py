@@ -16,10 +16,10 @@ from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas import disks
 from quorate.admin.replicas.checks import partition_names
-from quorate.admin.replicas.emptiness import read_remains, wait_until_empty
+from quorate.admin.replicas.emptiness import read_hidden, wait_until_empty
 from quorate.admin.replicas.goals import Drain
+from quorate.admin.replicas.planning import Plan
 from quorate.admin.replicas.reading import require_known_brokers
-from quorate.admin.replicas.run import Plan
 from quorate.admin.replicas.state import MoveState
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import Place
@@ -83,10 +83,23 @@ async def drain(
     if dry_run:
         await offer()
         await command.show_plan()
-        _refuse_hidden((await read_remains(session, drained)).hidden)
+        _refuse_hidden(await read_hidden(session, drained))
     else:
+        if not command.path.exists():  # a resumed drain has a batch to finish and a throttle to remove
+            await _require_visible_replicas(command, drained)
         state, done = await command.move(yes=yes, once_confirmed=offer)
         await _show_end(command, state, done)
+
+
+async def _require_visible_replicas(command: MoveCommand, drained: Sequence[int]) -> None:
+    hidden = await read_hidden(command.session, drained)
+    if hidden:
+        state = MoveState(
+            cluster_id=None, goal=command.goal.title, brokers=[*drained], throttle=command.options.throttle
+        )
+        nothing = Plan(moves=(), leaderless=())
+        command.show_moved("incomplete", state, nothing, "Nothing was changed.", left=place_documents(hidden))
+        _refuse_hidden(hidden)
 
 
 async def _read_cordons(

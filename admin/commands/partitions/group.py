@@ -10,6 +10,7 @@ import pathlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import partial
+from itertools import chain
 from typing import Annotated, Any, Final
 
 import typer
@@ -24,9 +25,11 @@ from quorate.admin.commands.partitions.longest_log import elect_longest_logs
 from quorate.admin.commands.partitions.rebalance import rebalance
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.replicas import requests
-from quorate.admin.replicas.checks import lag_warnings, partition_names, require_acceptable
+from quorate.admin.replicas.checks import grouped_reasons, lag_warnings, partition_names
 from quorate.admin.replicas.leftovers import Leftover, read_leftovers, remove_leftovers
+from quorate.admin.replicas.log_dirs import check_directories
 from quorate.admin.replicas.plan import plan_onto
+from quorate.admin.replicas.racks import require_racks
 from quorate.admin.replicas.reading import (
     Reading,
     read_cluster,
@@ -37,14 +40,16 @@ from quorate.admin.replicas.reading import (
     with_min_isr,
 )
 from quorate.admin.replicas.rights import read_rights_warnings
+from quorate.admin.replicas.unlisted import BrokerStatus
 from quorate.admin.replicas.view import Move
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import (
     Assignments,
     Place,
+    PlanFile,
     assignments_document,
-    read_assignments,
     read_places,
+    read_plan,
     read_topics,
 )
 from quorate.admin.text.table import Table
@@ -109,7 +114,7 @@ async def generate(
         )
     topics = set(read_topics(topics_to_move_json_file))
     await require_topics(session, topics)
-    reading = await read_cluster(session, may_miss_moves=True)
+    reading = await read_cluster(session, may_miss_moves=True, expected_brokers=wanted)
     session.printer.warn(reading.doubts)
     places = [(topic, index) for topic, index in reading.view.assignments if topic in topics]
     moving = sorted(reading.replicas.ongoing.keys() & places)
@@ -117,6 +122,8 @@ async def generate(
         session.printer.warn(
             [f"the proposal starts from the targets of the moves in progress: {partition_names(moving)}"]
         )
+    if not disable_rack_aware:
+        require_racks(reading.view, wanted)
     moves = plan_onto(reading.view, topics, wanted, rack_aware=not disable_rack_aware)
     current = {place: reading.replicas.origin(place) for place in places}
     proposed = {place: reading.replicas.target(place) for place in places}
@@ -155,10 +162,12 @@ async def execute(
     dry_run: DryRunOption = False,
 ) -> None:
     """Starts a reassignment. Prints the current assignment, for a rollback."""
-    wanted = read_assignments(reassignment_json_file)
+    plan = read_plan(reassignment_json_file)
+    wanted = plan.assignments
     topics = {topic for topic, _ in wanted}
     await require_topics(session, topics)
-    reading = await read_cluster(session, topics)
+    await _require_directories(session, plan, reassignment_json_file)
+    reading = await read_cluster(session, topics, expected_brokers=chain.from_iterable(wanted.values()))
     found, ongoing = reading.replicas.partitions, reading.replicas.ongoing
     if ongoing and not additional:
         raise Refused(
@@ -169,21 +178,62 @@ async def execute(
     current = {place: reading.replicas.origin(place) for place in wanted if place in found}
     receivers = {id for place in current for id in wanted[place] if id not in current[place]}
     await require_applied_configs(session, receivers, only_warns=allow_rejected_configs)
-    if dry_run:
-        await _show_foreseen(session, reading, wanted, may_resize=not disallow_replication_factor_change)
-        return
-    errors = await _alter(session, wanted, may_resize=not disallow_replication_factor_change)
-    before = assignments_document(current)
-    done = len(wanted) - len(_failed(errors))
-    session.printer.show(
-        {"previous": before, "partitions": _documents(errors)},
-        "Current partition replica assignment (save it for a rollback)",
-        json.dumps(before, separators=(",", ":")),
-        f"\nStarted reassignment of {plural(done, 'partition')}.",
+    await _start(
+        session, reading, wanted, current, may_resize=not disallow_replication_factor_change, dry_run=dry_run
     )
-    moving = {one: wanted[one] for one, (code, _) in errors.items() if code is ErrorCode.none}
-    session.printer.warn(await _move_warnings(session, reading, moving))
-    check_items("moved", _failed(errors), len(wanted))
+
+
+async def _start(
+    session: CommandSession,
+    reading: Reading,
+    wanted: Assignments,
+    current: Assignments,
+    *,
+    may_resize: bool,
+    dry_run: bool,
+) -> None:
+    """Checks the whole plan first, because the controller would start the valid part of an invalid one."""
+    if rejections := _predict_rejections(reading, wanted, may_resize=may_resize):
+        if not dry_run:
+            skipped = (ErrorCode.operation_not_attempted, "another partition of the plan is invalid")
+            _show_started(session, current, {place: rejections.get(place, skipped) for place in wanted})
+        check_items("accepted", _failed(rejections), len(wanted), "correct the plan. Nothing was changed")
+    moves = _moves(reading, wanted)
+    warnings = await _move_warnings(session, reading, wanted)
+    warnings += await read_rights_warnings(session, moves, is_throttled=False)
+    if dry_run:
+        targets = [
+            f"move {move.topic}-{move.partition} from {_ids(move.before)} to {_ids(move.after)}"
+            for move in moves
+        ]
+        show_dry_run(session.printer, reach.Reach(targets=targets, warnings=warnings))
+        return
+    session.printer.warn(warnings)
+    outcomes = await _alter(session, wanted, may_resize=may_resize)
+    _show_started(session, current, outcomes)
+    check_items("moved", _failed(outcomes), len(wanted))
+
+
+async def _require_directories(session: CommandSession, plan: PlanFile, path: pathlib.Path) -> None:
+    directories = await check_directories(session, plan)
+    if directories.conflicts:
+        raise WrongUsage(
+            "The plan moves replicas between log directories.",
+            where=str(path),
+            why=grouped_reasons(directories.conflicts),
+            remedy='use kafka-reassign-partitions for that, or set these log_dirs to "any"',
+        )
+    session.printer.warn(directories.warnings)
+
+
+def _show_started(session: CommandSession, previous: Assignments, outcomes: _Outcomes) -> None:
+    rollback = assignments_document(previous)
+    session.printer.show(
+        {"previous": rollback, "partitions": _documents(outcomes)},
+        "Current partition replica assignment (save it for a rollback)",
+        json.dumps(rollback, separators=(",", ":")),
+        f"\nStarted reassignment of {plural(len(outcomes) - len(_failed(outcomes)), 'partition')}.",
+    )
 
 
 def _moves(reading: Reading, wanted: Assignments) -> list[Move]:
@@ -194,23 +244,31 @@ def _moves(reading: Reading, wanted: Assignments) -> list[Move]:
     ]
 
 
-async def _show_foreseen(
-    session: CommandSession, reading: Reading, wanted: Assignments, *, may_resize: bool
-) -> None:
-    """Shows the moves, or refuses what the controller would reject. Its request has no way to only validate."""
-    moves = _moves(reading, wanted)
-    require_acceptable(reading.view, moves)
-    codes = dict.fromkeys(wanted, ErrorCode.unknown_topic_or_partition)
-    for move in moves:
-        is_allowed = may_resize or len(move.after) == len(reading.view.assignments[move.place])
-        codes[move.place] = ErrorCode.none if is_allowed else ErrorCode.invalid_replication_factor
-    check_items("accepted", _failed({place: (code, None) for place, code in codes.items()}), len(wanted))
-    targets = [
-        f"move {one.topic}-{one.partition} from {_ids(one.before)} to {_ids(one.after)}" for one in moves
-    ]
-    warnings = await _move_warnings(session, reading, wanted)
-    warnings += await read_rights_warnings(session, moves, is_throttled=False)
-    show_dry_run(session.printer, reach.Reach(targets=targets, warnings=warnings))
+def _predict_rejections(reading: Reading, wanted: Assignments, *, may_resize: bool) -> _Outcomes:
+    """Returns the errors that the controller would give. Its request has no way to only validate."""
+    view = reading.view
+    unusable = dict.fromkeys(view.cordoned, "cordoned, or lightweight beside Kafka brokers")
+    for id, status in reading.unlisted.items():
+        # Kafka 3.9 does not list a fenced broker, which may keep its replicas.
+        may_be_fenced = not reading.brokers.has_fenced and any(
+            id in replicas for replicas in view.assignments.values()
+        )
+        if status is BrokerStatus.UNREGISTERED:
+            unusable[id] = status.value
+        elif status is BrokerStatus.UNKNOWN and not may_be_fenced:
+            unusable[id] = "not listed: check its id, and that it runs with the listener of --bootstrap"
+    rejections: dict[Place, tuple[ErrorCode, str | None]] = {}
+    for place, replicas in wanted.items():
+        if place not in view.assignments:
+            rejections[place] = (ErrorCode.unknown_topic_or_partition, "the topic has no such partition")
+        elif reasons := [f"broker {id} is {unusable[id]}" for id in replicas if id in unusable]:
+            rejections[place] = (ErrorCode.invalid_replica_assignment, "; ".join(reasons))
+        elif not may_resize and len(replicas) != len(view.assignments[place]):
+            change = (
+                f"the replication factor would change from {len(view.assignments[place])} to {len(replicas)}"
+            )
+            rejections[place] = (ErrorCode.invalid_replication_factor, change)
+    return rejections
 
 
 async def _move_warnings(session: CommandSession, reading: Reading, moving: Assignments) -> list[str]:
@@ -224,6 +282,7 @@ async def _move_warnings(session: CommandSession, reading: Reading, moving: Assi
     warnings.extend(
         f"broker {id} is fenced: its new replicas wait until it runs"
         for id in sorted(reading.view.fenced & receivers)
+        if reading.unlisted.get(id) is not BrokerStatus.RUNNING
     )
     try:
         view = await with_min_isr(session, reading, shrinking_topics(moves))
@@ -250,16 +309,21 @@ async def verify(
     ] = False,
 ) -> None:
     """Reports the progress of a reassignment. Exit code 10 until it is complete."""
-    wanted = read_assignments(reassignment_json_file)
+    plan = read_plan(reassignment_json_file)
+    wanted = plan.assignments
     topics = {topic for topic, _ in wanted}
     read = await read_replicas(session, topics)
     ongoing = read.ongoing
     current = {place: partition.replica_nodes for place, partition in read.partitions.items()}
+    misplaced = (await check_directories(session, plan)).conflicts
+    session.printer.warn(grouped_reasons(misplaced).splitlines())
     documents, rows = [], []
     for (topic, partition), replicas in sorted(wanted.items()):
         found = current.get((topic, partition))
         if (topic, partition) in ongoing:
             state = "in progress"
+        elif found is not None and (topic, partition) in misplaced:
+            state = "different"
         else:
             state = "absent" if found is None else "complete" if found == replicas else "different"
         documents.append({
@@ -320,7 +384,7 @@ def _throttle_warnings(remaining: Sequence[Leftover]) -> list[str]:
 @cluster_command
 async def cancel(session: CommandSession, reassignment_json_file: ReassignmentFile) -> None:
     """Cancels reassignments and restores the original replicas."""
-    wanted = read_assignments(reassignment_json_file)
+    wanted = read_plan(reassignment_json_file).assignments
     ongoing = await requests.read_reassignments(session)
     moving = {one: None for one in wanted if one in ongoing}
     errors = await _alter(session, moving) if moving else {}

@@ -35,6 +35,15 @@ def grow(layout: Layout, partition: int, factor: int) -> None:
     layout.assign(partition, replicas)
 
 
+def add_successor(layout: Layout, partition: int, successors: Mapping[int, Counter[int]]) -> None:
+    """Adds the second replica, which leads when the first fails. `successors` counts them for each first replica."""
+    (leader,) = layout.replicas[partition]
+    candidates = layout.racks.emptiest(layout.allowed[partition], (leader,))
+    chosen = _least_loaded(layout, partition, _with_fewest(candidates, successors[leader]))
+    successors[leader][chosen] += 1
+    layout.assign(partition, (leader, chosen))
+
+
 def shrink(
     layout: Layout, partition: int, factor: int, *, leader: int, in_sync: Replicas, min_isr: int
 ) -> None:

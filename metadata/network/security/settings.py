@@ -344,7 +344,9 @@ def client_settings(
         mechanism = texts.get("sasl.mechanism", "").strip()
         if mechanism == GSSAPI:
             sasl = _kerberos_client(given)
-        elif mechanism not in MECHANISMS:
+        elif mechanism and mechanism not in MECHANISMS:
+            problem("sasl.mechanism", f"This mechanism is not supported. Use one of {', '.join(MECHANISMS)}.")
+        elif not mechanism:
             problem("sasl.mechanism", f"{word} needs a mechanism: {', '.join(MECHANISMS)}.")
         else:
             sasl = _sasl_client(given, mechanism)

@@ -173,3 +173,12 @@ def test_a_dry_run_of_execute_checks_the_plan_and_moves_nothing(ask, on_101):
     assert ask(f"partitions reassign execute {plan_file(on_101, 999)} --dry-run")[0] == 1
     assert ask(f"partitions reassign execute {plan_file(on_101, 102)} --dry-run")[0] == 0
     assert ask(f"partitions reassign verify {plan_file(on_101, 101)}")[0] == 0
+
+
+def test_execute_starts_nothing_of_a_plan_with_a_mistyped_broker(ask, on_101):
+    entries = [{"topic": on_101, "partition": index, "replicas": [id]} for index, id in enumerate([102, 120])]
+    pathlib.Path("plan.json").write_text(json.dumps({"partitions": entries}))
+    code, refused = ask("partitions reassign execute --reassignment-json-file plan.json")
+    errors = [partition["error"]["code"] for partition in refused["partitions"]]
+    assert (code, errors) == (1, ["OPERATION_NOT_ATTEMPTED", "INVALID_REPLICA_ASSIGNMENT"])
+    assert ask(f"partitions reassign verify {plan_file(on_101, 101)}")[0] == 0

@@ -9,6 +9,7 @@ from typing import Any, cast
 import attrs
 
 from quorate.admin.replicas.goals import Drain, Goal
+from quorate.admin.replicas.planning import Plan, Planner
 from quorate.admin.replicas.run import Mover
 from quorate.admin.replicas.state import open_state
 from quorate.admin.replicas.view import Move
@@ -43,6 +44,14 @@ class LaggingCluster:
     polls_per_copy: int = 3
     before_request: Callable[[Any], None] = lambda _: None
     after_request: Callable[[Any], None] = lambda _: None
+    on_confirmation: Callable[[Plan], None] = lambda _: None
+    allows_other_reassignments: bool = False
+    lists_fenced: bool = True
+    """Kafka 3.9 does not."""
+    copied_bytes: Callable[[], int] = lambda: REPLICA_BYTES
+    """The size of a replica that is being added."""
+    empty_directories: Collection[str] = ()
+    reports: list[str] = attrs.Factory(list)
     requests: int = 0
     warnings: list[str] = attrs.Factory(list)
     hidden_topics: Collection[str] = ()
@@ -64,20 +73,23 @@ class LaggingCluster:
     async def reach(self, goal: Goal, *, throttle: int | None = None, cancel: bool = False) -> list[Move]:
         """Does what the command does, in batches of two. The brokers have caught up since the last command."""
         self.catch_up()
-        mover = Mover(
+        planner = Planner(
             session=cast(Any, self),
-            batch_size=2,
-            is_rack_aware=True,
-            allows_other_reassignments=False,
+            allows_other_reassignments=self.allows_other_reassignments,
             goal=goal,
             check_receivers=self._accept_receivers,
-            report=lambda _: None,
+            report=self.reports.append,
         )
+        mover = Mover(session=cast(Any, self), planner=planner, batch_size=2, report=self.reports.append)
+
+        async def confirm(plan: Plan) -> None:
+            self.on_confirmation(plan)
+
         with open_state(self.state_file, "cluster", goal) as file:
             file.state.throttle = throttle or file.state.throttle
             if cancel:
                 return await mover.cancel(file)
-            return [*(await mover.run(file, None)).moves]
+            return [*(await mover.run(file, confirm)).moves]
 
     def catch_up(self) -> None:
         self._images.clear()
@@ -174,9 +186,9 @@ class LaggingCluster:
                 broker_id=broker.id, host="broker", port=broker.id, rack=broker.rack, is_fenced=broker.fenced
             )
             for broker in self.state.image.cluster.brokers.values()
-            if broker.id not in self.unlisted
+            if broker.id not in self.unlisted and (self.lists_fenced or not broker.fenced)
         )
-        return cluster.DescribeClusterResponse(cluster_id="cluster", brokers=listed), True
+        return cluster.DescribeClusterResponse(cluster_id="cluster", brokers=listed), self.lists_fenced
 
     async def read(self, request: cluster.DescribeClusterRequest) -> Any:
         if request.include_cluster_authorized_operations:
@@ -205,7 +217,11 @@ class LaggingCluster:
                 name=topic.name,
                 partitions=(
                     log_dirs.DescribeLogDirsPartition(
-                        partition_index=index, partition_size=REPLICA_BYTES, offset_lag=0
+                        partition_index=index,
+                        partition_size=self.copied_bytes()
+                        if broker in partition.adding_replicas
+                        else REPLICA_BYTES,
+                        offset_lag=0,
                     ),
                 ),
             )
@@ -214,8 +230,13 @@ class LaggingCluster:
             if broker in partition.replicas and request.topics is None
         )
         is_cordoned = self.state.broker(broker).is_fully_cordoned
-        found = log_dirs.DescribeLogDirsResult(log_dir="data", topics=held, is_cordoned=is_cordoned)
-        return log_dirs.DescribeLogDirsResponse(results=(found,))
+        found = log_dirs.DescribeLogDirsResult(log_dir="/data", topics=held, is_cordoned=is_cordoned)
+        return log_dirs.DescribeLogDirsResponse(
+            results=(
+                found,
+                *(log_dirs.DescribeLogDirsResult(log_dir=path) for path in self.empty_directories),
+            )
+        )
 
     def _reassignments(self) -> Any:
         self._polls += 1

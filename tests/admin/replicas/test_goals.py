@@ -87,10 +87,12 @@ async def test_a_drain_names_a_replica_that_only_the_broker_shows(
     autojump_clock: MockClock, cluster: LaggingCluster, dry_run: bool
 ) -> None:
     cluster.state.add_topic("payroll", [1])
+    cluster.state.add_topic("a", [1])
     cluster.hidden_topics = ["payroll"]
     with pytest.raises(Refused, match="payroll-0"):
         await drain_command(cluster, 1, dry_run=dry_run)
     assert cluster.shown[-1]["state"] != "drained"
+    assert replicas(cluster) == [(1,)]
 
 
 async def test_a_drain_says_that_it_could_not_ask_the_broker(
@@ -198,6 +200,8 @@ async def test_only_a_proposal_does_without_the_right_to_list_reassignments(
 async def test_lowering_keeps_no_replica_on_a_fenced_broker_for_its_rack(
     autojump_clock: MockClock, cluster: LaggingCluster
 ) -> None:
+    for broker in (1, 2, 3):
+        cluster.state.add_broker(broker, rack="main")
     cluster.state.add_broker(4, rack="other")
     cluster.state.set_broker(4, fenced=True)
     cluster.state.add_topic("a", [1, 2, 4], isr=(1, 2))
@@ -221,7 +225,7 @@ async def test_lowering_warns_of_a_lagging_replica_and_refuses_to_wait_for_a_fen
 async def test_lowering_warns_of_the_last_spare_replica_and_not_of_an_unavoidable_rack(
     autojump_clock: MockClock, cluster: LaggingCluster
 ) -> None:
-    for broker in (4, 5):
+    for broker in range(1, 6):
         cluster.state.add_broker(broker, rack=str(broker))
     cluster.state.add_topic("a", [4, 5])
     await cluster.reach(Factor(TOPIC, 1))

@@ -7,10 +7,14 @@ import pytest
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text.partition_files import (
     assignments_document,
-    read_assignments,
     read_places,
+    read_plan,
     read_topics,
 )
+
+
+def read_assignments(path):
+    return read_plan(path).assignments
 
 
 @pytest.fixture
@@ -79,7 +83,7 @@ def test_the_whole_output_of_generate_and_execute_is_accepted(write, text, repli
         ({"version": 1, "partitions": [{**ONE, "replicas": [True]}]}, "is true; it must be"),
         ({"version": 1, "partitions": [{**ONE, "replicas": [1, 1]}]}, "names a broker twice"),
         ({"version": 1, "partitions": [ONE, ONE]}, "is listed twice"),
-        ({"version": 1, "partitions": [{**ONE, "log_dirs": ["any", "/d"]}]}, "names log directories"),
+        ({"version": 1, "partitions": [{**ONE, "log_dirs": ["any", "d"]}]}, "or an absolute path"),
         (
             {"version": 1, "partitions": [{**ONE, "log_dirs": ["any"]}]},
             "one entry of log_dirs for each replica",
@@ -142,3 +146,29 @@ def test_error_names_the_member_its_value_and_the_right_form(write, top, entry, 
 def test_syntax_error_names_its_usual_cause(write, text, why):
     with pytest.raises(WrongUsage, match=why):
         read_assignments(write(text))
+
+
+GENERATED = f"Current partition replica assignment\n{NOW}\n\nProposed partition reassignment configuration\n"
+
+
+@pytest.mark.parametrize("proposal", [f" {THEN}", json.dumps(json.loads(THEN), indent=2)])
+def test_an_indented_proposal_is_read_instead_of_the_current_assignment(write, proposal):
+    assert read_assignments(write(GENERATED + proposal)) == {("t", 0): (2, 3)}
+
+
+@pytest.mark.parametrize(
+    ("text", "why"),
+    [
+        (f"{GENERATED}{THEN}\n" * 2, "several commands"),
+        (f"{GENERATED}{THEN}\n{NOW}", "line 6 has more JSON"),
+        (GENERATED, "no assignment follows"),
+        (GENERATED + THEN[:-2], "not valid JSON"),
+        (f"{NOW}\n{THEN}", "merge the plans"),
+        (f"{NOW[:-1]}, {THEN[1:]}", "twice"),
+        (f'{NOW[:-1]}, "proposed": {THEN}}}', "another plan"),
+        (f'{NOW[:-1]}, "previous": {THEN}}}', "another plan"),
+    ],
+)
+def test_a_plan_file_is_never_read_in_part(write, text, why):
+    with pytest.raises(WrongUsage, match=why):
+        read_plan(write(text))

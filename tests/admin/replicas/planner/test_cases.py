@@ -137,3 +137,9 @@ def test_generate_can_ignore_the_racks():
 )
 def test_a_cluster_without_partitions_or_running_brokers_needs_no_move(view):
     assert plan_rebalance(view) == plan_drain(view, [2]) == plan_factor(view, ["t"], 1) == []
+
+
+@pytest.mark.parametrize("factor", [2, 3])
+def test_a_higher_factor_spreads_the_successors_of_each_leader(factor):
+    moves = plan_factor(one_topic("---", *[(1,), (2,), (3,)] * 20), ["t"], factor)
+    assert [*Counter(move.after[:2] for move in moves).values()] == [10] * 6

@@ -180,3 +180,16 @@ def test_generate_uses_only_the_listed_brokers_and_all_their_racks():
         for place, replicas in after.assignments.items():
             assert len(listed.intersection(replicas)) == len(view.assignments[place]), seed
             assert rack_count(view, replicas) == min(len(replicas), rack_count(view, listed)), seed
+
+
+@pytest.mark.usefixtures("_both_ways")
+def test_a_rebalance_to_some_brokers_fills_only_those_from_all_others():
+    for seed in range(40):
+        view = random_view(seed)
+        targets = random.Random(seed).sample([*view.brokers], seed % 3)
+        for move in plan_rebalance(view, to=targets):
+            assert {*move.receivers} <= {*targets}, seed
+            assert rack_count(view, move.after) >= rack_count(view, move.before), seed
+    striped = {("t", index): (1 + index % 3, 1 + (index + 1) % 3) for index in range(12)}
+    view = View(brokers=brokers_in("-----"), assignments=striped)
+    assert counts(applied(view, plan_rebalance(view, to=[4]))) == [6, 6, 6, 6, 0]

@@ -1,0 +1,111 @@
+"""The limits that a confirmed plan sets for the rest of a command (pure).
+
+A move can take hours, so the engine has to plan again when the cluster changes. Nobody reviews those later plans.
+They may therefore use only the confirmed target brokers, and must reach the confirmed number of racks.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from typing import Final, Self
+
+import attrs
+
+from quorate.admin.errors import Refused
+from quorate.admin.replicas.checks import broker_names, partition_names, rack_count
+from quorate.admin.replicas.racks import expected_racks
+from quorate.admin.replicas.view import Move, View
+from quorate.admin.text.partition_files import Place
+
+_SAMPLED_TOPICS: Final = 8
+
+
+@attrs.define(kw_only=True)
+class PlanLimits:
+    """What the operator has agreed to. The state file keeps it for a resumed command."""
+
+    targets: list[int]
+    """The brokers that get replicas."""
+    pending: dict[Place, int]
+    """The confirmed number of racks of each partition that has not moved yet."""
+    samples: dict[int, list[Place]] = attrs.Factory(dict)
+    """A few partitions of each target. They show that nobody has drained it, without reading all topics."""
+
+    @classmethod
+    def of(cls, view: View, moves: Sequence[Move]) -> Self:
+        racks = view.racks
+        limits = cls(
+            targets=sorted({broker for move in moves for broker in move.receivers}),
+            pending={move.place: rack_count(move.after, racks) for move in moves},
+        )
+        limits._sample(view, limits.targets)
+        return limits
+
+    def record_started(self, moves: Iterable[Move]) -> None:
+        for move in moves:
+            for broker in (self.samples.keys() & move.before) - {*move.after}:
+                self.samples[broker] = [place for place in self.samples[broker] if place != move.place]
+            for broker in self.samples.keys() & move.after:
+                self._add_sample(broker, move.place)
+
+    def record_completed(self, moves: Iterable[Move]) -> None:
+        for move in moves:
+            self.pending.pop(move.place, None)
+
+    def sampled_topics(self, targets: Iterable[int]) -> set[str]:
+        return {topic for broker in targets for topic, _ in self.samples[broker]}
+
+    def are_samples_current(self, view: View, targets: Iterable[int]) -> bool:
+        """Tells whether each target has samples, and still holds them all."""
+        return all(
+            self.samples[broker]
+            and all(broker in view.assignments.get(place, ()) for place in self.samples[broker])
+            for broker in targets
+        )
+
+    def resample(self, view: View, targets: Collection[int]) -> None:
+        """Takes new samples from a view of all topics.
+
+        Raises:
+            Refused: somebody else has moved all replicas off one of these targets.
+        """
+        occupied = [broker for broker in targets if view.assignments.keys() & self.samples[broker]]
+        self._sample(view, targets)
+        if drained := [broker for broker in occupied if not self.samples[broker]]:
+            raise outside_plan(
+                f"target broker {broker_names(drained)} has been drained since the confirmation"
+            )
+
+    def require_rack_diversity(self, view: View, moves: Iterable[Move]) -> None:
+        """Refuses moves that end in fewer racks than confirmed. An unconfirmed partition must not lose a rack."""
+        racks = view.racks
+
+        def required_racks(move: Move) -> int:
+            if move.place in self.pending:
+                return min(self.pending[move.place], len(move.after))
+            return expected_racks(move, racks)
+
+        narrowed = [move.place for move in moves if rack_count(move.after, racks) < required_racks(move)]
+        if narrowed:
+            raise outside_plan(
+                "these partitions would end up in too few racks", where=partition_names(narrowed)
+            )
+
+    def _sample(self, view: View, targets: Collection[int]) -> None:
+        sampled = set(targets)
+        self.samples.update({broker: [] for broker in sampled})
+        for place, replicas in view.assignments.items():
+            for broker in sampled.intersection(replicas):
+                self._add_sample(broker, place)
+
+    def _add_sample(self, broker: int, place: Place) -> None:
+        samples = self.samples[broker]
+        if len(samples) < _SAMPLED_TOPICS and all(topic != place[0] for topic, _ in samples):
+            samples.append(place)
+
+
+def outside_plan(why: str, *, where: str | None = None) -> Refused:
+    return Refused(
+        "The confirmed plan cannot be completed.",
+        where=where,
+        why=why,
+        remedy="check `quorate brokers list`, and repeat the command to review a new plan. Completed moves stay",
+    )

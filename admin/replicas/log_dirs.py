@@ -1,0 +1,44 @@
+"""Compares the log directories in a plan file with those of the brokers.
+
+Kafka's rollback file names the directory of every replica. That is harmless, unless it asks for a move between the
+directories of one broker, which only Kafka's tool performs.
+"""
+
+import attrs
+
+from quorate.admin.client.brokers import read_brokers
+from quorate.admin.client.session import Session
+from quorate.admin.replicas.checks import partition_names
+from quorate.admin.replicas.disks import Disks, read_disks
+from quorate.admin.text.partition_files import Place, PlanFile
+
+
+@attrs.frozen(kw_only=True)
+class DirectoryCheck:
+    """The result of the comparison."""
+
+    conflicts: dict[Place, str]
+    """The reason for each partition whose directories cannot be reached by a reassignment."""
+    warnings: list[str]
+
+
+async def check_directories(session: Session, plan: PlanFile) -> DirectoryCheck:
+    if not plan.directories:
+        return DirectoryCheck(conflicts={}, warnings=[])
+    running = (await read_brokers(session)).running_with_data
+    addresses = {broker: running[broker] for _, broker in plan.directories if broker in running}
+    disks = await read_disks(session, addresses, with_replicas=True)
+    conflicts: dict[Place, str] = {}
+    uncertain: set[Place] = set()
+    for (place, broker), directory in plan.directories.items():
+        contents = disks.get(broker, Disks()).contents
+        current = [path for path, places in contents.items() if place in places]
+        wanted = directory.rstrip("/")
+        if contents and wanted not in contents:
+            conflicts[place] = f"broker {broker} has no working log directory {directory}"
+        elif current and wanted not in current:
+            conflicts[place] = f"broker {broker} has the replica in {current[0]}, and not in {directory}"
+        elif not current and len(contents) != 1:
+            uncertain.add(place)
+    warning = f"the log_dirs of {partition_names(sorted(uncertain))} are not enforced: the broker chooses the directory"
+    return DirectoryCheck(conflicts=conflicts, warnings=[warning] if uncertain else [])

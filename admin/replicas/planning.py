@@ -1,0 +1,247 @@
+"""Plans the moves to a goal on a running cluster, and checks each batch against the confirmed plan."""
+
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from quorate.admin.client.session import Session
+from quorate.admin.errors import Refused
+from quorate.admin.replicas import checks, racks
+from quorate.admin.replicas.checks import broker_names, partition_names
+from quorate.admin.replicas.goals import Goal
+from quorate.admin.replicas.limits import PlanLimits, outside_plan
+from quorate.admin.replicas.progress import duration_text
+from quorate.admin.replicas.reading import (
+    Reading,
+    Replicas,
+    read_cluster,
+    read_outage_warnings,
+    shrinking_topics,
+    with_min_isr,
+)
+from quorate.admin.replicas.requests import is_ongoing
+from quorate.admin.replicas.state import MoveState
+from quorate.admin.replicas.unlisted import BrokerStatus
+from quorate.admin.replicas.view import Move, View
+from quorate.admin.text.partition_files import Place
+from quorate.admin.text.wording import plural
+from quorate.metadata.records import NO_LEADER
+
+_TARGET_WAIT_S: Final = 600.0
+_TARGET_POLL_S: Final = 5.0
+_WAIT: Final = "wait for `quorate partitions reassign list` to be empty"
+
+
+@attrs.frozen(kw_only=True)
+class Plan:
+    """The way to a goal. In the result of a run, the moves have been made."""
+
+    moves: Sequence[Move]
+    leaderless: Sequence[Place]
+    """The partitions that have to move and cannot, because there is no leader to copy from."""
+    limits: PlanLimits = attrs.Factory(lambda: PlanLimits(targets=[], pending={}))
+    """What later plans have to respect."""
+
+
+@attrs.frozen(kw_only=True)
+class Planner:
+    """Makes the plans of one command. It changes nothing in the cluster."""
+
+    session: Session
+    goal: Goal
+    allows_other_reassignments: bool
+    check_receivers: Callable[[Collection[int]], Awaitable[None]]
+    """It raises `Refused` if one of these brokers must not get replicas."""
+    report: Callable[[str], None]
+    _warned: set[str] = attrs.field(factory=set, init=False)
+
+    async def plan(self, state: MoveState, *, may_wait: bool = True) -> Plan:
+        """Returns the moves that are left beside the batch of the state, within the limits of a confirmed plan.
+
+        Raises:
+            Refused: the goal cannot be reached now.
+        """
+        limits = state.limits
+        reading = await read_cluster(self.session)
+        if limits is not None and self._candidates(reading.view, limits):
+            if not reading.view.receivers.issuperset(limits.targets):
+                await self._wait_for_targets(limits.targets, _TARGET_WAIT_S if may_wait else 0)
+                reading = await read_cluster(self.session)
+            limits.resample(reading.view, limits.targets)
+        self._warn_once(reading.doubts)
+        view = await with_min_isr(self.session, reading, self.goal.shrinking_topics(reading.view))
+        ongoing = reading.replicas.ongoing
+        others = ongoing.keys() - {move.place for move in state.batch if is_ongoing(move, ongoing)}
+        self._refuse_overlap(others, reading.replicas)
+        offline = {place for place in view.assignments if view.leader(place) == NO_LEADER}
+        candidates = self._candidates(view, limits)
+        if candidates:
+            self._require_information(reading, state, candidates)
+        moves = self._moves(view, state, offline | others) if candidates or limits is None else []
+        if moves and others and not self.allows_other_reassignments:
+            raise Refused(
+                f"{plural(len(others), 'other partition is', 'other partitions are')} being reassigned.",
+                where=partition_names(sorted(others)),
+                remedy=f"{_WAIT}, or add --additional",
+            )
+        checks.require_acceptable(view, moves)
+        await self.check_receivers({broker for move in moves for broker in move.receivers})
+        self._warn_once(await read_outage_warnings(self.session, reading, moves))
+        self._warn_of_plan(view, state, moves, others)
+        limits = limits or PlanLimits.of(view, moves)
+        leaderless = [
+            place
+            for place in sorted(offline)
+            if place in limits.pending or self.goal.demands_change(place[0], view.assignments[place])
+        ]
+        return Plan(moves=moves, leaderless=leaderless, limits=limits)
+
+    async def check_batch(
+        self, planned: Sequence[Move], limits: PlanLimits, *, is_rack_aware: bool
+    ) -> list[Move]:
+        """Waits for the targets, and returns the moves that are still valid. The next plan takes up the others.
+
+        Raises:
+            Refused: a target stays down, or has been drained, cordoned or unregistered.
+        """
+        targets = {broker for move in planned for broker in move.receivers}
+        topics = {move.topic for move in planned} | limits.sampled_topics(targets)
+        reading = await read_cluster(self.session, topics)
+        needed = {id for move in planned if move.place in reading.view.assignments for id in move.receivers}
+        if not needed <= reading.view.receivers:
+            await self._wait_for_targets(needed, _TARGET_WAIT_S)
+            reading = await read_cluster(self.session, topics)
+        if not limits.are_samples_current(reading.view, needed):
+            reading = await read_cluster(self.session)
+            limits.resample(reading.view, needed)
+        view = await with_min_isr(self.session, reading, shrinking_topics(planned))
+        possible = [
+            move
+            for move in planned
+            if view.assignments.get(move.place) == move.before
+            and move.place not in reading.replicas.ongoing
+            and view.leader(move.place) != NO_LEADER
+            and view.receivers.issuperset(move.receivers)
+        ]
+        try:
+            checks.require_acceptable(view, possible)
+            checks.require_in_sync(view, possible)
+        except Refused:
+            return []  # the next plan keeps other replicas, or refuses with the reason
+        if is_rack_aware:
+            # A broker can restart in another rack. One that is unlisted now was checked when the move was planned.
+            limits.require_rack_diversity(
+                view, [move for move in possible if view.unlisted.isdisjoint(move.after)]
+            )
+        return possible
+
+    async def _wait_for_targets(self, targets: Collection[int], patience_s: float) -> None:
+        deadline_s = trio.current_time() + patience_s
+        announced: set[int] = set()
+        while True:
+            view = (await read_cluster(self.session, (), expected_brokers=targets)).view
+            down = set(targets) - view.receivers
+            if not down:
+                return
+            if unregistered := down - view.brokers.keys():
+                raise outside_plan(f"target broker {broker_names(unregistered)} is no longer registered")
+            if cordoned := down & view.cordoned:
+                raise outside_plan(f"target broker {broker_names(cordoned)} has been cordoned")
+            status = "fenced, or lacks the listener of --bootstrap" if down & view.unlisted else "fenced"
+            if trio.current_time() >= deadline_s:
+                raise outside_plan(f"target broker {broker_names(down)} is {status}")
+            if down != announced:
+                announced = down
+                patience = duration_text(deadline_s - trio.current_time())
+                self.report(
+                    f"Waiting up to {patience} for target broker {broker_names(down)}, which is {status}."
+                )
+            await trio.sleep(_TARGET_POLL_S)
+
+    def _candidates(self, view: View, limits: PlanLimits | None) -> list[Place]:
+        """Returns the partitions that the next plan might move."""
+        if limits is not None and not self.goal.follows_new_partitions and not limits.pending:
+            return []
+        return [
+            place for place, replicas in view.assignments.items() if self.goal.may_move(place[0], replicas)
+        ]
+
+    def _require_information(self, reading: Reading, state: MoveState, candidates: Sequence[Place]) -> None:
+        view = reading.view
+        holders = {broker for place in candidates for broker in view.assignments[place]}
+        if hidden := [id for id in holders if reading.unlisted.get(id) is BrokerStatus.RUNNING]:
+            raise Refused(
+                f"Broker {broker_names(hidden)} is {BrokerStatus.RUNNING.value}.",
+                why="it holds affected partitions, but this command cannot read its rack or throttle it",
+                remedy="connect to a listener that all brokers have",
+            )
+        if state.is_rack_aware:
+            targets = state.receivers if state.limits is None else state.limits.targets
+            involved = holders.union(view.receivers if targets is None else targets)
+            racks.require_racks(view, involved.difference(state.brokers))
+
+    def _moves(self, view: View, state: MoveState, immovable: Collection[Place]) -> list[Move]:
+        movable = self._for_goal(view, immovable, is_rack_aware=state.is_rack_aware)
+        limits = state.limits
+        if limits is None:
+            return self.goal.plan(movable, state.receivers)
+        if down := set(limits.targets) - view.receivers:
+            raise outside_plan(f"target broker {broker_names(down)} is unavailable again")
+        try:
+            moves = self.goal.plan(movable, limits.targets)
+        except Refused as refusal:
+            why = f"the cluster has changed, and only confirmed targets may get replicas. {refusal.what}"
+            raise outside_plan(f"{why} Cause: {refusal.why}", where=refusal.where) from refusal
+        if state.is_rack_aware:
+            dropped = limits.pending.keys() - {move.place for move in moves} - {*immovable}
+            staying = [
+                Move(topic=topic, partition=index, before=replicas, after=replicas)
+                for (topic, index), replicas in view.assignments.items()
+                if (topic, index) in dropped
+            ]
+            limits.require_rack_diversity(view, [*moves, *staying])
+        return moves
+
+    def _warn_of_plan(
+        self, view: View, state: MoveState, moves: Sequence[Move], others: Collection[Place]
+    ) -> None:
+        self._warn_once(checks.lag_warnings(view, moves))
+        if others and not moves:
+            self._warn_once([f"another command is still moving {partition_names(sorted(others))}"])
+        self._warn_once(checks.rack_warnings(moves, view.racks))
+        if state.is_rack_aware:
+            self._warn_once(racks.unused_rack_warnings(view, moves) + racks.overload_warnings(view, moves))
+        self._warn_once(self.goal.warnings(view, moves, state.receivers))
+
+    def _for_goal(self, view: View, immovable: Collection[Place], *, is_rack_aware: bool) -> View:
+        """An immovable partition still counts for its brokers. It gets no leader, so that a rebalance leaves it."""
+        brokers = view.brokers
+        if not is_rack_aware:
+            brokers = {id: attrs.evolve(broker, rack=None) for id, broker in brokers.items()}
+        counted = {
+            place: replicas
+            for place, replicas in view.assignments.items()
+            if place not in immovable or not self.goal.demands_change(place[0], replicas)
+        }
+        leaders = {**view.leaders, **dict.fromkeys(immovable, NO_LEADER)}
+        return attrs.evolve(view, brokers=brokers, assignments=counted, leaders=leaders)
+
+    def _refuse_overlap(self, others: Collection[Place], replicas: Replicas) -> None:
+        overlapping = [
+            (topic, index)
+            for topic, index in sorted(others)
+            if self.goal.demands_change(topic, replicas.origin((topic, index)))
+            or self.goal.demands_change(topic, replicas.target((topic, index)))
+        ]
+        if overlapping:
+            raise Refused(
+                "Partitions that have to move are already being reassigned.",
+                where=partition_names(overlapping),
+                remedy=f"{_WAIT}. If an interrupted {self.goal.noun} began that, name its --state-file",
+            )
+
+    def _warn_once(self, warnings: Sequence[str]) -> None:
+        self.session.reporter.warn([warning for warning in warnings if warning not in self._warned])
+        self._warned.update(warnings)

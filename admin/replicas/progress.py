@@ -1,0 +1,90 @@
+"""Estimates the remaining bytes and time of a move, and detects a batch that is not converging (pure)."""
+
+import math
+from collections import Counter, deque
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from quorate.admin.replicas.view import Move
+from quorate.admin.text.partition_files import Place
+from quorate.admin.text.wording import plural
+
+_WINDOW: Final = 5
+"""The rate is measured over this many reports."""
+_STALL_S: Final = 60.0
+
+
+class Progress:
+    """The progress of one plan. Bytes are None where a broker does not report its log sizes."""
+
+    def __init__(self, moves: Sequence[Move], sizes: Mapping[Place, int], now_s: float) -> None:
+        self._sizes = sizes
+        self._started_s = now_s
+        self._total = bytes_to_copy(moves, sizes)
+        self._queued = self._total
+        self._lags: deque[tuple[float, int]] = deque(maxlen=_WINDOW)
+
+    def start_batch(self, batch: Sequence[Move]) -> None:
+        self._lags.clear()
+        if self._queued is not None:
+            self._queued -= bytes_to_copy(batch, self._sizes) or 0
+
+    def record(self, lag: int | None, now_s: float) -> None:
+        """Records how many bytes the new replicas of the current batch still lack."""
+        if lag is None:
+            self._lags.clear()
+        else:
+            self._lags.append((now_s, lag))
+
+    @property
+    def is_stalled(self) -> bool:
+        if not self._lags:
+            return False
+        (first_s, first), (last_s, last) = self._lags[0], self._lags[-1]
+        return last_s - first_s >= _STALL_S and last >= first and last > 0
+
+    def during_batch(self) -> str:
+        """Returns a sentence about what is left, or an empty string if that is unknown."""
+        if not self._lags:
+            return ""
+        (first_s, first), (last_s, last) = self._lags[0], self._lags[-1]
+        if self._total is None or self._queued is None:
+            return f"In this batch: {_estimate(last, first - last, last_s - first_s)}"
+        left = last + self._queued
+        if len(self._lags) == 1:
+            return _estimate(left, self._total - left, last_s - self._started_s)
+        return _estimate(left, first - last, last_s - first_s)
+
+    def after_batch(self, now_s: float) -> str:
+        """Returns a sentence about the remaining batches, or an empty string."""
+        if not self._total or not self._queued:
+            return ""
+        return _estimate(self._queued, self._total - self._queued, now_s - self._started_s)
+
+
+def bytes_to_copy(moves: Iterable[Move], sizes: Mapping[Place, int]) -> int | None:
+    """Returns None unless all sizes are known."""
+    copied = [move for move in moves if move.receivers]
+    if any(move.place not in sizes for move in copied):
+        return None
+    return sum(sizes[move.place] * len(move.receivers) for move in copied)
+
+
+def throttled_seconds(moves: Iterable[Move], sizes: Mapping[Place, int], bytes_per_s: int) -> float:
+    """Returns the time that the busiest target needs at this rate, which is a lower bound for the plan."""
+    received = Counter[int]()
+    for move in moves:
+        received.update(dict.fromkeys(move.receivers, sizes.get(move.place, 0)))
+    return max(received.values(), default=0) / bytes_per_s
+
+
+def duration_text(seconds: float) -> str:
+    for unit, length in (("day", 86_400), ("hour", 3_600), ("minute", 60)):
+        if seconds >= 2 * length:
+            return plural(round(seconds / length), unit)
+    return plural(math.ceil(seconds), "second")
+
+
+def _estimate(left: int, copied: int, seconds: float) -> str:
+    time = f"about {duration_text(left * seconds / copied)}" if copied > 0 else "time unknown"
+    return f"{plural(left, 'byte')} left, {time}."
