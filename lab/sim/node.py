@@ -355,9 +355,7 @@ class SimNode:
     def write_election(self, election: ElectionState) -> None:
         stored, self.disk.election = self.disk.election, election
         # Equality covers the epoch, the leader and the vote. Storing a new participant is no election.
-        adds_participant = (
-            stored is not None and stored == election and stored.participants != election.participants
-        )
+        adds_participant = stored == election and stored.participants != election.participants
         if election.leader_id == self.id and not adds_participant:
             self.laws.on_elected(self, election.epoch)
 
