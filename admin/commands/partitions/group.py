@@ -23,6 +23,7 @@ from quorate.admin.client.partitions import require_topics
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.commands.partitions.longest_log import elect_longest_logs
 from quorate.admin.commands.partitions.rebalance import rebalance
+from quorate.admin.commands.partitions.recover import recover
 from quorate.admin.errors import Refused, Unhealthy, WrongUsage
 from quorate.admin.replicas import requests
 from quorate.admin.replicas.checks import grouped_reasons, lag_warnings, partition_names
@@ -64,6 +65,7 @@ app = command_group("Reassign partitions and elect leaders.")
 reassign = command_group("Reassigns partitions to other brokers.")
 app.add_typer(reassign, name="reassign")
 app.command("rebalance")(rebalance)
+app.command("recover")(recover)
 
 ReassignmentFile = Annotated[
     pathlib.Path,
