@@ -68,7 +68,7 @@ class PeerSettings:
         self._silent: set[NodeId] = set()
         self._has_drift = False
         self.has_asked_enough = False
-        """Whether a majority has agreed, all voters are known, or this leader has tried each since it won."""
+        """Whether a majority has agreed, all voters are known, or each was tried: by a leader, since it won."""
 
     def settings(self) -> dict[int, ComparedSettings]:
         return {id: answer.settings for id, answer in self.answers.items() if answer.settings is not None}
@@ -84,7 +84,11 @@ class PeerSettings:
     def on_compared(self, *, has_drift: bool) -> None:
         node = self._machine.node
         self._has_drift = has_drift
-        needed = len(node.voters.last) if has_drift else node.voters.last.majority
+        # A follower must not wait for a dead voter, because its leader hands over only to a voter that has decided.
+        is_follower = node.leader.leader_id not in (None, node.id)
+        has_tried_all = all(key.id in self.answers or key.id in self._silent for key in self._questions)
+        needs_all = has_drift and not (is_follower and has_tried_all)
+        needed = len(node.voters.last) if needs_all else node.voters.last.majority
         tried = {None if asked.ended_ms is None else asked.led_epoch for asked in self._questions.values()}
         if node.is_voter and (len(self.answers) + 1 >= needed or tried == {node.leader.epoch}):
             self.has_asked_enough = True
