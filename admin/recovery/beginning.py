@@ -20,6 +20,7 @@ from quorate.admin.recovery.running import Running, running_remarks
 from quorate.admin.text.table import Table
 from quorate.controller.handlers import absence, migration_guard, recovery
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
+from quorate.metadata.image.former_isrs import NO_FORMER_ISRS
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.records import RecoveryStateRecord
@@ -220,7 +221,7 @@ def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:
         former_addresses=(),
         accepted_risks=(),
     )
-    return attrs.evolve(copy, recovery_state=state)
+    return attrs.evolve(copy, recovery_state=state, former_isrs=NO_FORMER_ISRS)
 
 
 def _state_of(

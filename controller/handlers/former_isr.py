@@ -7,6 +7,7 @@ no leader is elected from it automatically. While it is remembered:
 - A graceful shutdown of the leader waits for the followers, for a limited time.
 - Safety rule: if the only complete replica returns from an unclean shutdown or without its disk, the partition is
   *held* offline. Otherwise that replica would lead, and its followers would truncate the messages that it has lost.
+- If that replica's broker is unregistered, the partition is held too, because the followers' logs may differ.
 
 A held partition has no leader, no ISR, no eligible replica and no last known leader. So only an operator's unclean
 election ends the hold, and it also survives a recovery from a Kafka broker's log, which has no FormerIsr records.
@@ -33,7 +34,7 @@ from quorate.metadata.image.former_isrs import FORGOTTEN, Entry, FormerIsr, form
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patterns import Trait
-from quorate.metadata.records import NO_LEADER, RECOVERING, UNCHANGED, PartitionChangeRecord
+from quorate.metadata.records import NO_LEADER, UNCHANGED, PartitionChangeRecord
 
 SHUTDOWN_WAIT_MS: Final = 60_000
 """It outlasts the 30 s for which a broker's AlterPartition can wait for a dead controller."""
@@ -54,15 +55,16 @@ def at_recovery(
     state = image.recovery_state
     assert state is not None
     leader = absence.last_leader(shrunk)
-    if absence.is_suspended(image, shrunk):
+    if is_isr_unknown and state.running_brokers:
+        leader = next(iter(absence.complete_replicas(shrunk)), NO_LEADER)
+        in_sync = before.replicas
+    elif absence.is_suspended(image, shrunk):
         in_sync = shrunk.isr
     elif leader in state.running_brokers:
         in_sync = absence.complete_replicas(before)
     else:
         were_disks_compared = leader in state.awaited_brokers and not state.running_brokers
         return FORGOTTEN if were_disks_compared else earlier
-    if is_isr_unknown and state.running_brokers:
-        in_sync = before.replicas
     members = _union(in_sync, earlier.members)
     missing = without(_union(in_sync, earlier.missing), leader)
     return updated(image, FormerIsr(leader, members, missing), shrunk)
@@ -72,6 +74,11 @@ def updated(image: MetadataImage, former: FormerIsr, partition: PartitionRegistr
     """Returns an entry as it should be for the partition's present state. None stands for a deleted partition."""
     if partition is None:
         return FORGOTTEN
+    if _has_no_candidate(partition):
+        # Every member has to rejoin the next leader. An unregistered one may still return with the longest log.
+        members = tuple(member for member in former.members if member in partition.replicas)
+        has_any_log = any(_has_log(image, member) for member in members)
+        return FormerIsr(NO_LEADER, members, members) if has_any_log else FORGOTTEN
     rejoined = () if partition.leader == NO_LEADER else partition.isr
     members = tuple(
         member
@@ -79,7 +86,7 @@ def updated(image: MetadataImage, former: FormerIsr, partition: PartitionRegistr
         if member in partition.replicas and _has_log(image, member)
     )
     missing = tuple(member for member in former.missing if member in members and member not in rejoined)
-    if missing or (members and _has_no_candidate(partition)):
+    if missing:
         return FormerIsr(absence.last_leader(partition), members, missing)
     return FORGOTTEN
 
@@ -138,7 +145,7 @@ def remembered(
         return updated(image, former, partition)
     if absence.is_suspended(image, partition):
         return updated(image, FormerIsr(NO_LEADER, partition.isr, partition.isr[1:]), partition)
-    if state is None or not state.running_brokers:
+    if state is None:
         return FORGOTTEN
     if partition.leader_epoch == state.first_epoch and _has_no_candidate(partition):
         return updated(image, FormerIsr(NO_LEADER, partition.replicas, ()), partition)
@@ -152,6 +159,14 @@ def is_held(image: MetadataImage, topic_id: uuid.UUID, index: int, partition: Pa
     return _has_no_candidate(partition) and remembered(image, topic_id, index, partition) != FORGOTTEN
 
 
+def members_with_logs(
+    image: MetadataImage, topic_id: uuid.UUID, index: int, partition: PartitionRegistration
+) -> tuple[int, ...]:
+    """Returns a partition's former ISR without the unregistered and the lightweight brokers."""
+    members = remembered(image, topic_id, index, partition).members
+    return tuple(member for member in members if _has_log(image, member))
+
+
 def held_partitions(image: MetadataImage) -> dict[tuple[str, int], tuple[int, ...]]:
     """Returns the brokers whose logs the operator has to compare, by topic name and partition index."""
     held: dict[tuple[str, int], tuple[int, ...]] = {}
@@ -159,7 +174,7 @@ def held_partitions(image: MetadataImage) -> dict[tuple[str, int], tuple[int, ..
         for index in topic.indexes_with(Trait.LEADERLESS):
             partition = topic.partition(index)
             if partition is not None and is_held(image, topic.id, index, partition):
-                held[topic.name, index] = remembered(image, topic.id, index, partition).members
+                held[topic.name, index] = members_with_logs(image, topic.id, index, partition)
     return held
 
 
@@ -178,51 +193,27 @@ def after_restart(restart: Restart, context: Context, broker_id: int, rows: Slic
     return Records(
         [
             hold
-            for partition, _, hold in _depending_on(context, broker_id, rows)
+            for partition, hold in _depending_on(context, broker_id, rows)
             if must_hold(context, restart, partition)
         ]
     )
 
 
-def before_unregistration(context: Context, broker_id: int, rows: Slice, *, may_elect: bool) -> Records:
-    """Hands the partitions of a leader that the operator gives up to a former member, or else holds them."""
+def before_unregistration(context: Context, broker_id: int, rows: Slice) -> Records:
+    """Holds the partitions of a leader that the operator gives up."""
     state = context.image.recovery_state
-    changes: list[PartitionChangeRecord] = []
-    has_successor = False
-    for partition, former, hold in _depending_on(context, broker_id, rows):
-        successor = _successor(context, partition, former) if may_elect else None
-        if successor is None:
-            changes.append(hold)
-            continue
-        has_successor = True
-        changes.append(
-            attrs.evolve(hold, leader=successor, isr=(successor,), leader_recovery_state=RECOVERING)
-        )
-    if state is None or not has_successor or broker_id in state.given_up_brokers:
-        return Records(changes)
-    return Records([attrs.evolve(state, given_up_brokers=(*state.given_up_brokers, broker_id))], changes)
-
-
-def _successor(context: Context, partition: PartitionRegistration, former: FormerIsr) -> int | None:
-    """Returns a member that has run since before the recovery, unless another log is likely to be longer."""
-    state = context.image.recovery_state
-    if state is None or partition.leader != NO_LEADER or former.has_rejoined_follower:
-        return None
-    for replica, directory in zip(partition.replicas, partition.directories, strict=True):
-        broker = context.broker(replica)
-        if broker is None or replica not in former.missing or broker.epoch > state.highest_broker_epoch:
-            continue
-        if broker.is_active and broker.has_online_directory(directory):
-            return replica
-    return None
+    holds = [hold for _, hold in _depending_on(context, broker_id, rows)]
+    if state is None or not holds or broker_id in state.given_up_brokers:
+        return Records(holds)
+    return Records([attrs.evolve(state, given_up_brokers=(*state.given_up_brokers, broker_id))], holds)
 
 
 def _depending_on(
     context: Context, broker_id: int, rows: Slice
-) -> Iterator[tuple[PartitionRegistration, FormerIsr, PartitionChangeRecord]]:
+) -> Iterator[tuple[PartitionRegistration, PartitionChangeRecord]]:
     """Yields the partitions that only this broker may lead although they have other former members.
 
-    Each comes with its former ISR, and with the record that would hold it.
+    Each comes with the record that would hold it.
     """
     image = context.image
     version = context.version_of(PartitionChangeRecord)
@@ -243,7 +234,7 @@ def _depending_on(
             eligible_leader_replicas=() if partition.eligible_leader_replicas else UNCHANGED,
             last_known_elr=() if partition.last_known_elr else UNCHANGED,
         )
-        yield partition, former, hold
+        yield partition, hold
 
 
 # --- waiting for followers

@@ -127,8 +127,8 @@ def _cancelled_while_held(
     context: Context, topic: TopicImage, index: int, partition: PartitionRegistration
 ) -> Target:
     """Reverts the assignment of a held partition (`former_isr`) without electing a leader."""
-    former = former_isr.remembered(context.image, topic.id, index, partition)
-    if not set(former.members).isdisjoint(partition.adding_replicas):
+    members = former_isr.members_with_logs(context.image, topic.id, index, partition)
+    if not set(members).isdisjoint(partition.adding_replicas):
         reject(
             ErrorCode.invalid_replica_assignment,
             f"Cancelling the reassignment of {topic.name}:{index} would delete a replica that may "
@@ -168,9 +168,17 @@ def _cancel(
     then removes that member first. Otherwise the log would show an ISR that shrinks to an incomplete replica."""
     change = functools.partial(_change, context, topic, index)
     target = _cancelled(context, topic.name, index, partition)
+    is_unclean = target.leader_recovery_state == RECOVERING
+    if is_unclean and former_isr.members_with_logs(context.image, topic.id, index, partition):
+        reject(
+            ErrorCode.invalid_replica_assignment,
+            f"Cancelling the reassignment of {topic.name}:{index} would delete its only complete replica, because its "
+            "followers have not rejoined the ISR since the recovery. Run `quorate quorum check-recovery`, and retry "
+            "when they are in sync.",
+        )
     records = change(partition, target)
     chosen = functools.reduce(merge, records, partition).isr
-    if target.leader_recovery_state != RECOVERING or without(chosen, *partition.isr):
+    if not is_unclean or without(chosen, *partition.isr):
         return records
     removal = change(partition, UNCHANGED_TARGET)
     after = functools.reduce(merge, removal, partition)

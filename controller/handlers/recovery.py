@@ -201,18 +201,12 @@ def raised_partitions(context: Context, rows: range, epoch: int) -> list[AnyData
 
 
 def _may_have_lost_former_isr(image: MetadataImage, partition: PartitionRegistration) -> bool:
-    """Tells whether no follower has rejoined since an earlier recovery, of which this log has no record.
+    """Tells whether a partition may still await its followers after a recovery of which this log has no record.
 
-    A Kafka broker's log shows that only by raised epochs that are still equal.
+    A Kafka broker's log shows an earlier recovery only by its raised epochs.
     """
-    is_unchanged = partition.partition_epoch == partition.leader_epoch >= EPOCHS.margin
-    return is_unchanged and len(partition.isr) == 1 and may_lack_earlier_recovery(image)
-
-
-def may_lack_earlier_recovery(image: MetadataImage) -> bool:
-    """Tells whether the recovered log had epochs as high as a recovery makes them, but no record of one."""
-    state = image.recovery_state
-    return state is not None and state.highest_epoch >= EPOCHS.margin and len(image.recoveries) == 1
+    lacks_record = partition.leader_epoch >= EPOCHS.margin and len(image.recoveries) == 1
+    return lacks_record and len(absence.complete_replicas(partition)) <= 1
 
 
 # --- broker epochs

@@ -207,13 +207,10 @@ def unregister_broker(
     if request.broker_id in context.image.absent_brokers:
         settled = isr.end_absence(context, request.broker_id, lambda _: isr.NO_CHANGE, is_given_up=True)
         return isr.conclude(context, settled, lambda later, _: unregister_broker(later, request))
-    handed_over = isr.NO_CHANGE
+    holds = isr.NO_CHANGE
     if context.image.former_isrs and context.broker(request.broker_id) is not None:
-        # Without the records of an earlier recovery, a former ISR may list replicas that were never in sync.
-        may_elect = not recovery.may_lack_earlier_recovery(context.image)
-        rule = partial(former_isr.before_unregistration, may_elect=may_elect)
-        handed_over = isr.change_all_replicas(context, request.broker_id, rule)
-    return isr.conclude(context, handed_over, lambda later, _: _unregister(later, request))
+        holds = isr.change_all_replicas(context, request.broker_id, former_isr.before_unregistration)
+    return isr.conclude(context, holds, lambda later, _: _unregister(later, request))
 
 
 def _unregister(

@@ -15,6 +15,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import image_records
 from quorate.metadata.protocol import brokers, topics
 from quorate.metadata.records import FormerIsrRecord, RemoveTopicRecord
+from tests.admin.offline_migration.hosts import id_of
 from tests.admin.recovery.site import RecoveredController
 from tests.controller.cluster_state import directory
 from tests.controller.stepped_controller import registration
@@ -38,9 +39,9 @@ def fail_over(image):
     return RecoveredController.on(loaded, slices_of=2)
 
 
-def recovered(site, *, is_absent=False, isr=(1, 2), **fields):
+def recovered(site, *, is_absent=False, isr=(1, 2), replicas=(1, 3, 2), **fields):
     """Broker 1 led both topics. Broker 3 is out of sync, and would win an unclean election of `t`."""
-    site.cluster.add_topic("t", *[[1, 3, 2]] * len(PARTITIONS), isr=isr, **fields)
+    site.cluster.add_topic("t", *[replicas] * len(PARTITIONS), isr=isr, **fields)
     site.cluster.add_topic("alone", [1, 2], isr=(1,))
     site.configure("t", "unclean.leader.election.enable", "true")
     site.recover_running(*(["--absent-broker", 1] if is_absent else []))
@@ -71,8 +72,8 @@ def set_isr(controller, *isr, indexes=PARTITIONS):
     topic = brokers.AlterPartitionRequestTopicData(
         topic_id=image.topics.by_name("t").id, partitions=partitions
     )
-    epoch = image.cluster.broker(1).epoch
-    controller.call(brokers.AlterPartitionRequest(broker_id=1, broker_epoch=epoch, topics=(topic,)))
+    epoch = image.cluster.broker(isr[0]).epoch
+    controller.call(brokers.AlterPartitionRequest(broker_id=isr[0], broker_epoch=epoch, topics=(topic,)))
 
 
 def reassign(controller, replicas):
@@ -110,7 +111,20 @@ def test_an_unclean_leader_stays_offline_until_the_operator_elects(either_site, 
     controller.finish(UNCLEAN)
     controller.hear(1, 2, 3)
     assert leaders(controller) == {2}
+    set_isr(controller, 2)  # ends the leader's recovery
+    set_isr(controller, 2, 1)
     assert controller.image.former_isrs == NO_FORMER_ISRS
+
+
+def test_the_elected_leader_is_held_too_if_it_crashes_before_the_first_has_rejoined(either_site):
+    controller = recovered(either_site)
+    crash_and_restart_leader(controller)
+    reassign(controller, (2, 1, 3))
+    controller.finish(UNCLEAN)
+    controller.hear(1, 3, seconds=SESSION_S)
+    controller.start_broker(2)
+
+    assert held_partitions(controller.image) == ALL_HELD
 
 
 def test_a_failover_at_any_step_of_the_registration_keeps_the_hold(either_site):
@@ -173,25 +187,34 @@ def test_the_former_isr_is_forgotten_when_no_member_can_rejoin(site, event):
     assert controller.image.former_isrs == NO_FORMER_ISRS
 
 
-@pytest.mark.parametrize("has_follower_restarted", [False, True])
-def test_unregistering_a_dead_leader_elects_only_a_follower_that_kept_running(
-    either_site, has_follower_restarted
-):
-    controller = recovered(either_site)
-    controller.hear(3, seconds=SESSION_S)
-    if has_follower_restarted:
-        controller.start_broker(2)
-    controller.hear(2, 3)
-    assert leaders(controller) == {-1}
+def test_unregistering_a_dead_leader_leaves_the_election_to_the_operator(either_site):
+    controller = recovered(either_site, isr=(1, 2, 3))
+    controller.hear(2, 3, seconds=SESSION_S)
     controller.finish(brokers.UnregisterBrokerRequest(broker_id=1))
     controller.hear(2, 3)
 
-    if has_follower_restarted:
-        assert held_partitions(controller.image) == dict.fromkeys(ALL_HELD, (2,))
-        assert reassign(controller, (2, 1, 3)) is ErrorCode.none
-        controller.finish(UNCLEAN)
-    else:
-        assert controller.image.recovery_state.given_up_brokers == (1,)
+    assert held_partitions(controller.image) == dict.fromkeys(ALL_HELD, (2, 3))
+    assert controller.image.recovery_state.given_up_brokers == (1,)
+    assert reassign(controller, (2, 1, 3)) is ErrorCode.none
+    controller.finish(UNCLEAN)
+    assert leaders(controller) == {2}
+
+
+def test_a_leader_that_was_unregistered_by_mistake_is_compared_when_it_returns(either_site):
+    controller = recovered(either_site)
+    controller.finish(brokers.UnregisterBrokerRequest(broker_id=1))
+    crash_and_restart_leader(controller)
+
+    assert held_partitions(controller.image) == ALL_HELD
+
+
+def test_cancelling_a_reassignment_does_not_replace_a_lone_leader_uncleanly(either_site):
+    controller = recovered(either_site, adding_replicas=(1, 4), replicas=(1, 4, 3, 2))
+
+    assert reassign(controller, None) is ErrorCode.invalid_replica_assignment
+    assert leaders(controller) == {1}
+    set_isr(controller, 1, 2)
+    assert reassign(controller, None) is ErrorCode.none
     assert leaders(controller) == {2}
 
 
@@ -220,8 +243,31 @@ def test_a_second_recovery_from_the_brokers_logs_keeps_the_protection(either_sit
     assert set(held_partitions(controller.image)["t", 0]) == {1, 2, 3}
 
 
-@pytest.mark.parametrize(("has_records", "leader"), [(True, 2), (False, -1)])
-def test_unregistering_after_a_second_recovery_elects_only_a_known_member(site, has_records, leader):
+@pytest.mark.parametrize("change", ["reordered", "fenced", "absent"])
+def test_a_second_recovery_protects_a_partition_that_has_changed_since_the_first(either_site, change):
+    controller = recovered(either_site, is_absent=change == "absent")
+    running = (1, 2, 3) if change == "reordered" else (2, 3)
+    if change == "reordered":
+        reassign(controller, (1, 2, 3))
+    controller.hear(*running, seconds=SESSION_S)
+    either_site.cluster.image = controller.image
+    either_site.recover_running()
+    controller = either_site.start()
+    controller.hear(*running, seconds=SESSION_S)
+    crash_and_restart_leader(controller)
+
+    assert {1, 2} <= set(held_partitions(controller.image)["t", 0])
+
+
+def test_a_restore_as_another_cluster_has_no_former_isrs(site):
+    site.cluster.image = recovered(site).image
+    site.restore("--cluster-id", id_of("copy"))
+
+    assert site.image().former_isrs == NO_FORMER_ISRS
+
+
+@pytest.mark.parametrize(("has_records", "members"), [(True, (2,)), (False, (2, 3))])
+def test_a_second_recovery_compares_every_replica_only_if_it_lacks_the_records(site, has_records, members):
     first = site.cluster.image = recovered(site).image
     site.recover_running()
     image = site.image()
@@ -234,11 +280,14 @@ def test_unregistering_after_a_second_recovery_elects_only_a_known_member(site, 
     controller.hear(2, 3, seconds=SESSION_S)
     controller.finish(brokers.UnregisterBrokerRequest(broker_id=1))
 
-    assert leaders(controller) == {leader}
+    assert held_partitions(controller.image)["t", 0] == members
 
 
-def test_a_recovery_by_an_earlier_release_gets_the_hold_without_a_new_record(either_site):
+@pytest.mark.parametrize("was_live", [True, False])
+def test_a_recovery_by_an_earlier_release_gets_the_hold_without_a_new_record(either_site, was_live):
     image = recovered(either_site, is_absent=True).image
+    if not was_live:
+        image = attrs.evolve(image, recovery_state=attrs.evolve(image.recovery_state, running_brokers=()))
     controller = fail_over(attrs.evolve(image, former_isrs=NO_FORMER_ISRS))
     crash_and_restart_leader(controller)
 
