@@ -55,8 +55,8 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
         )
     if held := [f"{name}-{index}" for name, index in sorted(former_isr.held_partitions(image))]:
         yield (
-            f"The controller keeps {listed(held)} offline, because the last leader may have lost messages that its "
-            "former followers have. Their logs must be compared."
+            f"The controller keeps {listed(held)} offline, because the last leader was unregistered or may have lost "
+            "messages. The logs of the former ISR must be compared: a plain unclean election can choose the shortest."
         )
     yield from _lagging_replicas(image)
     known = {*image.cluster.brokers, *image.awaited_brokers}
