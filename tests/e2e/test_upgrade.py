@@ -47,6 +47,11 @@ class EitherRelease(NodeProcess):
     async def run_command(self, *words):
         return (await quorate_async(*words, env=self._environment())).checked().out
 
+    async def source_version(self):
+        """`quorate --version` would report the installed distribution, whichever source runs."""
+        launcher = [sys.executable, "-P", "-c", "import quorate; print(quorate.__version__)"]
+        return (await quorate_async(launcher=launcher, env=self._environment())).checked().out.strip()
+
     def has_format_3(self):
         try:
             files = LogFiles.at(self.files.data)
@@ -145,7 +150,7 @@ async def test_all_nodes_upgrade_and_roll_back_without_a_conversion(tmp_path, nu
 async def roll_forward_and_back(cluster, writer, release, _scratch):
     """In each direction, the last controller also gets a snapshot from a leader of the other release."""
     last = cluster.controllers[-1]
-    assert __version__ not in await last.run_command("--version")
+    assert await last.source_version() != __version__
     for target in (None, release):
         for node in (*cluster.controllers, *cluster.brokers):
             if node is last:
