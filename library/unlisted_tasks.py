@@ -7,10 +7,18 @@ asyncio documents `_register_task` and `_unregister_task`, despite their names.
 
 import asyncio
 import contextvars
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Iterator
 from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
+
+
+def gathered(work: object) -> "Iterator[asyncio.Future[Any]]":
+    """Yields the futures inside `work` if it is a `gather`, which starts its tasks before it is awaited."""
+    if asyncio.isfuture(work):
+        for child in getattr(work, "_children", ()):
+            yield child
+            yield from gathered(child)
 
 
 class _TaskTree:
@@ -24,8 +32,6 @@ class _TaskTree:
     def hide(self, future: "asyncio.Future[Any]") -> None:
         if self._is_finished or future.get_loop() is not self._loop:
             return
-        for child in getattr(future, "_children", ()):  # `gather` starts its tasks before it is awaited
-            self.hide(child)
         if isinstance(future, asyncio.Task):
             asyncio.tasks._unregister_task(future)
             self._tasks.add(future)
@@ -66,7 +72,8 @@ def start_unlisted(work: Awaitable[T]) -> "asyncio.Future[T]":
         future = asyncio.ensure_future(work)
     finally:
         _current_tree.reset(previous)
-    tree.hide(future)
+    for task in (future, *gathered(future)):
+        tree.hide(task)
     installed: object = loop.get_task_factory()
     factory = installed if isinstance(installed, _TaskFactory) else _TaskFactory()
     factory.trees.add(tree)

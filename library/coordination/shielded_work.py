@@ -4,13 +4,17 @@ It has no mutex (`pending.py`). A step is counted before it reads `accepts_steps
 flag before it reads the count. So either the step is refused, or the lock is kept for it.
 """
 
+import asyncio
 import contextlib
 import contextvars
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Any, Final
 
-from quorate.library.callers import current_caller, until_done
+from quorate.library.callers import checkpoint, current_caller, until_done
 from quorate.library.pending import Pending
+
+_UNWINDING_TURNS: Final = 16
+"""An exception needs two turns of the event loop for each `gather` or `wait_for` between a step and its cleanup."""
 
 _enclosing_steps: Final[contextvars.ContextVar[tuple[Pending[None], ...]]] = contextvars.ContextVar(
     "steps", default=()
@@ -49,10 +53,30 @@ class ShieldedWork:
                 step.set_result(None)
                 on_end()
 
-    async def drain(self) -> None:
+    def count_until_done(self, future: "asyncio.Future[Any]", on_end: Callable[[], None]) -> None:
+        """Counts a future as a step, even if nobody awaits it."""
+        step: Pending[None] = Pending()
+
+        def finish(_future: object) -> None:
+            self._steps.discard(step)
+            step.set_result(None)
+            on_end()
+
+        self._steps.add(step)
+        future.add_done_callback(finish)
+
+    async def drain(self, *, expects_cleanup: bool) -> None:
         """Stops accepting steps, and waits for the running ones, except those that the caller is part of."""
         self.accepts_steps = False
+        if expects_cleanup:
+            await _let_cleanups_start()
         while steps := self._steps.copy().difference(_enclosing_steps.get()):
             for step in steps:
                 if not step.done():
                     await until_done(step)
+            await _let_cleanups_start()
+
+
+async def _let_cleanups_start() -> None:
+    for _ in range(_UNWINDING_TURNS):
+        await checkpoint()

@@ -1,14 +1,15 @@
 """One attempt on a lock, in the caller's own thread or task (shell). `holding.py` has the other side."""
 
+import asyncio
 import contextlib
-import inspect
+import contextvars
 import math
 import os
 import socket
 import sys
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Iterator
-from typing import Final, TypeVar
+from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator
+from typing import Final, NamedTuple, TypeVar
 
 import attrs
 
@@ -22,14 +23,28 @@ from quorate.library.callers import (
 )
 from quorate.library.coordination.attempts import Attempt, Attempts, Held
 from quorate.library.coordination.holding import Holder
+from quorate.library.coordination.shielded_work import ShieldedWork
 from quorate.library.errors import LockLost
 from quorate.library.loop_thread import Job, LoopThread
+from quorate.library.unlisted_tasks import gathered
 from quorate.metadata import system
 
 T = TypeVar("T")
 
 _RELEASE_S: Final = 10
 """A holder waits no longer for its release, even if the Coordinator's thread is stuck."""
+
+
+class _Cleanup(NamedTuple):
+    """The first `LockLost` after which a task has cleaned up since the end of a block."""
+
+    work: ShieldedWork
+    loss: weakref.ref[LockLost]
+
+
+_first_cleanup: Final[contextvars.ContextVar[_Cleanup | None]] = contextvars.ContextVar(
+    "cleanup", default=None
+)
 
 
 class Ticket:
@@ -42,6 +57,8 @@ class Ticket:
         self._attempt: Final = attempt
         self._losses: Final[weakref.WeakSet[LockLost]] = weakref.WeakSet()
         """The errors that `check` and `shield` have raised."""
+        self._outer_error: BaseException | None = None
+        """The exception being handled when the block began. All tasks see one that is handled around their loop."""
         self.path: Final = attempt.path
 
     def __del__(self) -> None:
@@ -74,14 +91,35 @@ class Ticket:
         Without that refusal, a forgotten task that loops over shielded steps would keep the lock for ever.
         """
         attempt = self._attempt
-        is_cleanup = sys.exception() is not None
-        is_exempt = is_cleanup or attempt.work.encloses_caller or current_caller() == attempt.owner
+        is_exempt = attempt.work.encloses_caller or current_caller() == attempt.owner
         with attempt.work.step(attempt.release_if_unused):
-            if attempt.work.accepts_steps or is_exempt or not inspect.iscoroutine(work):
+            for task in gathered(
+                work
+            ):  # `gather` ends at its first error, while its other tasks keep running
+                attempt.work.count_until_done(task, attempt.release_if_unused)
+            if attempt.work.accepts_steps or is_exempt or self._admit_cleanup():
                 return await shielded(work)
-            work.close()
+            if isinstance(work, Coroutine):
+                work.close()
+            elif asyncio.isfuture(work):  # it is already running
+                await shielded(work)
         await checkpoint()  # a loop that retries must not block the other tasks
         raise self._loss(held.deadline.why_ended() or "it was released")
+
+    def _admit_cleanup(self) -> bool:
+        """Admits a task that is handling an exception, unless it has ignored an earlier `LockLost` and retried."""
+        error = sys.exception()
+        if error is None or error is self._outer_error:
+            return False
+        if not isinstance(error, LockLost) or error not in self._losses:
+            return True
+        earlier = _first_cleanup.get()
+        if earlier is None or earlier.work is not self._attempt.work:
+            _first_cleanup.set(_Cleanup(self._attempt.work, weakref.ref(error)))
+            return True
+        while error is not None and error is not earlier.loss():
+            error = error.__context__
+        return error is not None
 
     def _loss(self, why: str) -> LockLost:
         loss = LockLost(f"The lock {self.path} is not held any more.", why=why)
@@ -92,8 +130,7 @@ class Ticket:
     def block(self, held: Held) -> Iterator[None]:
         """Releases the lock at the end. Raises: LockLost: the tenure has ended before that, or before the block."""
         try:
-            self._attempt.take_over()
-            self.check(held)
+            self._enter(held)
             yield
             self.check(held)
         except GeneratorExit:
@@ -108,8 +145,7 @@ class Ticket:
         """Does what `block` does, and cancels the block at a loss. Its end waits for the shielded work."""
         can_wait = True
         try:
-            self._attempt.take_over()
-            self.check(held)
+            self._enter(held)
             with cancelled_at(held.deadline):
                 yield
             self.check(held)
@@ -121,12 +157,18 @@ class Ticket:
                 if can_wait and self._thread.can_run and current_caller().task_id is not None:
                     was_held = held.deadline.why_ended() is None
                     held.deadline.release()
-                    await run_to_end(self._release_after_work(waits=was_held))
+                    has_failed = sys.exception() is not self._outer_error
+                    await run_to_end(self._release_after_work(waits=was_held, has_failed=has_failed))
             finally:
                 self._begin_release(held)
 
-    async def _release_after_work(self, *, waits: bool) -> None:
-        await self._attempt.work.drain()
+    def _enter(self, held: Held) -> None:
+        self._outer_error = sys.exception()
+        self._attempt.take_over()
+        self.check(held)
+
+    async def _release_after_work(self, *, waits: bool, has_failed: bool) -> None:
+        await self._attempt.work.drain(expects_cleanup=has_failed)
         self.release_soon()
         if waits and self._attempt.unused.done():
             await until_done_shielded(self._attempt.released, _RELEASE_S)
