@@ -92,7 +92,7 @@ async def test_returning_majority_stands_down_and_the_check_fails_until_all_have
             m.start(one, {**lines, "clientPort": client_port})
             await until_replaced(m, one)
             assert REPLACED in await Port(client_port, m.stack).four_letter_word(b"srvr")
-            assert REPLACED in await problems_at(m, one, "--timeout", "6")
+            assert REPLACED in await problems_at(m, one, "--timeout", "3")
             await until_found(m, 1, f"members 1 and {one} belong to different ensembles")
         assert "Member 3 has the log of ensemble" in await problems_at(m, 1)
         await (await m.client(1)).do(create("/new"))
