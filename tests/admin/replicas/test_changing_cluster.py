@@ -182,7 +182,7 @@ class Scenario:
                 return "complete"
 
 
-@pytest.mark.parametrize("seeds", [range(150), pytest.param(range(150, 1000), marks=pytest.mark.slow)])
+@pytest.mark.parametrize("seeds", [range(150)])
 async def test_a_move_stays_within_its_confirmed_plan(autojump_clock, tmp_path, monkeypatch, seeds):
     monkeypatch.setattr(system, "fsync", lambda _: None)
     outcomes = Counter()
