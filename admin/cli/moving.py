@@ -97,11 +97,14 @@ class MoveCommand:
             state = file.state
             self._choose(state)
             is_resumed = state.has_changes and not state.has_ended
+            batch_targets = {broker for move in state.batch for broker in move.receivers}
 
             async def confirm_plan(plan: Plan) -> None:
                 await self._check_rights(state, plan)
                 # A script may resume without --yes, also with another --to or a state file that has no limits.
-                is_approved = yes or (is_resumed and not sys.stdin.isatty())
+                # But an empty broker that nobody has named may have been drained during the interruption.
+                may_refill = state.receivers is None and bool(plan.limits.empty_targets - batch_targets)
+                is_approved = yes or (is_resumed and not may_refill and not sys.stdin.isatty())
                 if plan.moves and not is_approved:
                     sizes = await read_sizes(self.session, plan.moves)
                     confirm(_plan_text(state, plan, sizes), "Move these replicas?")

@@ -15,7 +15,8 @@ from quorate.admin.replicas.racks import expected_racks
 from quorate.admin.replicas.view import Move, View
 from quorate.admin.text.partition_files import Place
 
-_SAMPLED_TOPICS: Final = 8
+_SAMPLES_PER_TARGET: Final = 24
+_SAMPLES_PER_TOPIC: Final = 4
 
 
 @attrs.define(kw_only=True)
@@ -26,6 +27,8 @@ class PlanLimits:
     """The brokers that get replicas."""
     pending: dict[Place, int]
     """The confirmed number of racks of each partition that has not moved yet."""
+    moves: dict[Place, Move] = attrs.Factory(dict)
+    """The remaining moves of the current plan."""
     samples: dict[int, list[Place]] = attrs.Factory(dict)
     """A few partitions of each target. They show that nobody has drained it, without reading all topics."""
 
@@ -35,6 +38,7 @@ class PlanLimits:
         limits = cls(
             targets=sorted({broker for move in moves for broker in move.receivers}),
             pending={move.place: rack_count(move.after, racks) for move in moves},
+            moves={move.place: move for move in moves},
         )
         limits._sample(view, limits.targets)
         return limits
@@ -49,6 +53,18 @@ class PlanLimits:
     def record_completed(self, moves: Iterable[Move]) -> None:
         for move in moves:
             self.pending.pop(move.place, None)
+            self.moves.pop(move.place, None)
+
+    def forget_finished(self, view: View) -> None:
+        """Drops the moves of deleted topics, and those that ended while the command was interrupted."""
+        arrived = [move for place, move in self.moves.items() if view.assignments.get(place) == move.after]
+        deleted = [move for place, move in self.moves.items() if place not in view.assignments]
+        self.record_started(arrived)
+        self.record_completed([*arrived, *deleted])
+
+    @property
+    def empty_targets(self) -> set[int]:
+        return {broker for broker in self.targets if not self.samples[broker]}
 
     def sampled_topics(self, targets: Iterable[int]) -> set[str]:
         return {topic for broker in targets for topic, _ in self.samples[broker]}
@@ -65,14 +81,18 @@ class PlanLimits:
         """Takes new samples from a view of all topics.
 
         Raises:
-            Refused: somebody else has moved all replicas off one of these targets.
+            Refused: somebody else has moved all sampled replicas off one of these targets.
         """
-        occupied = [broker for broker in targets if view.assignments.keys() & self.samples[broker]]
-        self._sample(view, targets)
-        if drained := [broker for broker in occupied if not self.samples[broker]]:
+        if drained := [broker for broker in targets if self._has_lost_samples(view, broker)]:
             raise outside_plan(
-                f"target broker {broker_names(drained)} has been drained since the confirmation"
+                f"target broker {broker_names(drained)} has been drained since the confirmation, fully or in part"
             )
+        self._sample(view, targets)
+
+    def _has_lost_samples(self, view: View, broker: int) -> bool:
+        """A drained broker need not be empty, because the controller places new topics on it."""
+        existing = view.assignments.keys() & self.samples[broker]
+        return bool(existing) and all(broker not in view.assignments[place] for place in existing)
 
     def require_rack_diversity(self, view: View, moves: Iterable[Move]) -> None:
         """Refuses moves that end in fewer racks than confirmed. An unconfirmed partition must not lose a rack."""
@@ -98,7 +118,9 @@ class PlanLimits:
 
     def _add_sample(self, broker: int, place: Place) -> None:
         samples = self.samples[broker]
-        if len(samples) < _SAMPLED_TOPICS and all(topic != place[0] for topic, _ in samples):
+        if len(samples) >= _SAMPLES_PER_TARGET or place in samples:
+            return
+        if sum(topic == place[0] for topic, _ in samples) < _SAMPLES_PER_TOPIC:
             samples.append(place)
 
 

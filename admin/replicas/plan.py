@@ -297,6 +297,12 @@ def _require_usable_list(view: View, places: Iterable[Place], listed: set[int]) 
         raise Refused(
             "No assignment was generated.", why=f"these brokers are not registered: {broker_names(unknown)}"
         )
+    if unseen := (listed & view.unlisted).difference(chain.from_iterable(view.assignments.values())):
+        raise Refused(
+            "No assignment was generated.",
+            why=f"these brokers are not listed by the cluster, and hold no replica: {broker_names(unseen)}",
+            remedy="check their ids, and that they run with the listener of --bootstrap",
+        )
     if cordoned := listed & view.cordoned:
         raise Refused(
             "No assignment was generated.",

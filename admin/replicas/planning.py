@@ -65,6 +65,8 @@ class Planner:
         """
         limits = state.limits
         reading = await read_cluster(self.session)
+        if limits is not None:
+            limits.forget_finished(reading.view)
         if limits is not None and self._candidates(reading.view, limits):
             if not reading.view.receivers.issuperset(limits.targets):
                 await self._wait_for_targets(limits.targets, _TARGET_WAIT_S if may_wait else 0)
@@ -117,19 +119,9 @@ class Planner:
             reading = await read_cluster(self.session)
             limits.resample(reading.view, needed)
         view = await with_min_isr(self.session, reading, shrinking_topics(planned))
-        possible = [
-            move
-            for move in planned
-            if view.assignments.get(move.place) == move.before
-            and move.place not in reading.replicas.ongoing
-            and view.leader(move.place) != NO_LEADER
-            and view.receivers.issuperset(move.receivers)
-        ]
-        try:
-            checks.require_acceptable(view, possible)
-            checks.require_in_sync(view, possible)
-        except Refused:
-            return []  # the next plan keeps other replicas, or refuses with the reason
+        possible = _valid_moves(
+            view, [move for move in planned if move.place not in reading.replicas.ongoing]
+        )
         if is_rack_aware:
             # A broker can restart in another rack. One that is unlisted now was checked when the move was planned.
             limits.require_rack_diversity(
@@ -162,7 +154,7 @@ class Planner:
 
     def _candidates(self, view: View, limits: PlanLimits | None) -> list[Place]:
         """Returns the partitions that the next plan might move."""
-        if limits is not None and not self.goal.follows_new_partitions and not limits.pending:
+        if limits is not None and not self.goal.follows_new_partitions and not limits.moves:
             return []
         return [
             place for place, replicas in view.assignments.items() if self.goal.may_move(place[0], replicas)
@@ -189,6 +181,10 @@ class Planner:
             return self.goal.plan(movable, state.receivers)
         if down := set(limits.targets) - view.receivers:
             raise outside_plan(f"target broker {broker_names(down)} is unavailable again")
+        remaining = [move for place, move in limits.moves.items() if place not in immovable]
+        needs_new_moves = not remaining and self.goal.follows_new_partitions
+        if not needs_new_moves and _valid_moves(view, remaining) == remaining:
+            return remaining
         try:
             moves = self.goal.plan(movable, limits.targets)
         except Refused as refusal:
@@ -202,6 +198,8 @@ class Planner:
                 if (topic, index) in dropped
             ]
             limits.require_rack_diversity(view, [*moves, *staying])
+        postponed = [move for place, move in limits.moves.items() if place in immovable]
+        limits.moves = {move.place: move for move in (*moves, *postponed)}
         return moves
 
     def _warn_of_plan(
@@ -245,3 +243,20 @@ class Planner:
     def _warn_once(self, warnings: Sequence[str]) -> None:
         self.session.reporter.warn([warning for warning in warnings if warning not in self._warned])
         self._warned.update(warnings)
+
+
+def _valid_moves(view: View, planned: Sequence[Move]) -> list[Move]:
+    """Returns the moves that can still be made as they were planned."""
+    possible = [
+        move
+        for move in planned
+        if view.assignments.get(move.place) == move.before
+        and view.leader(move.place) != NO_LEADER
+        and view.receivers.issuperset(move.receivers)
+    ]
+    try:
+        checks.require_acceptable(view, possible)
+        checks.require_in_sync(view, possible)
+    except Refused:
+        return []  # the next plan keeps other replicas, or refuses with the reason
+    return possible

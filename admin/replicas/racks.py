@@ -27,7 +27,7 @@ def require_racks(view: View, brokers: Collection[int]) -> None:
     raise Refused(
         "Not all brokers have rack information.",
         why="; ".join(reasons),
-        remedy="start these brokers with a broker.rack, or add --disable-rack-aware to ignore all racks",
+        remedy="start these brokers with a broker.rack, drain them, or add --disable-rack-aware to ignore all racks",
     )
 
 

@@ -90,6 +90,7 @@ class StateFile:
             document["limits"] = {
                 "targets": limits.targets,
                 "pending": [*limits.pending.items()],
+                "moves": [(*place, move.before, move.after) for place, move in limits.moves.items()],
                 "samples": limits.samples,
             }
         replace_file(self.path, json.dumps(document))
@@ -182,8 +183,15 @@ def _parse(document: Any) -> MoveState:
 
 def _parse_limits(document: Any) -> PlanLimits:
     targets = [int(id) for id in document["targets"]]
+    moves = [
+        Move(topic=topic, partition=int(index), before=(*map(int, before),), after=(*map(int, after),))
+        for topic, index, before, after in document["moves"]
+    ]
+    if any(broker not in targets for move in moves for broker in move.receivers):
+        raise ValueError("one of its moves adds a replica to a broker that is not a target")
     return PlanLimits(
         targets=targets,
+        moves={move.place: move for move in moves},
         pending={(topic, int(index)): int(racks) for (topic, index), racks in document["pending"]},
         samples={
             id: [(topic, int(index)) for topic, index in document["samples"][str(id)]] for id in targets

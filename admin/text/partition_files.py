@@ -167,6 +167,9 @@ def _printed_plan(path: pathlib.Path, text: str, decoder: json.JSONDecoder) -> A
     """Returns the plan in the output of one `generate` or `execute`, where each heading has one JSON document."""
     if text.count(_PRINTED) > 1 or text.count(_PROPOSED) > 1:
         raise _unusable(path, f"it has the output of several commands; {_ONE_PLAN}")
+    last_line = text.rstrip().rpartition("\n")[2].strip()
+    if _PROPOSED.startswith(last_line):
+        raise _unusable(path, f'no assignment follows "{last_line}"')
     headings = [heading for heading in (_PRINTED, _PROPOSED) if heading in text]
     bounds = itertools.pairwise([*map(text.index, headings), len(text)])
     document = None

@@ -85,7 +85,8 @@ class Scenario:
         self.state.add_broker(broker, rack=self.racks[broker])
 
     def create(self):
-        self.add_topic(self.new_names.pop(), self.available())
+        """The controller also places new topics on a drained broker."""
+        self.add_topic(self.new_names.pop(), [*self.available(), *sorted(self.drained)])
 
     def delete(self):
         if names := sorted(topic.name for topic in self.state.image.topics):
@@ -163,12 +164,14 @@ class Scenario:
 
     def check_success(self, moves):
         """Without competing changes to the partitions, success means that the whole confirmed plan is in place."""
-        if self.events.keys() <= {"stop", "join"} and not self.was_killed:
+        if self.events.keys() <= {"stop", "join"}:
             final = self.assignments()
             for place, after in self.confirmed.items():
                 assert len(final[place]) == len(after)
                 assert self.rack_count(final[place]) >= self.rack_count(after)
-            assert self.targets == {id for move in moves for id in move.receivers}
+                # A lower factor has to keep other replicas if a broker stops.
+                assert final[place] == after or isinstance(self.goal, Factor), "not the confirmed replicas"
+            assert self.was_killed or self.targets == {id for move in moves for id in move.receivers}
 
     async def run(self):
         while True:

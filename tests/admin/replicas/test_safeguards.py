@@ -9,15 +9,18 @@ import trio
 from quorate.admin.cli import moving
 from quorate.admin.cli.move_options import MoveOptions
 from quorate.admin.commands.partitions.rebalance import rebalance_topics
-from quorate.admin.errors import Refused
+from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas.goals import Drain, Factor, Rebalance
 from quorate.admin.replicas.log_dirs import check_directories
+from quorate.admin.replicas.plan import plan_onto
+from quorate.admin.replicas.reading import read_cluster
 from quorate.admin.replicas.requests import reassign
 from quorate.admin.replicas.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS, RATES, Throttle
 from quorate.admin.text.partition_files import read_plan
 from quorate.metadata import system
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.protocol.topics import AlterPartitionReassignmentsRequest
+from quorate.metadata.records import RemoveTopicRecord
 from tests.admin.replicas.rig import Killed, LaggingCluster
 from tests.controller.cluster_state import ClusterState, directory
 
@@ -65,6 +68,12 @@ def kill():
     raise Killed
 
 
+async def interrupt_rebalance(cluster, **options):
+    after_first_batch_starts(cluster, kill)
+    with pytest.raises(Killed):
+        await rebalance(cluster, batch_size=1, **options)
+
+
 @pytest.mark.parametrize("lists_fenced", [True, False])
 async def test_a_higher_factor_waits_for_the_only_broker_of_a_rack(autojump_clock, make, lists_fenced):
     cluster = make("aabbc", [1], [2], [3], [4], lists_fenced=lists_fenced)
@@ -82,11 +91,14 @@ async def test_a_rebalance_fails_if_its_target_stays_down(autojump_clock, make):
         await cluster.reach(Rebalance(None))
 
 
-async def test_a_confirmed_target_is_not_refilled_after_a_drain(autojump_clock, make):
+@pytest.mark.parametrize("gets_new_topic", [False, True])
+async def test_a_confirmed_target_is_not_refilled_after_a_drain(autojump_clock, make, gets_new_topic):
     cluster = make("--", [2], *[[1]] * 5)
 
     def drain(_plan):
         cluster.change("a", replicas=(1,), isr=(1,), leader=1, directories=(directory(1),))
+        if gets_new_topic:
+            cluster.state.add_topic("new", [2])
         cluster.catch_up()
 
     cluster.on_confirmation = drain
@@ -104,12 +116,77 @@ async def test_a_target_that_restarts_in_another_rack_stops_the_move(autojump_cl
 
 async def test_a_resumed_command_keeps_its_targets_and_its_rack_override(autojump_clock, make):
     cluster = make("a-", *[[1]] * 6)
-    after_first_batch_starts(cluster, kill)
-    with pytest.raises(Killed):
-        await rebalance(cluster, batch_size=1, disable_rack_aware=True)
+    await interrupt_rebalance(cluster, disable_rack_aware=True)
     cluster.state.add_broker(3)
     await rebalance(cluster, yes=False)
     assert counts(cluster) == {1: 3, 2: 3}
+
+
+async def test_a_target_that_loses_one_of_its_replicas_is_not_drained(autojump_clock, make):
+    cluster = make("--", [2], [2], *[[1]] * 6)
+
+    def move_one_replica(_plan):
+        cluster.change("a", replicas=(1,), isr=(1,), leader=1, directories=(directory(1),))
+        cluster.catch_up()
+
+    cluster.on_confirmation = move_one_replica
+    assert len(await cluster.reach(Rebalance(None))) == 2
+
+
+async def test_a_resumed_rebalance_keeps_its_moves_while_a_source_is_down(autojump_clock, make):
+    cluster = make("---", *[[2, 1]] * 12)
+    await interrupt_rebalance(cluster)
+    cluster.state.set_broker(1, fenced=True)
+    await rebalance(cluster, yes=False)
+    assert counts(cluster) == {1: 8, 2: 8, 3: 8}
+
+
+async def test_a_resumed_rebalance_succeeds_if_its_last_batch_has_ended(autojump_clock, make):
+    cluster = make("--", [1], [1], polls_per_copy=1)
+    await interrupt_rebalance(cluster)
+    cluster.state.set_broker(2, fenced=True)
+    await rebalance(cluster, yes=False)
+    assert cluster.shown[-1]["state"] == "complete"
+
+
+async def test_a_deleted_topic_adds_no_moves_to_a_rebalance(autojump_clock, make):
+    cluster = make("--", *[[1]] * 4)
+    cluster.state.add_topic("old", [1], [1])
+
+    def replace_topic(_plan):
+        cluster.state.replay([RemoveTopicRecord(topic_id=cluster.state.topic("old").id)])
+        cluster.state.add_topic("new", [1], [1])
+
+    cluster.on_confirmation = replace_topic
+    assert [move.topic for move in await cluster.reach(Rebalance(None))] == ["a", "a"]
+
+
+@pytest.mark.parametrize("has_empty_broker", [False, True])
+async def test_a_state_file_of_0_5_0_fills_an_empty_broker_only_with_yes(
+    autojump_clock, make, has_empty_broker
+):
+    cluster = make("--", *[[1]] * 6)
+    await interrupt_rebalance(cluster, throttle=1000)
+    saved = json.loads(cluster.state_file.read_text())
+    for key in ("limits", "has_ended", "is_rack_aware", "shared_brokers"):
+        del saved[key]
+    cluster.state_file.write_text(json.dumps(saved))
+    if has_empty_broker:
+        cluster.state.add_broker(3)
+        with pytest.raises(WrongUsage, match="--yes"):
+            await rebalance(cluster, yes=False)
+        assert counts(cluster) == {1: 5, 2: 1}
+    await rebalance(cluster, yes=has_empty_broker)
+    assert counts(cluster)[1] == (2 if has_empty_broker else 3)
+    assert not cluster.configs()
+
+
+async def test_generate_rejects_a_mistyped_broker_without_the_create_permission(autojump_clock, make):
+    cluster = make("--", [1], [1])
+    cluster.state.permits = lambda operation, *_, **__: operation.name != "CREATE"
+    reading = await read_cluster(cluster, expected_brokers=[1, 20])
+    with pytest.raises(Refused, match=r"not listed.*: 20"):
+        plan_onto(reading.view, TOPIC, [1, 20])
 
 
 @pytest.mark.parametrize("goal", [Drain([1]), Factor(TOPIC, 3), Rebalance(None)])

@@ -172,3 +172,9 @@ def test_an_indented_proposal_is_read_instead_of_the_current_assignment(write, p
 def test_a_plan_file_is_never_read_in_part(write, text, why):
     with pytest.raises(WrongUsage, match=why):
         read_plan(write(text))
+
+
+def test_generate_output_that_ends_within_its_second_heading_is_rejected(write):
+    current = json.dumps({"partitions": [ONE]})
+    with pytest.raises(WrongUsage, match="no assignment follows"):
+        read_assignments(write(f"Current partition replica assignment\n{current}\n\nProposed parti"))
