@@ -36,6 +36,8 @@ class Scenario:
             self.cluster.unlisted = {2}
         self.new_names = [*"cdef"]
         self.confirmed = None
+        self.confirmed_racks = {}
+        self.changes_rack = seed % 15 == 14
         self.confirmed_at = 0
         self.targets = set()
         self.drained = set()
@@ -64,12 +66,24 @@ class Scenario:
     # ---- events --------------------------------------------------------------------------------------
 
     def change_cluster(self):
+        if self.changes_rack:
+            self.change_rack()
+            return
         event = self.rng.choice(
             [self.stop, self.stop, self.drain, self.create, self.delete, self.join, self.hide]
         )
         if self.events.total() < 4 and len(self.available()) > 3:
             self.events[event.__name__] += 1
             event()
+
+    def change_rack(self):
+        """Restarts a target in another rack. It is the only event, because an unlisted broker would hide the change."""
+        if self.targets and not self.events:
+            self.events["change_rack"] += 1
+            broker = max(self.targets)
+            others = [rack for rack in self.racks.values() if rack != self.racks[broker]]
+            self.racks[broker] = self.rng.choice(others or [None])
+            self.state.add_broker(broker, rack=self.racks[broker])
 
     def stop(self):
         broker = self.rng.choice(self.available())
@@ -140,6 +154,7 @@ class Scenario:
     def confirm(self, plan):
         assert self.confirmed is None, "a resumed command must keep its plan"
         self.confirmed = {move.place: move.after for move in plan.moves}
+        self.confirmed_racks = {move.place: self.rack_count(move.after) for move in plan.moves}
         self.confirmed_at = self.cluster.requests
         self.targets = {id for move in plan.moves for id in move.receivers}
         if plan.moves:
@@ -157,8 +172,8 @@ class Scenario:
         assert added <= self.targets, "a new target"
         if not self.events["delete"]:  # a broker whose topics were deleted is empty without a drain
             assert not added & self.drained, "refilled a drained broker"
-        expected = self.confirmed.get(place, before)
-        assert self.rack_count(after) >= min(self.rack_count(expected), len(after)), "fewer racks"
+        expected = self.confirmed_racks.get(place, self.rack_count(before))
+        assert self.rack_count(after) >= min(expected, len(after)), "fewer racks"
         if after != self.confirmed.get(place) and isinstance(self.goal, Rebalance):
             assert not ({*before} - {*after}) & self.unlisted_since_confirmation, "emptied an unlisted broker"
 
