@@ -4,7 +4,7 @@ import contextlib
 import os
 import pathlib
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Protocol, TypeVar
+from typing import Protocol, TypeVar, cast
 
 import trio
 
@@ -88,7 +88,7 @@ class LocalEnsemble:
         Its ephemeral znodes are deleted. The client learns of the expiry when it has reconnected.
         """
         if isinstance(client, Coordinator):
-            client = kazoo_client_of(client)
+            client = cast(Client, kazoo_client_of(client))
         session = client if isinstance(client, tuple) else client.client_id
         if session is None or not session[0]:
             raise ClusterError("The client is not connected, so its session is unknown.")
