@@ -17,6 +17,9 @@ NO_SECRETS = {
     "EnvelopeRequest.new_spelling",
     "EnvelopeRequest.request_principal",
     "UpdateFeaturesRequest.brokers_min_isr",
+    # These are directory ids.
+    "BeginQuorumEpochRequest.participants",
+    "VoteRequest.participants",
     # A node hides secret values before it responds.
     "DescribeConfigsResourceResult.value",
     "DescribeConfigsSynonym.value",

@@ -52,14 +52,16 @@ def _payload_seeds() -> Iterator[bytes]:
     yield from map(encode_payload, kafka_histories())
 
 
+def _batch_seeds() -> list[bytes]:
+    """The full example of a VotersRecord names a voter twice, so it makes no valid batch."""
+    records = [record for name, record in examples() if name != "VotersRecord version 0, full"]
+    return [without_checksums([sealed([record])]) for record in records[::8]]
+
+
 TARGET: Final = Target(
     (
         Parser(payload, (MalformedRecord,), _payload_seeds),
-        Parser(
-            batches,
-            (CorruptBatch, MalformedRecord),
-            lambda: [without_checksums([sealed([record])]) for _, record in examples()][::8],
-        ),
+        Parser(batches, (CorruptBatch, MalformedRecord), _batch_seeds),
         Parser(raw_batches, (CorruptBatch,), lambda: [sealed([next(examples())[1]]).data * 2]),
     ),
     ("metadata/records/", "metadata/image/"),
