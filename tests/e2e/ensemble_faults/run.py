@@ -12,6 +12,7 @@ from concurrent.futures import Future
 import attrs
 import trio
 
+from quorate.metadata.zookeeper.client.kazoo_changes import reconnects_paused
 from quorate.testing import ClusterError, LocalEnsemble, ensemble
 from tests.e2e.ensemble_faults.clients import (
     COUNTER,
@@ -250,10 +251,12 @@ class _Nemesis:
         )
 
     def _expire_holder(self) -> None:
-        session = self._clients.holder.client_id
+        holder = self._clients.holder
+        session = holder.client_id
         if session is not None and session[0]:
             self._note("expire", f"session {session[0]:#x}, which had the lock")
-            self._running.expire(session)
+            with reconnects_paused(holder):  # under overload, its handshake would always overtake the close
+                self._running.expire(session)
 
     def _note(self, kind: str, whom: str) -> None:
         self.counts[kind] += 1
