@@ -2,24 +2,45 @@
 
 The cluster does not store who set a throttle. So each change is written here *before* it is made, and a run that was
 killed at any moment can be resumed or cancelled without touching the throttles of others.
+
+An empty marker `.NAME.move` beside the file lets overlapping moves find it, whatever its name.
 """
 
 import contextlib
 import json
 import os
 import pathlib
-from collections.abc import Iterator
-from typing import Any, Final
+import re
+from collections.abc import AsyncIterator, Iterator
+from functools import partial
+from typing import Annotated, Any, Final, NamedTuple, TypeAlias
 
 import attrs
+import trio
 
-from quorate.admin.errors import Refused
+from quorate.admin.errors import Refused, TimedOut
+from quorate.admin.kafka_disks.typed_json import Mismatch, Rule, decoder
 from quorate.admin.replicas.goals import Drain, Goal
 from quorate.admin.replicas.limits import PlanLimits
 from quorate.admin.replicas.view import Move
 from quorate.metadata import system
 
 _VERSION: Final = 1
+_MARKER_SUFFIX: Final = ".move"
+_THROTTLE_LOCK: Final = ".quorate-throttles.lock"
+_LOCK_RETRY_S: Final = 0.05
+_MALFORMED: Final = (ValueError, TypeError, KeyError, RecursionError)
+_ADDED_MEMBERS: Final[dict[str, Any]] = {
+    "goal": "",
+    "shared_brokers": [],
+    "is_rack_aware": True,
+    "limits": None,
+    "has_ended": False,
+}
+"""The defaults of the members that earlier releases did not write."""
+
+_Rate: TypeAlias = Annotated[str, Rule("a rate", re.compile(r"\s*[+-]?\d+\s*").fullmatch)]
+_Throttle: TypeAlias = Annotated[int | None, Rule("positive", lambda rate: rate is None or rate > 0)]
 
 
 @attrs.frozen(kw_only=True)
@@ -28,10 +49,10 @@ class OwnRate:
 
     broker: int
     key: str
-    values: tuple[str, ...]
-    """Every value that the command has given it, the newest last. Any other is somebody else's."""
-    previous: str | None
-    """The broker's own value before the command."""
+    values: Annotated[tuple[_Rate, ...], Rule("at least one rate", bool)]
+    """The values of this command and of the moves that it joined. The last is the one that this command needs."""
+    previous: _Rate | None
+    """The broker's own value before the command, and before the moves that it joined."""
     ceiling: int | None
     """The rate that applied before the command: the broker's own, or that of all brokers."""
 
@@ -93,7 +114,54 @@ class StateFile:
                 "moves": [(*place, move.before, move.after) for place, move in limits.moves.items()],
                 "samples": limits.samples,
             }
+        _marker(self.path).touch()
         replace_file(self.path, json.dumps(document))
+
+    def read_peers(self) -> dict[str, MoveState]:
+        """Returns the states of this cluster's other moves in the same directory, by file name."""
+        peers: dict[str, MoveState] = {}
+        for marker in sorted(self.path.parent.glob(f".?*{_MARKER_SUFFIX}")):
+            name = marker.stem[1:]
+            if name != self.path.name:
+                # A move with an unreadable file is treated like one on another machine.
+                with contextlib.suppress(OSError, *_MALFORMED):
+                    peers[name] = _load(marker.with_name(name))
+        return {name: state for name, state in peers.items() if state.cluster_id == self.state.cluster_id}
+
+    @contextlib.asynccontextmanager
+    async def lock_directory(self, timeout_s: float) -> AsyncIterator[None]:
+        """Keeps the other moves in this directory from changing throttles."""
+        deadline_s = trio.current_time() + timeout_s
+        path = self.path.with_name(_THROTTLE_LOCK)
+        while trio.current_time() < deadline_s:
+            with _try_lock(path) as is_locked:
+                if is_locked:
+                    yield
+                    return
+            await trio.sleep(_LOCK_RETRY_S)
+        raise TimedOut(
+            "Another move keeps the throttles locked.",
+            where=str(path.absolute()),
+            remedy="continue or stop any suspended move, and repeat the command. If none runs, delete this file",
+        )
+
+
+@contextlib.contextmanager
+def _try_lock(path: pathlib.Path) -> Iterator[bool]:
+    """Yields whether it got the lock. The holder deletes the lock file at the end."""
+    with contextlib.ExitStack() as stack:
+        is_locked = False
+        # The file may belong to another user, or its holder may delete it between our open and our lock.
+        with contextlib.suppress(PermissionError, FileNotFoundError):
+            fd = stack.enter_context(path.open("a")).fileno()
+            is_locked = system.try_lock(fd, shared=False) and os.path.samestat(os.fstat(fd), path.stat())
+        if is_locked:
+            stack.callback(path.unlink, missing_ok=True)
+        yield is_locked
+
+
+def _marker(path: pathlib.Path) -> pathlib.Path:
+    return path.with_name(f".{path.name}{_MARKER_SUFFIX}")
 
 
 def replace_file(path: pathlib.Path, text: str) -> None:
@@ -132,6 +200,7 @@ def open_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> Iterat
         finally:
             if not (state.has_changes or keeps_choices):
                 path.unlink(missing_ok=True)
+                _marker(path).unlink(missing_ok=True)
 
 
 def read_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> MoveState:
@@ -141,16 +210,23 @@ def read_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> MoveSt
         Refused: the file is unreadable, or of another command.
     """
     try:
-        state = _parse(json.loads(path.read_text()))
+        state = _load(path)
     except FileNotFoundError:
         drained = sorted(goal.brokers) if isinstance(goal, Drain) else []
         return MoveState(cluster_id=cluster_id, goal=goal.title, brokers=drained)
-    except (ValueError, TypeError, KeyError) as error:
+    except OSError as error:
+        raise Refused(
+            "The state file cannot be read.",
+            where=str(path),
+            why=error.strerror,
+            remedy="check its path and permissions",
+        ) from error
+    except _MALFORMED as error:
         raise Refused(
             f"This is not the state file of a {goal.noun}.",
             where=str(path),
             why=f"{type(error).__name__}: {error}",
-            remedy="name another file with --state-file",
+            remedy="repair it, or name another file with --state-file",
         ) from error
     if (state.cluster_id, state.goal) != (cluster_id, goal.title):
         raise Refused(
@@ -162,45 +238,84 @@ def read_state(path: pathlib.Path, cluster_id: str | None, goal: Goal) -> MoveSt
     return state
 
 
+def _load(path: pathlib.Path) -> MoveState:
+    # Given bytes, the parser detects UTF-16 and byte order marks.
+    return _parse(json.loads(path.read_bytes(), object_pairs_hook=_unique_keys))
+
+
+def _unique_keys(members: list[tuple[str, Any]]) -> dict[str, Any]:
+    unique: dict[str, Any] = {}
+    for key, value in members:
+        if key in unique:
+            raise ValueError(f"an object has the key {key!r} twice")
+        unique[key] = value
+    return unique
+
+
+def _member(document: Any, name: str, kind: Any) -> Any:
+    """Returns a member of a JSON object, which must have exactly this type."""
+    if name not in document:
+        raise ValueError(f"{name} is missing")
+    try:
+        return decoder(kind)(document[name])
+    except Mismatch as error:
+        raise ValueError(f"{name}{error.place}: {error.why}") from None
+
+
 def _parse(document: Any) -> MoveState:
-    if document["version"] != _VERSION:
+    member = partial(_member, _ADDED_MEMBERS | decoder(dict)(document))
+    if member("version", int) != _VERSION:
         raise ValueError(f"its version is {document['version']}, and only {_VERSION} is known")
+    brokers = [*member("brokers", tuple[int, ...])]
+    receivers = member("receivers", tuple[int, ...] | None)
+    limits = member("limits", dict | None)
     return MoveState(
-        cluster_id=document["cluster_id"],
-        goal=document.get("goal") or Drain(document["brokers"]).title,
-        brokers=document["brokers"],
-        receivers=document["receivers"],
-        throttle=document["throttle"],
-        batch=[Move(**_with_tuples(move)) for move in document["batch"]],
-        rates=[OwnRate(**_with_tuples(rate)) for rate in document["rates"]],
-        replicas=[OwnReplicas(**_with_tuples(replicas)) for replicas in document["replicas"]],
-        shared_brokers=[int(id) for id in document.get("shared_brokers", ())],
-        is_rack_aware=document.get("is_rack_aware", True),
-        limits=_parse_limits(document["limits"]) if document.get("limits") else None,
-        has_ended=document.get("has_ended", False),
+        cluster_id=member("cluster_id", str | None),
+        goal=member("goal", str) or Drain(brokers).title,
+        brokers=brokers,
+        receivers=None if receivers is None else [*receivers],
+        throttle=member("throttle", _Throttle),
+        batch=[*member("batch", tuple[Move, ...])],
+        rates=[*member("rates", tuple[OwnRate, ...])],
+        replicas=[*member("replicas", tuple[OwnReplicas, ...])],
+        shared_brokers=[*member("shared_brokers", tuple[int, ...])],
+        is_rack_aware=member("is_rack_aware", bool),
+        limits=None if limits is None else _parse_limits(limits),
+        has_ended=member("has_ended", bool),
     )
 
 
+class _PartitionRow(NamedTuple):
+    topic: str
+    partition: int
+
+
+class _PendingRow(NamedTuple):
+    partition: _PartitionRow
+    racks: int
+
+
+class _MoveRow(NamedTuple):
+    topic: str
+    partition: int
+    before: tuple[int, ...]
+    after: tuple[int, ...]
+
+
 def _parse_limits(document: Any) -> PlanLimits:
-    targets = [int(id) for id in document["targets"]]
-    moves = [
-        Move(topic=topic, partition=int(index), before=(*map(int, before),), after=(*map(int, after),))
-        for topic, index, before, after in document["moves"]
-    ]
+    member = partial(_member, document)
+    targets = [*member("targets", tuple[int, ...])]
+    moves = [Move(**row._asdict()) for row in member("moves", tuple[_MoveRow, ...])]
     if any(broker not in targets for move in moves for broker in move.receivers):
         raise ValueError("one of its moves adds a replica to a broker that is not a target")
     return PlanLimits(
         targets=targets,
         moves={move.place: move for move in moves},
-        pending={(topic, int(index)): int(racks) for (topic, index), racks in document["pending"]},
+        pending=dict(member("pending", tuple[_PendingRow, ...])),
         samples={
-            id: [(topic, int(index)) for topic, index in document["samples"][str(id)]] for id in targets
+            id: [*_member(member("samples", dict), str(id), tuple[_PartitionRow, ...])] for id in targets
         },
     )
-
-
-def _with_tuples(fields: Any) -> dict[str, Any]:
-    return {name: tuple(value) if isinstance(value, list) else value for name, value in dict(fields).items()}
 
 
 @contextlib.contextmanager

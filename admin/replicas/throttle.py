@@ -6,11 +6,11 @@ kafka-reassign-partitions, all present replicas of a partition are throttled as 
 - A command adds only the entries that a list lacks, and later removes only those. A list `*` stays as it is.
 - A broker has one rate for all throttled replicas. A command never raises the rate of somebody else. It lowers a higher
   one, and puts it back at the end, unless it has been changed meanwhile.
-- A rate that is deleted meanwhile is set again: the end of another command does that, and so does
-  `kafka-reassign-partitions --verify`. A rate that is changed meanwhile stays.
+- A rate that is deleted meanwhile, as by `kafka-reassign-partitions --verify`, is set again. A changed rate stays.
 - List entries that are deleted meanwhile are added again. Any tool that replaces a topic's configs deletes them.
-- A rate that was lowered during another throttled reassignment probably belonged to that one, whose owner can no longer
-  recognize it. It is put back only while some topic still has throttled replicas.
+- Moves with state files in one directory are *peers*. They change throttles in turn, by the rules of `shared_rates`.
+- Any other move is *foreign*, and its rate looks like an operator's. A command keeps a rate that either may need, and
+  prints the command that cleans up.
 
 After each change the command waits until it reads that change back. Otherwise it could take its own removed throttle,
 which a lagging broker still shows, for somebody else's.
@@ -23,13 +23,12 @@ from typing import Final, TypeAlias
 import attrs
 import trio
 
-from quorate.admin.client.partitions import read_topics
-from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, TimedOut
 from quorate.admin.replicas.requests import read_reassignments
-from quorate.admin.replicas.state import OwnRate, OwnReplicas, StateFile
+from quorate.admin.replicas.shared_rates import alter_command, claim_of, claims, needed_by_peers, sharing
+from quorate.admin.replicas.state import MoveState, OwnRate, OwnReplicas, StateFile
 from quorate.admin.replicas.view import Move
 from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
@@ -50,6 +49,8 @@ RATES: Final = ("leader.replication.throttled.rate", "follower.replication.throt
 
 _ALL_REPLICAS: Final = "*"
 _LOOK_AGAIN_S: Final = 0.05
+_TIMEOUTS_PER_TURN: Final = 5
+"""A peer sends several requests while it holds the directory lock."""
 _DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
 
 _Lists: TypeAlias = Mapping[tuple[str, str], set[str]]
@@ -63,6 +64,7 @@ class Throttle:
         self._session = session
         self._file = file
         self._state = file.state
+        self._lock_timeout_s = _TIMEOUTS_PER_TURN * session.timeout_ms / 1000
         self.addresses: Mapping[int, Address] = {}
         """The brokers that are running. The caller keeps it up to date."""
         self._limited: set[int] = set()
@@ -73,27 +75,33 @@ class Throttle:
     async def limit(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Throttles these moves. It may be repeated, also with another rate."""
         await self._limit_rates(moves, bytes_per_s)
-        await self._list_replicas(moves)
+        async with self._file.lock_directory(self._lock_timeout_s):
+            await self._list_replicas(moves)
         self._has_listed = True
 
     async def repair(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Restores what others have deleted. The lists come first, because a broker may not respond."""
-        await self._list_replicas(moves)
+        async with self._file.lock_directory(self._lock_timeout_s):
+            await self._list_replicas(moves)
         await self._limit_rates(moves, bytes_per_s)
 
     async def _limit_rates(self, moves: Sequence[Move], bytes_per_s: int) -> None:
         """Sets the rates of the running brokers of these moves. Later calls only replace deleted rates."""
         involved = {broker for move in moves for broker in (*move.before, *move.after)}
         for broker in sorted(involved.intersection(self.addresses)):
-            await self._limit_broker(broker, bytes_per_s)
+            async with self._file.lock_directory(self._lock_timeout_s):
+                await self._limit_broker(broker, bytes_per_s)
             self._limited.add(broker)
 
     async def release_replicas(self) -> None:
         """Removes the command's entries from the topics. A list that has no others is deleted."""
         own = self._state.replicas
         had_listed, self._has_listed = self._has_listed, False
-        if not own:
-            return
+        if own:
+            async with self._file.lock_directory(self._lock_timeout_s):
+                await self._unlist_replicas(own, had_listed=had_listed)
+
+    async def _unlist_replicas(self, own: Sequence[OwnReplicas], *, had_listed: bool) -> None:
         lists = await self._read_lists(entry.topic for entry in own)
         if had_listed:
             self._warn_of_deletion(
@@ -122,20 +130,17 @@ class Throttle:
         self._file.save()
 
     async def release_rates(self) -> None:
-        """Gives each broker the rates that it had before.
+        """Gives each broker the rates that it had before, or those that other moves still need.
 
         Raises:
             Refused: a broker that is down keeps a rate of the command. The others have lost theirs.
         """
-        await self._forget_abandoned_rates()
         for broker in sorted({rate.broker for rate in self._state.rates}):
             own = [rate for rate in self._state.rates if rate.broker == broker]
-            if broker in self.addresses:
-                await self._restore(broker, own)
-            elif not await self._try_to_restore_blindly(broker, own):
-                continue
-            self._state.rates = [rate for rate in self._state.rates if rate.broker != broker]
-            self._file.save()
+            async with self._file.lock_directory(self._lock_timeout_s):
+                if await self._restore(broker, own):
+                    self._state.rates = [rate for rate in self._state.rates if rate.broker != broker]
+                    self._file.save()
         if self._state.rates:
             left = ", ".join(map(str, sorted({rate.broker for rate in self._state.rates})))
             raise Refused(
@@ -147,71 +152,60 @@ class Throttle:
     # ---- rates ---------------------------------------------------------------------------------------
 
     async def _limit_broker(self, broker: int, bytes_per_s: int) -> None:
-        found = await self._read_rates(broker)
+        configs = await self._read_rates(broker)
+        peers = self._file.read_peers().values()
         values: dict[str, str | None] = {}
         for key in RATES:
-            if broker in self._limited:
-                is_own = any((rate.broker, rate.key) == (broker, key) for rate in self._state.rates)
-                if not _is_missing(found.get(key), bytes_per_s, is_own=is_own):
+            config = configs.get(key)
+            own = claims([self._state], broker, key)
+            holder = claim_of(_own_value(config), [*own, *claims(peers, broker, key)])
+            must_join = holder is not None and not sharing(holder, [self._state])
+            if broker in self._limited and not must_join:
+                if not _is_missing(config, bytes_per_s, is_own=bool(own)):
                     continue
                 self._session.reporter.warn([f"the {key} of broker {broker} was deleted, and is set again"])
-            rate = self._claim_rate(broker, key, found.get(key), bytes_per_s)
-            if rate is not None:
-                is_takeover = rate.previous is not None and len(rate.values) == 1
-                if is_takeover and await self._is_other_move_throttled():
-                    self._state.shared_brokers = sorted({*self._state.shared_brokers, broker})
-                others = [other for other in self._state.rates if (other.broker, other.key) != (broker, key)]
-                self._state.rates = [*others, rate]
-                values[key] = rate.values[-1]
+            if holder is not None:
+                wanted = bytes_per_s if holder.ceiling is None else min(bytes_per_s, holder.ceiling)
+                rate = attrs.evolve(holder, values=(*holder.values, str(wanted)))
+            elif (first := self._first_claim(broker, key, config, bytes_per_s)) is not None:
+                rate = first
+            else:
+                continue
+            if rate.previous is not None and not own and await self._has_foreign_move(broker):
+                self._state.shared_brokers = sorted({*self._state.shared_brokers, broker})
+            self._state.rates = [*(other for other in self._state.rates if other not in own), rate]
+            values[key] = min(rate.values[-1], needed_by_peers(rate, peers) or rate.values[-1], key=int)
+            if values[key] != rate.values[-1]:
+                self._session.reporter.warn(
+                    [f"broker {broker} keeps its {key} of {values[key]} until another move ends"]
+                )
         if values:
             self._file.save()
             await self._set_rates(broker, values)
 
-    async def _is_other_move_throttled(self) -> bool:
-        others = (await read_reassignments(self._session)).keys() - {move.place for move in self._state.batch}
+    async def _has_foreign_move(self, broker: int) -> bool:
+        """Tells whether a reassignment that no peer has started may depend on this broker's rates."""
+        # A peer may start or finish a batch during the request.
+        states = [self._state, *self._file.read_peers().values()]
+        ongoing = await read_reassignments(self._session)
+        states += self._file.read_peers().values()
+        known = {move.place for state in states for move in state.batch}
+        foreign = [place for place in ongoing.keys() - known if broker in ongoing[place].replicas]
         try:
-            lists = await self._read_lists(topic for topic, _ in others)
-        except Refused:
-            return False
-        return any(entries - {_ALL_REPLICAS} for entries in lists.values())
-
-    async def _forget_abandoned_rates(self) -> None:
-        """Avoids restoring the rate of another reassignment that has removed the rest of its throttle."""
-        shared = [
-            rate for rate in self._state.rates if rate.broker in self._state.shared_brokers and rate.previous
-        ]
-        if not shared or await self._may_have_throttled_topics():
-            return
-        self._session.reporter.warn(
-            [
-                f"the earlier {rate.key}={rate.previous} of broker {rate.broker} is not restored: "
-                "the reassignment that used it has ended"
-                for rate in shared
-            ]
-        )
-        self._state.rates = [
-            attrs.evolve(rate, previous=None) if rate in shared else rate for rate in self._state.rates
-        ]
-
-    async def _may_have_throttled_topics(self) -> bool:
-        try:
-            for topics in in_parts(sorted(await read_topics(self._session))):
-                if any((await self._read_lists(topics)).values()):
-                    return True
+            lists = await self._read_lists(topic for topic, _ in foreign)
         except Refused:
             return True
-        return False
+        return any(
+            lists.get((topic, key), set()) & {_ALL_REPLICAS, f"{partition}:{broker}"}
+            for topic, partition in foreign
+            for key in (LEADER_REPLICAS, FOLLOWER_REPLICAS)
+        )
 
-    def _claim_rate(
+    def _first_claim(
         self, broker: int, key: str, found: DescribeConfigsResourceResult | None, bytes_per_s: int
     ) -> OwnRate | None:
         """Returns the rate to set, or warns and returns None if the broker keeps the rate of somebody else."""
         wanted = str(bytes_per_s)
-        own = next((rate for rate in self._state.rates if (rate.broker, rate.key) == (broker, key)), None)
-        if own is not None and _own_value(found) in own.values:
-            if own.ceiling is not None:
-                wanted = str(min(bytes_per_s, own.ceiling))
-            return attrs.evolve(own, values=(*own.values, wanted))
         if found is None:
             return OwnRate(broker=broker, key=key, values=(wanted,), previous=None, ceiling=None)
         if found.value is not None and int(found.value) > bytes_per_s:
@@ -224,22 +218,89 @@ class Throttle:
             )
         return None
 
-    async def _restore(self, broker: int, own: Sequence[OwnRate]) -> None:
-        found = await self._read_rates(broker)
-        if broker in self._limited and any(rate.key not in found for rate in own):
+    async def _restore(self, broker: int, own: Sequence[OwnRate]) -> bool:
+        """Gives up the claims on a broker. Returns False if that has to wait until the broker runs."""
+        peers = self._file.read_peers()
+        if broker in self.addresses:
+            own = await self._unchanged_rates(broker, own, peers.values())
+        needed = {rate.key: value for rate in own if (value := needed_by_peers(rate, peers.values()))}
+        if needed:
+            names = first_names(
+                [
+                    name
+                    for name, state in peers.items()
+                    if not state.has_ended and any(sharing(rate, [state]) for rate in own)
+                ]
+            )
+            self._session.reporter.warn(
+                [f"broker {broker} stays throttled until the move in {names} is completed or cancelled"]
+            )
+        originals = {rate.key: rate.previous for rate in own if rate.key not in needed}
+        values = {**needed, **await self._safe_to_restore(broker, originals)}
+        if not values:
+            return True
+        if broker in self.addresses:
+            await self._set_rates(broker, values)
+            return True
+        return await self._try_to_restore_blindly(broker, values)
+
+    async def _try_to_restore_blindly(self, broker: int, values: Mapping[str, str | None]) -> bool:
+        """A broker that is down cannot be asked for its rates. A controller changes them all the same."""
+        response = await self._session.write(configs_request(ResourceType.BROKER, str(broker), values))
+        return all(result.error_code is ErrorCode.none for result in response.responses)
+
+    async def _unchanged_rates(
+        self, broker: int, own: Sequence[OwnRate], peers: Collection[MoveState]
+    ) -> list[OwnRate]:
+        """Returns the rates that only this command and its peers have changed, and warns of the others."""
+        configs = await self._read_rates(broker)
+        if broker in self._limited and any(rate.key not in configs for rate in own):
             self._session.reporter.warn(
                 [f"another tool deleted the throttle rate of broker {broker} during the move"]
             )
-        values = {rate.key: rate.previous for rate in own if _own_value(found.get(rate.key)) in rate.values}
-        if values:
-            await self._set_rates(broker, values)
-
-    async def _try_to_restore_blindly(self, broker: int, own: Iterable[OwnRate]) -> bool:
-        """A broker that is down cannot be asked for its rates. A controller changes them all the same."""
-        response = await self._session.write(
-            configs_request(ResourceType.BROKER, str(broker), {rate.key: rate.previous for rate in own})
+        unchanged: list[OwnRate] = []
+        originals: dict[str, str | None] = {}
+        for rate in own:
+            value = _own_value(configs.get(rate.key))
+            if claim_of(value, [rate, *sharing(rate, peers)]):
+                unchanged.append(rate)
+            elif value != rate.previous:
+                originals[rate.key] = rate.previous
+        self._advise(
+            broker,
+            originals,
+            "was changed by somebody else, and stays. To restore the earlier rate after all moves have ended",
         )
-        return all(result.error_code is ErrorCode.none for result in response.responses)
+        return unchanged
+
+    async def _safe_to_restore(
+        self, broker: int, originals: Mapping[str, str | None]
+    ) -> Mapping[str, str | None]:
+        """Returns the original rates that can return without unthrottling a foreign move."""
+        is_shared = broker in self._state.shared_brokers
+        borrowed = {key: value for key, value in originals.items() if is_shared and value is not None}
+        # On a shared broker the foreign move started first, so it gets its own rates back.
+        if originals and not is_shared and await self._has_foreign_move(broker):
+            self._advise(
+                broker, originals, "stays, because another reassignment uses it. After all moves have ended"
+            )
+            return {}
+        self._advise(
+            broker,
+            dict.fromkeys(borrowed),
+            "returns to a value that an overlapping move may have set. If that move printed a command, "
+            "use that one. Otherwise, if an unwanted rate remains after all moves have ended",
+        )
+        return originals
+
+    def _advise(self, broker: int, values: Mapping[str, str | None], situation: str) -> None:
+        if values:
+            address = f" --bootstrap {self.addresses[broker]}" if broker in self.addresses else ""
+            self._session.reporter.warn(
+                [
+                    f"the throttle rate of broker {broker} {situation}, run `{alter_command(broker, values)}{address}`"
+                ]
+            )
 
     async def _read_rates(self, broker: int) -> dict[str, DescribeConfigsResourceResult]:
         """Returns the rates that are set for this broker or for all. Only the broker itself describes them."""

@@ -258,7 +258,7 @@ async def test_deleted_throttle_lists_are_restored_or_reported(autojump_clock, m
 
 
 @pytest.mark.parametrize("other_ends_first", [True, False])
-async def test_the_rate_of_an_overlapping_move_is_restored_only_while_it_is_used(
+async def test_the_rate_of_an_overlapping_move_is_restored_because_it_may_be_a_standing_rate(
     autojump_clock, make, other_ends_first
 ):
     cluster = make("--", [1], polls_per_copy=20, allows_other_reassignments=True)
@@ -272,7 +272,10 @@ async def test_the_rate_of_an_overlapping_move_is_restored_only_while_it_is_used
             cluster, lambda: cluster.set_config(ResourceType.TOPIC, "other", LEADER_REPLICAS, None)
         )
     await cluster.reach(Factor(TOPIC, 2), throttle=1000)
-    assert cluster.configs() == ({} if other_ends_first else before)
+    assert cluster.configs() == (
+        {(ResourceType.BROKER, "1"): {RATES[0]: "5000"}} if other_ends_first else before
+    )
+    assert f"quorate configs alter --broker 1 --delete-config {RATES[0]} " in cluster.warnings[-1]
 
 
 async def test_cancel_reports_its_result_although_a_stopped_broker_keeps_its_rate(
