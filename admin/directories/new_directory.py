@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from quorate.ensemble.storage.old_journal import FENCE
 from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import snapshot_records
@@ -13,11 +14,10 @@ from quorate.metadata.raft.log.errors import AlreadyFormatted
 from quorate.metadata.raft.log.files import (
     Files,
     failing_storage,
-    replace_file,
 )
-from quorate.metadata.raft.log.identity import DirectoryLock, MetaProperties
+from quorate.metadata.raft.log.identity import DirectoryLock, MetaProperties, staging_meta
 from quorate.metadata.raft.log.layout import (
-    META_PROPERTIES,
+    STAGED_META,
     occupants,
 )
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
@@ -27,12 +27,12 @@ from quorate.metadata.records import (
 )
 from quorate.metadata.records.batch import RecordBatch
 
-_STAGED_META: Final = f".{META_PROPERTIES}.new"
-"""It is written first and renamed last, so it exists exactly while a directory is unfinished."""
+MYID: Final = "myid"
 _LEFTOVER: Final = re.compile(
-    r"(bootstrap\.checkpoint|quorum-state|\d{20}-\d{10}\.checkpoint)(\.tmp|\.own\.part)?"
+    rf"({MYID}|{re.escape(FENCE)}|bootstrap\.checkpoint|quorum-state|\d{{20}}-\d{{10}}\.checkpoint)"
+    r"(\.tmp|\.own\.part)?"
 )
-"""The files of a new quorum. A directory on which a node has run has segments too."""
+"""The files of a new quorum or ensemble. A directory on which a node has run has segments too."""
 
 
 def sealed(
@@ -53,20 +53,22 @@ def sealed(
 @contextlib.contextmanager
 def creating_directory(files: Files, target: Path, meta: MetaProperties) -> Iterator[None]:
     """Creates a directory. It gets its identity last, and replaces what an interrupted attempt has left."""
+    with claiming_directory(files, target), staging_meta(files, target, meta):
+        yield
+
+
+@contextlib.contextmanager
+def claiming_directory(files: Files, target: Path) -> Iterator[None]:
+    """Locks a missing, empty or unfinished directory, and removes what an interrupted attempt has left."""
     with failing_storage("Creating the directory", target):
         files.make_directory(target)
         check_can_create(files, target)
-        lock = DirectoryLock.take(files, target)
-        try:
+        with DirectoryLock.held(files, target):
             check_can_create(files, target)  # another command may have finished before the lock was taken
             for name in occupants(files.names(target)):
-                files.remove(target / name)
-            replace_file(files, target / _STAGED_META, meta.encode())
+                if name != MYID:  # the operator may have written it
+                    files.remove(target / name)
             yield
-            files.rename(target / _STAGED_META, target / META_PROPERTIES)
-            files.sync_directory(target)
-        finally:
-            lock.release()
 
 
 def is_unfinished(files: Files, directory: Path) -> bool:
@@ -75,7 +77,7 @@ def is_unfinished(files: Files, directory: Path) -> bool:
         names = files.names(directory)
     except OSError:
         return False
-    return _STAGED_META in names and all(_LEFTOVER.fullmatch(name) for name in occupants(names))
+    return STAGED_META in names and all(_LEFTOVER.fullmatch(name) for name in occupants(names))
 
 
 def check_is_empty(files: Files, target: Path) -> None:

@@ -40,6 +40,7 @@ _OF_A_NODE: Final = (
     layout.JOINS,
     layout.REFUSED_LOGS,
     layout.RESERVE,
+    layout.STAGED_META,
     layout.SUCCESSOR,
 )
 _OF_A_LOG: Final = re.compile(r"[0-9]{20}[.-].*")

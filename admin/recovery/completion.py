@@ -7,7 +7,7 @@ import attrs
 from quorate.admin.client.quorum_health import Kind, QuorumView
 from quorate.admin.recovery.attempts import OFFSETS_SKIPPED
 from quorate.admin.recovery.disks import Disks, StoredReplica
-from quorate.admin.recovery.remarks import is_accepted
+from quorate.admin.recovery.remarks import SILENT_HOST_DELAY, is_accepted
 from quorate.admin.recovery.throttles import throttle_warnings
 from quorate.admin.text.wording import plural
 from quorate.controller.handlers import former_isr, recovery
@@ -133,8 +133,8 @@ def _lagging_replicas(image: MetadataImage) -> Iterator[str]:
 def _causes_of_lag(image: MetadataImage) -> Iterator[str]:
     if _was_live(image):
         yield (
-            "If the old active controller's host is silent, leaders wait about 30 s for it before they expand an ISR, "
-            "and producers stall. Make its address reset connections (docs/recovery.md#a-silent-host)."
+            "If an old controller's host is silent, leaders expand their ISRs late, and producers stall. "
+            f"{SILENT_HOST_DELAY} Make that address reset connections (docs/recovery.md#a-silent-host)."
         )
     yield "If the list does not shrink, look for failed fetches in that broker's log."
     if not _was_live(image):

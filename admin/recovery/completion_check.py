@@ -23,6 +23,7 @@ from quorate.admin.recovery.completion import (
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.known_addresses import address_warnings
 from quorate.admin.recovery.member_completion import ensemble_problems
+from quorate.admin.recovery.remarks import SILENT_HOST_DELAY
 from quorate.controller.handlers import former_isr, recovery
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, API_VERSIONS, RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
@@ -37,8 +38,8 @@ from quorate.metadata.protocol.offsets import EARLIEST, LATEST, offsets_request
 
 _PARTITIONS_PER_REQUEST: Final = 5_000
 _SILENT_HOST: Final = (
-    "Its host is silent, which can stall running brokers for about 30 s unless that address resets connections "
-    "(docs/recovery.md#a-silent-host)."
+    "Its host is silent, which can stall running brokers unless that address resets connections "
+    f"(docs/recovery.md#a-silent-host). {SILENT_HOST_DELAY}"
 )
 _RETIRE: Final = "run `quorate storage set-aside CONFIG` on its host"
 

@@ -16,8 +16,8 @@ from quorate.admin.directories.backup_file import (
     write_backup_file,
 )
 from quorate.admin.directories.member_log import TreeBuilder, replay_tree
-from quorate.admin.directories.new_directory import check_is_empty
-from quorate.admin.directories.salvage import UNKNOWN_CLUSTER, salvage
+from quorate.admin.directories.new_directory import MYID, check_can_create, claiming_directory, occupied
+from quorate.admin.directories.salvage import UNKNOWN_CLUSTER, read_myid, salvage
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.new_quorum import SourceChanged
 from quorate.admin.recovery.takeover import check_member_takeover
@@ -30,15 +30,17 @@ from quorate.ensemble.storage.conversion import found_ensemble, import_tree, sna
 from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, source_of_recovery, take_over
 from quorate.ensemble.storage.source import Source
 from quorate.metadata.clock import wall_ms
+from quorate.metadata.ids import NodeId
 from quorate.metadata.raft.log.directory import DirectoryInfo
-from quorate.metadata.raft.log.files import RealFiles, copy_file, failing_storage
+from quorate.metadata.raft.log.errors import AlreadyFormatted
+from quorate.metadata.raft.log.files import RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, MetaProperties, read_meta
+from quorate.metadata.raft.log.layout import META_PROPERTIES
 from quorate.metadata.raft.log.ownership import copy_access
 from quorate.metadata.records import SnapshotHeaderRecord
 from quorate.metadata.zookeeper.lineage import successor_id
 from quorate.metadata.zookeeper.state import ServerState
 
-_MYID: Final = "myid"
 _FILES: Final = RealFiles()
 
 
@@ -224,7 +226,8 @@ def recover_member(
 
     Raises:
         Refused: `into` is inside the directory.
-        StorageRefused: `into` is not empty, or the directory is in use or has changed. StorageFailed: an I/O error.
+        StorageRefused: `into` is neither empty nor unfinished, or a directory is in use or has changed.
+        StorageFailed: an I/O error.
     """
     member_id = info.meta.node_id
     endpoint = info.voters.endpoint(member_id) or NO_ENDPOINT
@@ -239,13 +242,29 @@ def recover_member(
         if target.resolve() == directory.resolve():
             raise Refused("--into names the source.", where=str(into), remedy="leave out --into")
         with failing_storage("Creating the directory", target):
+            myid = directory / MYID
+            copies = {MYID: myid.read_bytes()} if myid.is_file() else {}
             _FILES.make_directory(target)
-            check_is_empty(_FILES, target)
+            _check_target(target, member_id)
             copy_access(directory, target)
-            if (directory / _MYID).is_file():
-                copy_file(_FILES, directory / _MYID, target / _MYID)
-            meta = found_ensemble(_FILES, target, member_id, endpoint, state, cluster_id=cluster_id)
+        with claiming_directory(_FILES, target):
+            meta = found_ensemble(_FILES, target, member_id, endpoint, state, copies, cluster_id=cluster_id)
         return Founded(directory=target, source_id=source_id, meta=meta, zxid=zxid)
+
+
+def _check_target(target: pathlib.Path, member_id: NodeId) -> None:
+    """Accepts an empty directory, or an unfinished one of the same member."""
+    if (target / META_PROPERTIES).exists():
+        raise AlreadyFormatted(
+            "The directory is not empty",
+            where=target,
+            why=f"it has {META_PROPERTIES}, and a finished directory is never replaced",
+            remedy="if an earlier run of this command has created it, start the new ensemble on it\n"
+            "(docs/ensemble-recovery.md#start-the-new-ensemble). Otherwise name another directory",
+        )
+    check_can_create(_FILES, target)
+    if (owner := read_myid(target, otherwise=member_id)) != member_id:
+        raise occupied(target, f"its {MYID} names member {owner}, but the log belongs to member {member_id}")
 
 
 @contextlib.contextmanager

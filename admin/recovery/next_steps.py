@@ -9,7 +9,7 @@ from typing import Any, Final
 import attrs
 
 from quorate.admin.recovery.beginning import Beginning
-from quorate.admin.recovery.remarks import Kind
+from quorate.admin.recovery.remarks import SILENT_HOST_DELAY, Kind
 from quorate.controller.handlers.recovery import holds_kafka_brokers
 from quorate.metadata.ids import uuid_to_text
 
@@ -104,7 +104,7 @@ def _prepare_addresses(beginning: Beginning, first: FirstController) -> Iterator
     if old := addresses(Kind.SILENT_HOST):
         yield Step(
             f"If the host of {' or '.join(old)} is down, make that address reset connections. Otherwise producers "
-            "can stall for about 30 s (docs/recovery.md#a-silent-host)."
+            f"can stall (docs/recovery.md#a-silent-host). {SILENT_HOST_DELAY}"
         )
 
 

@@ -8,6 +8,8 @@ import attrs
 
 from quorate.controller.wording import listed
 
+SILENT_HOST_DELAY: Final = "Brokers wait up to 30 s per attempt at a silent address, and can need two minutes to find the new controller."
+
 
 class Kind(enum.Enum):
     """A section of the report. The value is its heading, and the most harmful ones come first."""
@@ -59,8 +61,9 @@ class Kind(enum.Enum):
         "followers again:"
     )
     SILENT_HOST = (
-        "Producers STALL for about 30 s if the old active controller's host is silent, because brokers wait for it\n"
-        "before they expand an ISR. Avoid that before you start the new controller (docs/recovery.md#a-silent-host):"
+        "Producers STALL if an old controller's host is silent, because brokers need the new one to expand an ISR.\n"
+        f"{SILENT_HOST_DELAY}\n"
+        "Avoid that before you start the new controller (docs/recovery.md#a-silent-host):"
     )
     THROTTLE = "Replication is throttled, which also slows followers that rejoin an ISR. Raise these rates if they lag:"
     TAKEN_BACK = "These exist only on the disks, and are taken back. Configs of whole topics are GUESSED:"

@@ -4,8 +4,10 @@ The data becomes the first snapshot of a quorum of one. A crash may come after a
 
     1. write the snapshot and quorum-state   after a crash they are written again; releases 0.1 can still start here
     2. write `old_journal.FENCE`             from now on releases 0.1 refuse the directory
-    3. write meta.properties                 this is the commit: from now on the directory is a member's
+    3. commit meta.properties                from now on the directory is a member's
     4. move the old files to `ASIDE`         after a crash the next start finishes this
+
+meta.properties is staged before step 1, so that no member starts empty after an interrupted import or restore.
 
 The snapshot's offset is above 0, so members that join empty must fetch it. The upper half of a zxid is the epoch of
 its leader. The snapshot's epoch is above that of the last old zxid, so new zxids are above all old ones.
@@ -16,7 +18,7 @@ The checks have one aim: a member never serves an empty or an outdated tree whil
 import contextlib
 import random
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -41,10 +43,17 @@ from quorate.metadata.raft.log.files import (
     replace_file,
     write_fully,
 )
-from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, MetaProperties, read_meta
+from quorate.metadata.raft.log.identity import (
+    ENSEMBLE_FORMAT,
+    DirectoryLock,
+    MetaProperties,
+    read_meta,
+    staging_meta,
+)
 from quorate.metadata.raft.log.layout import (
     META_PROPERTIES,
     SETTING_ASIDE,
+    STAGED_META,
     TEMPORARY_SUFFIX,
     segment_base,
     snapshot_id_of,
@@ -134,6 +143,13 @@ def _prepare_locked(config: MemberConfig, files: Files) -> tuple[str, ...]:
         notes = (
             *source.notes,
             f"converted the journal of an earlier release: {size}; it is kept in {ASIDE}/",
+        )
+    elif STAGED_META in names:
+        raise SourceRefused(
+            "This directory is unfinished",
+            where=directory,
+            why="a recovery, restore or import was interrupted, so the member would serve an empty tree",
+            remedy="run that command again. To start empty instead, run `quorate storage set-aside zoo.cfg`",
         )
     else:
         _check_nothing_to_import(config, files)
@@ -278,7 +294,7 @@ def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> 
         config.member_id,
         endpoint,
         source.state,
-        fingerprints,
+        {_IMPORTED: fingerprints} if fingerprints else None,
         cluster_id=source.new_cluster_id,
     )
     return source
@@ -290,14 +306,14 @@ def found_ensemble(
     member_id: NodeId,
     endpoint: Endpoint,
     state: ServerState[Any],
-    fingerprints: bytes = b"",
+    extra_files: Mapping[str, bytes] | None = None,
     *,
     cluster_id: str | None = None,
 ) -> MetaProperties:
     """Does steps 1 to 3 in a directory without a log, and returns its new identity.
 
     Args:
-        fingerprints: what `_IMPORTED` is to record of Apache's logs.
+        extra_files: the names and contents of other files that must exist before the commit.
         cluster_id: the id of the new ensemble. By default it is a random one.
     """
     _check_fits(state, directory)
@@ -312,20 +328,20 @@ def found_ensemble(
         endpoint=endpoint,
     )
     directory_id, voters = first_voters(plan, rng)
-    for name in files.names(directory):  # an interrupted attempt may have left a snapshot with another name
-        if snapshot_id_of(name.removesuffix(TEMPORARY_SUFFIX)) is not None:
-            files.remove(directory / name)
-    last_epoch = state.last_zxid >> 32
-    end = OffsetAndEpoch(Offset(1), Epoch(last_epoch + 1))
-    _write_snapshot(files, directory / snapshot_name(end), snapshot_batches(state, end, voters))
-    QuorumStateFile(files, directory).write(ElectionState(end.epoch, origin=end.offset))
-    if fingerprints:
-        replace_file(files, directory / _IMPORTED, fingerprints)
-    replace_file(files, directory / FENCE, _FENCE_TEXT)
     meta = MetaProperties(
         cluster_id=plan.cluster_id, node_id=plan.node_id, directory_id=directory_id, format=ENSEMBLE_FORMAT
     )
-    replace_file(files, directory / META_PROPERTIES, meta.encode())
+    last_epoch = state.last_zxid >> 32
+    end = OffsetAndEpoch(Offset(1), Epoch(last_epoch + 1))
+    with staging_meta(files, directory, meta):
+        for name in files.names(directory):  # an interrupted attempt's snapshot may have another name
+            if snapshot_id_of(name.removesuffix(TEMPORARY_SUFFIX)) is not None:
+                files.remove(directory / name)
+        _write_snapshot(files, directory / snapshot_name(end), snapshot_batches(state, end, voters))
+        QuorumStateFile(files, directory).write(ElectionState(end.epoch, origin=end.offset))
+        for name, content in (extra_files or {}).items():
+            replace_file(files, directory / name, content)
+        replace_file(files, directory / FENCE, _FENCE_TEXT)
     return meta
 
 

@@ -28,13 +28,22 @@ from quorate.metadata.raft.log.errors import (
     StorageRefused,
 )
 from quorate.metadata.raft.log.file_checks import FileLost, checking
-from quorate.metadata.raft.log.files import File, Files, failing_storage, read_fully, read_whole, write_fully
+from quorate.metadata.raft.log.files import (
+    File,
+    Files,
+    failing_storage,
+    read_fully,
+    read_whole,
+    replace_file,
+    write_fully,
+)
 from quorate.metadata.raft.log.layout import (
     BOOTSTRAP,
     LOCK,
     META_PROPERTIES,
     QUORUM_STATE,
     SETTING_ASIDE,
+    STAGED_META,
     occupants,
     segment_base,
     snapshot_id_of,
@@ -70,6 +79,15 @@ class MetaProperties:
             *(() if self.recovery_id is None else (f"{_RECOVERY_KEY}={uuid_to_text(self.recovery_id)}",)),
         )
         return ("\n".join(lines) + "\n").encode()
+
+
+@contextlib.contextmanager
+def staging_meta(files: Files, directory: Path, meta: MetaProperties) -> Iterator[None]:
+    """Marks the directory as unfinished, and commits its identity if the block succeeds. The caller holds the lock."""
+    replace_file(files, directory / STAGED_META, meta.encode())
+    yield
+    files.rename(directory / STAGED_META, directory / META_PROPERTIES)
+    files.sync_directory(directory)
 
 
 def read_meta(files: Files, directory: Path, form: str = FORMAT) -> MetaProperties:

@@ -28,6 +28,8 @@ from crc32c import crc32c
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
 
 META_PROPERTIES: Final = "meta.properties"
+STAGED_META: Final = f".{META_PROPERTIES}.new"
+"""A recovery, restore or import writes it first and renames it last, so it marks an unfinished directory."""
 LOCK: Final = ".lock"
 QUORUM_STATE: Final = "quorum-state"
 BOOTSTRAP: Final = "bootstrap.checkpoint"

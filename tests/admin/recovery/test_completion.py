@@ -145,6 +145,7 @@ def test_without_a_stop_the_check_waits_for_the_followers_and_for_an_absent_brok
     assert "concerns t-0." in lagging
     assert "throttled in the configs of broker 2" in lagging
     assert "reset connections" in lagging
+    assert "two minutes" in lagging
     assert "password" not in lagging
     throttled, duplicates = remaining_risks(controller.image)
     assert "throttled" in throttled

@@ -138,6 +138,7 @@ def test_a_live_recovery_names_new_addresses_and_hosts_that_may_be_silent(
     assert {subject for kind, subject in named(document) if kind == "controller_address"} == new
     assert {subject for kind, subject in named(document) if kind == "silent_host"} == silent
     assert "reset connections" in str(steps[: steps.index("Start controller 3000:")])
+    assert "30 s per attempt" in str(steps)
     assert ("stopped brokers" in steps[0]) == ("127.0.0.1:3000" in new)
     assert ("rolling restart" in steps[-1]) == bool(new)
 

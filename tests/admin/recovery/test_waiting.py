@@ -42,6 +42,13 @@ async def test_the_timeout_ends_a_hanging_check_and_keeps_the_last_problems(auto
     assert trio.current_time() == 65
 
 
+async def test_the_default_wait_outlasts_brokers_that_try_silent_addresses(autojump_clock):
+    async def check():
+        return None, LAGGING if trio.current_time() < 300 else Verdict([])
+
+    assert await last_result(check, None, waits=True) == (None, Verdict([]))
+
+
 async def test_a_refusal_ends_the_wait(autojump_clock):
     with pytest.raises(Refused):
         await last_result(checks(Refused("Wrong password."), Verdict([])), 60, waits=True)
