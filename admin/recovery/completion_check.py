@@ -162,14 +162,19 @@ async def _ask_leaders(
 async def _ask_any_listener(
     broker: BrokerRegistration, partitions: Sequence[Partition], which: int, options: RequestOptions
 ) -> dict[Partition, int | ErrorCode] | str:
-    """Returns the offsets, or why no listener told them."""
+    """Returns the offsets, or why no listener told them. A listener may deny topics that another one allows."""
     reasons = []
+    offsets: dict[Partition, int | ErrorCode] = {}
     for listener in broker.listeners:
         answer = await _ask(Address(listener.host, listener.port), partitions, which, options)
-        if not isinstance(answer, Failure):
-            return answer
-        reasons.append(answer.text)
-    return "; ".join(reasons) or "it has no listener"
+        if isinstance(answer, Failure):
+            reasons.append(answer.text)
+            continue
+        offsets |= answer
+        partitions = [key for key, value in answer.items() if value is ErrorCode.topic_authorization_failed]
+        if not partitions:
+            return offsets
+    return offsets or "; ".join(reasons) or "it has no listener"
 
 
 async def _ask(

@@ -1,18 +1,21 @@
 """Plans the longest-log election for the partitions that a live recovery keeps offline (shell)."""
 
-from collections.abc import Collection
+from collections import defaultdict
 
 import attrs
 
-from quorate.admin.client.quorum_view import IDENTITY_REQUEST
+from quorate.admin.client.parts import in_parts
 from quorate.admin.client.session import Session
 from quorate.admin.directories.live_image import committed_image
 from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.longest_log import LongestLogElection
+from quorate.admin.text.partition_files import Assignments, Place
 from quorate.controller.handlers.former_isr import held_partitions
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
+from quorate.metadata.protocol.offsets import LATEST, ListOffsetsRequest, offsets_request
 
 
 async def plan_election(
@@ -21,8 +24,7 @@ async def plan_election(
     """Compares the logs of the former ISRs. Each member must answer, because it may have the only complete log."""
     image = await committed_image(session)
     held = dict(sorted(held_partitions(image).items()))
-    members = {broker for former_isr in held.values() for broker in former_isr}
-    comparisons = await compare_logs(at_brokers, held, await _usable_listeners(at_brokers, image, members))
+    comparisons = await compare_logs(at_brokers, held, await _usable_listeners(at_brokers, image, held))
     assignments = {}
     for name, index in held:
         topic = image.topics.by_name(name)
@@ -40,19 +42,35 @@ async def plan_election(
     )
 
 
-async def _usable_listeners(
-    session: Session, image: MetadataImage, broker_ids: Collection[int]
-) -> dict[int, Address]:
-    """Finds a listener that accepts our credentials on each broker with several. A controller lists only one."""
+async def _usable_listeners(session: Session, image: MetadataImage, held: Assignments) -> dict[int, Address]:
+    """Finds a listener that accepts our credentials on each broker with several. A controller lists only one.
+
+    A listener that denies a topic is only a fallback, because another may assign a different principal. For example,
+    a client with a certificate is anonymous at a listener without `ssl.client.auth`.
+    """
+    partitions: defaultdict[int, list[Place]] = defaultdict(list)
+    for place, former_isr in held.items():
+        for broker_id in former_isr:
+            partitions[broker_id].append(place)
+
+    def probe(broker_id: int) -> ListOffsetsRequest:
+        return offsets_request(next(iter(in_parts(partitions[broker_id]))), LATEST)
+
     untried: dict[int, list[Address]] = {
         broker.id: [Address(listener.host, listener.port) for listener in broker.listeners]
         for broker in image.cluster.brokers.values()
-        if broker.id in broker_ids and not broker.fenced and len(broker.listeners) > 1
+        if broker.id in partitions and not broker.fenced and len(broker.listeners) > 1
     }
     usable = {}
+    fewest_denials: dict[int, int] = {}
     while addresses := {broker_id: remaining.pop(0) for broker_id, remaining in untried.items() if remaining}:
-        for broker_id, response in (await session.ask_each(addresses, lambda _: IDENTITY_REQUEST)).items():
-            if not isinstance(response, Failure):
-                usable[broker_id] = addresses[broker_id]
+        for broker_id, response in (await session.ask_each(addresses, probe)).items():
+            if isinstance(response, Failure):
+                continue
+            codes = [partition.error_code for topic in response.topics for partition in topic.partitions]
+            denials = codes.count(ErrorCode.topic_authorization_failed)
+            if broker_id not in usable or denials < fewest_denials[broker_id]:
+                usable[broker_id], fewest_denials[broker_id] = addresses[broker_id], denials
+            if not denials:
                 del untried[broker_id]
     return usable

@@ -116,6 +116,23 @@ def test_the_leaders_are_asked_for_both_ends_of_their_partitions(site, monkeypat
     assert "inventories: t-2 begins at offset 3 instead of 0." in warning
 
 
+@pytest.mark.parametrize(
+    ("allowing_port", "expected"), [(1, 5), (2, 5), (None, ErrorCode.topic_authorization_failed)]
+)
+async def test_a_denied_topic_is_requested_at_the_next_listener(monkeypatch, allowing_port, expected):
+    async def list_offsets(address, request, options):
+        code = ErrorCode.none if address.port == allowing_port else ErrorCode.topic_authorization_failed
+        partition = SimpleNamespace(partition_index=0, error_code=code, offset=5)
+        return SimpleNamespace(topics=[SimpleNamespace(name="t", partitions=[partition])])
+
+    monkeypatch.setattr(completion_check, "call_node", list_offsets)
+    broker = SimpleNamespace(listeners=[SimpleNamespace(host="broker", port=port) for port in (1, 2)])
+
+    assert await completion_check._ask_any_listener(broker, [("t", 0)], EARLIEST, None) == {
+        ("t", 0): expected
+    }
+
+
 def test_a_lost_brokers_replicas_fail_the_check_and_its_losses_are_repeated(site):
     site.cluster.add_topic("t", [3, 1], isr=(3,))
     site.store(1, "t-0")

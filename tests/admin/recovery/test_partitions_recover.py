@@ -1,5 +1,7 @@
 """`quorate partitions recover` after an unclean return of a leader, on the controller's real handlers."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from quorate.admin.client.quorum_health import QuorumView
@@ -7,6 +9,7 @@ from quorate.admin.commands.partitions import recover
 from quorate.admin.errors import Refused
 from quorate.admin.recovery import former_isr_election
 from quorate.admin.recovery.completion import unfinished_steps
+from quorate.metadata.errors import ErrorCode
 from quorate.metadata.records import BrokerRegistrationChangeRecord, UnregisterBrokerRecord
 from tests.admin.commands.documented_json import check_documented
 from tests.admin.replicas.rig import LaggingCluster
@@ -74,3 +77,19 @@ async def test_only_the_confirmed_comparison_is_acted_on(cluster, autojump_clock
         await run(cluster, yes=False)
     assert cluster.state.partition("t").leader == -1
     assert await run(cluster, yes=False) == 1
+
+
+@pytest.mark.parametrize(("allowing_port", "chosen_port"), [(1, 1), (2, 2), (None, 1)])
+async def test_a_listener_that_denies_the_topic_is_only_a_fallback(cluster, allowing_port, chosen_port):
+    async def ask_each(nodes, request_for):
+        cluster.logs[1] = (137, 0) if nodes[1].port == allowing_port else ErrorCode.topic_authorization_failed
+        return await cluster.ask_each(nodes, request_for)
+
+    listeners = [SimpleNamespace(host="broker", port=port) for port in (1, 2, 3)]
+    broker = SimpleNamespace(id=1, fenced=False, listeners=listeners)
+    image = SimpleNamespace(cluster=SimpleNamespace(brokers={1: broker}))
+    session = SimpleNamespace(ask_each=ask_each)
+
+    chosen = await former_isr_election._usable_listeners(session, image, {("t", 0): (1,)})
+
+    assert chosen[1].port == chosen_port
