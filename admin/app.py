@@ -37,6 +37,7 @@ _SECTIONS: Final = {
     ),
     "Administer a cluster": (
         _group("quorum", "Show quorum status; add, remove and replace voters."),
+        _group("cluster", "Print the cluster id."),
         _group("topics", "List, create, describe, alter and delete topics."),
         _group("brokers", "List, describe, demote, drain and unregister brokers."),
         _group("partitions", "Reassign partitions and elect leaders."),

@@ -27,6 +27,12 @@ class BrokerConfig(NodeConfig):
     controlled_shutdown_enable: bool = setting("controlled.shutdown.enable")
     auto_create_topics_enable: bool = setting("auto.create.topics.enable")
 
+    auto_format: bool = own_setting(
+        "auto.format",
+        ConfigType.BOOLEAN,
+        "false",
+        "Whether a broker formats its empty directory, with the cluster id that the controllers report.",
+    )
     controlled_shutdown_grace_ms: int = own_setting(
         "controlled.shutdown.grace.ms",
         ConfigType.INT,

@@ -8,6 +8,7 @@ from functools import partial
 import structlog
 import trio
 
+from quorate.broker.auto_format import format_if_empty
 from quorate.broker.config import BrokerConfig
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Forwarder
@@ -73,11 +74,13 @@ async def run_broker(
     If the quorum was recovered from another log, the broker restarts itself with an empty log.
 
     Raises:
-        CannotListen, TlsConfigError, StorageRefused, InvalidSettings: it cannot start.
+        CannotListen, TlsConfigError, StorageRefused, InvalidSettings, ClusterIdUnknown: it cannot start.
         CannotJoin: it was not registered in time, or the bootstrap servers belong to several quorums.
         StorageFailed, InvariantViolated: the process must end: its disk or its state can no longer be trusted.
     """
     certificates = NodeCertificates(config)
+    if config.auto_format and not await format_if_empty(config, certificates, stop):
+        return
     conflict = await check_bootstrap_servers(config, certificates.login())
     if conflict is not None:
         raise CannotJoin(

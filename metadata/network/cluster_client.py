@@ -252,8 +252,10 @@ class ClusterClient:
             raise attempts.no_response()
         return response
 
-    async def describe(self, timeout_ms: int) -> ClusterView:
+    async def describe(self, timeout_ms: int, *, needs_controller: bool = False) -> ClusterView:
         """The cluster as described by the first node that responds.
+
+        With `needs_controller`, nodes that know no active controller are skipped.
 
         Raises:
             NoResponse: no node responded in time.
@@ -262,7 +264,9 @@ class ClusterClient:
         while True:
             for address in self._candidates():
                 view = await self._describe_at(address, attempts)
-                if view is not None:
+                if view is not None and needs_controller and view.controller_id < 0:
+                    attempts.note(address, "currently knows no active controller")
+                elif view is not None:
                     return view
                 attempts.check_deadline()
             await attempts.pause()

@@ -38,6 +38,7 @@ _LINES = {
     "features describe": "features describe",
     "features upgrade": "features upgrade --metadata 21 --dry-run",
     "quorum status": "quorum status",
+    "cluster id": "cluster id",
     "quorum describe": "quorum describe",
     "quorum remove-controller": "quorum remove-controller 3 --dry-run",
     "image ls": "image ls /topics",

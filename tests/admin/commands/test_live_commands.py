@@ -235,6 +235,11 @@ def test_features_describe_shows_finalized_and_supported_levels(ask):
     assert features["kraft.version"]["finalized_level"] == 1
 
 
+def test_cluster_id_prints_only_the_id(run, cluster):
+    for servers in (cluster["bootstrap"], cluster["bootstrap_controllers"]):
+        assert run("cluster", "id", "--bootstrap", servers).out == cluster["cluster_id"] + "\n"
+
+
 def test_quorum_status_and_describe_report_the_leader_voters_and_observers(ask, cluster):
     code, status = ask("quorum status")
     _, described = ask("quorum describe")
