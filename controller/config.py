@@ -9,6 +9,8 @@ from typing import Any, ClassVar, Final
 import attrs
 
 from quorate.metadata.configs.codes import ConfigType
+from quorate.metadata.ids import parse_cluster_id
+from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, ListedVoter, parse_voters
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS
 from quorate.metadata.records.mechanism_names import SCRAM
 from quorate.metadata.server.config.node import NodeConfig, directory
@@ -36,6 +38,22 @@ class ControllerConfig(NodeConfig):
 
     auto_join: bool = setting("controller.quorum.auto.join.enable")
     """Whether this controller adds itself as a voter, once for each metadata directory."""
+    bootstrap_voters: tuple[ListedVoter, ...] = own_setting(
+        VOTERS_KEY.removeprefix("quorate."),
+        ConfigType.LIST,
+        "",
+        "The initial voters, as `id@host:port`. With this list a controller formats its own empty directory: it joins "
+        "the existing quorum, or creates one if all listed voters are empty (docs/bootstrap.md).",
+        convert=parse_voters,
+    )
+    bootstrap_cluster_id: str | None = own_setting(
+        CLUSTER_ID_KEY.removeprefix("quorate."),
+        ConfigType.STRING,
+        "",
+        "The cluster id of a quorum that bootstraps itself. By default the quorum generates one, which is safer if "
+        "all controllers lose their disks (docs/bootstrap.md).",
+        convert=lambda text: parse_cluster_id(text) if text else None,
+    )
     stop_former_voters: str = own_setting(
         "stop.former.voters",
         ConfigType.STRING,
@@ -207,6 +225,11 @@ class ControllerConfig(NodeConfig):
                 "zookeeper.connect",
                 "It is missing, and zookeeper.metadata.migration.enable is set. Set it to the value that the brokers "
                 "of the migrated cluster have.",
+            )
+        new_id, existing_id = reader.values.get(CLUSTER_ID_KEY), reader.values.get("cluster.id")
+        if new_id and existing_id and new_id != existing_id:
+            reader.problem(
+                CLUSTER_ID_KEY, f"It differs from cluster.id, which is {existing_id}. Correct one of them."
             )
         lifetime, expiry = (
             reader.values.get(f"delegation.token.{part}.ms") for part in ("max.lifetime", "expiry.time")

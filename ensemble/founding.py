@@ -13,7 +13,6 @@ its files stay as they are.
 """
 
 import random
-from collections import Counter
 from collections.abc import Sequence
 from typing import Final
 
@@ -37,6 +36,7 @@ from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import is_wildcard
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.protocol.ensemble import DescribeMemberResponse
+from quorate.metadata.raft.bootstrap.rules import majority_quorum, why_not_create
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT
 from quorate.metadata.zookeeper.lineage import are_related
@@ -137,13 +137,10 @@ def without_unrelated(config: MemberConfig, cluster_id: str, answers: Answers) -
     """
     with_log = {peer: response for peer, response in responses(answers).items() if response.cluster_id}
     if not cluster_id:
-        voters = config.settings.voters
-        counts = Counter(
-            response.cluster_id
-            for peer, response in with_log.items()
-            if peer in voters and response.member_id == peer
-        )
-        cluster_id = next((name for name, count in counts.items() if 2 * count > len(voters)), "")
+        ensembles = {
+            peer: response.cluster_id for peer, response in with_log.items() if response.member_id == peer
+        }
+        cluster_id = majority_quorum(config.settings.voters, ensembles) or ""
     if not cluster_id:
         return answers
     unrelated = {
@@ -180,22 +177,14 @@ def why_waiting(config: MemberConfig, answers: Answers) -> str | None:
 
 def _why_not_founding(config: MemberConfig, answers: Answers) -> str | None:
     """Says why this member must not found an ensemble, although no peer has reported a log."""
-    voters = config.settings.voters
-    silent_voters = [
-        f"member {peer}: {answer}"
-        for peer, answer in answers.items()
-        if isinstance(answer, str) and peer in voters
-    ]
-    if silent_voters:
-        return "the first start needs every member; " + "; ".join(silent_voters)
-    # If the server lines differ, two members may each have the lowest id of their own list, and both would found.
-    conflicts = list(membership_conflicts(config, answers))
-    if conflicts:
-        return "; ".join(conflicts)
-    founder = min(voters, default=config.member_id)
-    if founder != config.member_id:
-        return f"member {founder} founds the ensemble"
-    return None
+    return why_not_create(
+        config.member_id,
+        config.settings.voters,
+        empty=responses(answers),
+        failures={peer: answer for peer, answer in answers.items() if isinstance(answer, str)},
+        objections=list(membership_conflicts(config, answers)),
+        noun="member",
+    )
 
 
 def _responses_with_log(answers: Answers) -> list[DescribeMemberResponse]:

@@ -28,7 +28,7 @@ from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.layout import META_PROPERTIES, QUORUM_STATE, SETTING_ASIDE
 from quorate.metadata.raft.log.ownership import copy_access
 
-_KEPT: Final = re.compile(r"\.set-aside-([0-9]{1,9})")
+_KEPT: Final = re.compile(re.escape(layout.SET_ASIDE_PREFIX) + "([0-9]{1,9})")
 _OF_A_NODE: Final = (
     META_PROPERTIES,
     QUORUM_STATE,
@@ -198,7 +198,7 @@ def _move(files: Files, names: Iterable[str], source: Path, target: Path) -> Non
 
 
 def _commit(files: Files, directory: Path) -> Path:
-    kept = directory / f".set-aside-{max(_numbered(directory), default=0) + 1}"
+    kept = directory / f"{layout.SET_ASIDE_PREFIX}{max(_numbered(directory), default=0) + 1}"
     files.rename(directory / SETTING_ASIDE, kept)
     files.sync_directory(directory)
     return kept

@@ -41,6 +41,7 @@ from quorate.metadata.raft.log.layout import (
     BOOTSTRAP,
     META_PROPERTIES,
     QUORUM_STATE,
+    RESERVED_ID,
     TEMPORARY_SUFFIX,
     segment_base,
     snapshot_id_of,
@@ -88,6 +89,8 @@ class FormatPlan:
     format: str = FORMAT
     recovery_id: uuid.UUID | None = None
     """The recovery of the quorum that the node is to join."""
+    directory_id: uuid.UUID | None = None
+    """The id for a directory without initial voters. By default it is generated."""
 
 
 @attrs.frozen(kw_only=True)
@@ -206,7 +209,7 @@ def first_voters(plan: FormatPlan, rng: random.Random) -> tuple[uuid.UUID, Voter
     """This node's directory id, and the voters to format, if any."""
     match plan.quorum:
         case Quorum.NONE:
-            return random_uuid(rng), None
+            return plan.directory_id or random_uuid(rng), None
         case Quorum.STANDALONE:
             if not plan.is_controller or plan.endpoint is None:
                 raise _refused(plan, "only a controller can be the first voter")
@@ -310,6 +313,7 @@ def open_directory(
         try:
             known = _election(files, found, directory, is_controller=is_controller)
             bootstrap = _read_bootstrap(files, directory) if is_controller else ()
+            _remove_reserved_id(files, directory)
         except BaseException:
             found.close()
             raise
@@ -334,6 +338,15 @@ def open_directory(
         files=files,
         path=directory,
     )
+
+
+def _remove_reserved_id(files: Files, directory: Path) -> None:
+    """Ends a bootstrap. From now on the node may vote, so its directory id must not outlive its log."""
+    with failing_storage("Completing the bootstrap", directory):
+        if RESERVED_ID in files.names(directory):
+            files.sync_directory(directory)  # a crash may have left meta.properties unsynced
+            files.remove(directory / RESERVED_ID)
+            files.sync_directory(directory)
 
 
 def discard_copy(directory: Path, recovery_id: uuid.UUID | None, files: Files | None = None) -> None:

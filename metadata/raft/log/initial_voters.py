@@ -71,7 +71,7 @@ def own_entry(voters: Sequence[InitialVoter], node_id: NodeId, own: Endpoint | N
         if one.id == other.id:
             raise _refused(voters, f"it names controller {one.id} twice", _UNIQUE_VALUES)
         same = None
-        if _normalized(one.address) == _normalized(other.address):
+        if normalized(one.address) == normalized(other.address):
             same = f"address, {other.address}"
         elif one.directory_id == other.directory_id:
             same = f"directory id, {uuid_to_text(one.directory_id)}"
@@ -93,10 +93,10 @@ def own_entry(voters: Sequence[InitialVoter], node_id: NodeId, own: Endpoint | N
 
 
 def _check_own_address(voters: Sequence[InitialVoter], mine: InitialVoter, own: Address) -> None:
-    if _normalized(mine.address) == _normalized(own):
+    if normalized(mine.address) == normalized(own):
         return
     difference = f"it names this node, {mine.id}, at {mine.address}, and the configuration advertises {own}"
-    other = next((one for one in voters if _normalized(one.address) == _normalized(own)), None)
+    other = next((one for one in voters if normalized(one.address) == normalized(own)), None)
     if other is not None:
         raise _refused(voters, f"{difference}, which is controller {other.id} in the list", _SAME_ADDRESS)
     if mine.port != own.port or (_is_ip_address(mine.host) and _is_ip_address(own.host)):
@@ -112,7 +112,7 @@ def initial_voter_warnings(
     if (
         mine is not None
         and own is not None
-        and _normalized(mine.address) != _normalized(Address(own.host, own.port))
+        and normalized(mine.address) != normalized(Address(own.host, own.port))
     ):
         lines.append(
             f"the initial controllers name this node, {node_id}, at {mine.address}, and the configuration "
@@ -136,7 +136,7 @@ def _refused(voters: Sequence[InitialVoter], why: str, remedy: str) -> FormatRef
     )
 
 
-def _normalized(address: Address) -> tuple[str, int]:
+def normalized(address: Address) -> tuple[str, int]:
     """Equal for two notations of one address. Names are not resolved."""
     host = address.host.lower().removesuffix(".")
     if host == "localhost":
@@ -153,5 +153,5 @@ def _is_ip_address(host: str) -> bool:
 
 
 def _is_loopback(host: str) -> bool:
-    place, _ = _normalized(Address(host, 0))
+    place, _ = normalized(Address(host, 0))
     return _is_ip_address(place) and ipaddress.ip_address(place).is_loopback

@@ -2,6 +2,7 @@
 
     meta.properties                                 identity, written last by `storage format`
     .lock                                           held by a running node; contains its process id
+    .reserved-id                                    the future directory id of a controller that is bootstrapping
     quorum-state                                    epoch, leader, vote
     bootstrap.checkpoint                            the cluster's first records, for its first leader
     <20-digit base offset>.log                      a segment: (prefix, batch), (prefix, batch), …, zeros
@@ -42,6 +43,8 @@ JOINS: Final = "joins"
 REFUSED_LOGS: Final = "refused-logs"
 SETTING_ASIDE: Final = ".setting-aside"
 """The folder into which `storage set-aside` is moving the files."""
+SET_ASIDE_PREFIX: Final = ".set-aside-"
+RESERVED_ID: Final = ".reserved-id"
 TEMPORARY_SUFFIX: Final = ".tmp"
 OWN_PART_SUFFIX: Final = ".own.part"
 FETCHED_PART_SUFFIX: Final = ".fetched.part"

@@ -1,0 +1,7 @@
+"""Bootstraps a quorum from empty directories, without `storage format` (docs/bootstrap.md).
+
+rules      who may create a quorum, and which quorum an empty node joins; shared by controllers and the ensemble
+reports    a controller's bootstrap settings, and what it tells its peers
+machine    the state machine of a controller that has no log yet
+storage    reads that controller's directory, and formats it as the state machine has decided
+"""
