@@ -21,8 +21,11 @@ _NODES: Final = (["controller", "start"], ["broker", "start"], ["zookeeper", "st
 _OTHER_SERVERS: Final = (["dev"], ["console"], ["lab"], ["kafka", "up"])
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Runs one command line and returns its exit code; `cli.exit_codes` lists the codes."""
+def main(arguments: Sequence[str] | None = None, *, in_container: bool = False) -> int:
+    """Runs one command line and returns its exit code; `cli.exit_codes` lists the codes.
+
+    The image sets `in_container`, so that environment variables can replace a configuration file.
+    """
     words = list(sys.argv[1:] if arguments is None else arguments)
     if words in ([VERSION], ["version"]):
         return _print_version()
@@ -44,10 +47,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
             _prepare_if_long_running(words)
         from quorate.admin.app import run  # slow, so not for --version
 
+        if in_container:
+            from quorate.admin.container.launch import prepare_command
+
+            words = prepare_command(words)
         return run(words)
     except (KeyboardInterrupt, BaseExceptionGroup, Exception) as error:  # noqa: BLE001 - the outermost handler
         try:
-            return _end_with(error, debug=debug)
+            return _end_with(error, debug=debug, is_node=words[:2] in _NODES)
         except KeyboardInterrupt:  # pressed twice
             return INTERRUPTED
 
@@ -113,7 +120,7 @@ def _import_structlog_without_rich() -> None:
             del sys.modules["rich"]
 
 
-def _end_with(error: BaseException, *, debug: bool) -> int:
+def _end_with(error: BaseException, *, debug: bool, is_node: bool = False) -> int:
     if isinstance(error, BrokenPipeError):
         # The reader closed the pipe (`| head`). Prevents Python's second message at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
@@ -129,4 +136,8 @@ def _end_with(error: BaseException, *, debug: bool) -> int:
     failure = translate(error)
     if failure.what:
         sys.stderr.write(f"{failure.text()}\n")
+    if is_node:
+        from quorate.metadata.server.service_manager import configuration_exit_code
+
+        return configuration_exit_code(failure) or EXIT_CODES[failure.kind]
     return EXIT_CODES[failure.kind]

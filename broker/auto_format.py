@@ -29,6 +29,7 @@ from quorate.metadata.raft.log.layout import QUORUM_STATE, TEMPORARY_SUFFIX, occ
 from quorate.metadata.server.bootstrap_check import identify
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
+from quorate.metadata.server.service_manager import notify_started
 from quorate.metadata.server.startup import bound_sockets
 
 _RETRY_S: Final = 0.25
@@ -106,6 +107,7 @@ async def _wait_for_cluster_id(
                     stop=stop,
                 )
             )
+        notify_started()
         _log.info(_WAITING, controllers=[str(address) for address in _servers(config)])
         nursery.start_soon(discover, nursery.cancel_scope)
         await stop.wait()

@@ -70,6 +70,7 @@ from quorate.metadata.raft.log.layout import META_PROPERTIES
 from quorate.metadata.raft.log.segments import LogConfig
 from quorate.metadata.raft.node import RaftNode, Transport
 from quorate.metadata.server.old_objects import ChangingState, freeze_as_state_changes
+from quorate.metadata.server.service_manager import notify_started
 from quorate.metadata.server.startup import (
     BoundMetrics,
     CannotListen,
@@ -141,6 +142,7 @@ async def run_member(config: MemberConfig, on_ready: Callable[[Running], None], 
             tasks.start_soon(cancel_at_stop)
             async with running_member(config) as running, background_tasks() as announcing:
                 is_running = True
+                notify_started()
                 announcing.start_soon(announce, running)
                 supervise(
                     announcing,
@@ -199,6 +201,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
                 else:
                     async with _probes_while_waiting(config, metrics_sources):
                         peer_sources = await _bind_for_peers(stack, config)
+                        notify_started()
                         config, plan = await wait_for_peers(config, "", peer_sources, security, rng)
                     remove_log(files, config.directory)  # an earlier start may have left an empty one
             if plan is not None:
@@ -257,6 +260,7 @@ async def _yield_to_successor(
     ports.why_waiting = rivals.why_replaced
     async with _probes_while_waiting(config, metrics_sources, rivals.why_replaced):
         sources = await _bind_for_peers(stack, config)
+        notify_started()
         await wait_while_replaced(config, cluster_id, rivals, sources, security)
     ports.why_waiting = None
 
@@ -406,6 +410,7 @@ async def _with_own_name(
     in_log = _voters(directory).endpoint(config.member_id)
     if in_log is None or in_log == NO_ENDPOINT or is_wildcard(in_log.host):
         sources = await _bind_for_peers(stack, config)
+        notify_started()
         config, _plan = await wait_for_peers(
             config, directory.meta.cluster_id, sources, security, random.Random()
         )

@@ -23,6 +23,7 @@ from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.server.metrics.health import Checks
 from quorate.metadata.server.metrics.serving import serve_metrics
 from quorate.metadata.server.node_certificates import NodeCertificates
+from quorate.metadata.server.service_manager import notify_started
 from quorate.metadata.server.startup import (
     BoundListener,
     BoundMetrics,
@@ -87,6 +88,7 @@ async def run_zookeeper_broker(
     async with bound_sockets(config) as (bound, metrics), background_tasks() as nursery:
         monitoring = _Monitoring(metrics, certificates)
         await monitoring.start(nursery, stop)
+        notify_started()
         async with connect() as zookeeper:
             await _serve(
                 config, certificates, zookeeper, make_controller, bound, monitoring, stop, task_status

@@ -18,6 +18,7 @@ import typer
 from quorate.admin.cli.explain import translate
 from quorate.admin.errors import Fault, Interrupted
 from quorate.admin.process import report_signals_to
+from quorate.metadata.server.service_manager import enable_notification
 from quorate.metadata.system import signal_name
 
 _log = structlog.get_logger("process")
@@ -54,6 +55,7 @@ def serve(run: Callable[[trio.Event], Awaitable[None]], *, stop_at_eof: bool) ->
                 nursery.cancel_scope.cancel()
 
     report_signals_to(_log.warning)
+    enable_notification()
     gc.freeze()  # the modules stay; a collection that visits them takes a tenth of a second
     gc.set_threshold(_YOUNG_OBJECTS, _YOUNG_COLLECTIONS)
     try:

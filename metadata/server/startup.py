@@ -59,6 +59,7 @@ from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.quorum import QuorumSettings
 from quorate.metadata.server.config.timeouts import fetch_max_wait_ms
 from quorate.metadata.server.node_certificates import NodeCertificates
+from quorate.metadata.server.service_manager import notify_started
 
 DRAIN_MS: Final = 1_000
 """How long a stopping node still sends responses to its clients."""
@@ -139,6 +140,7 @@ async def restart_after_recovery(
         nonlocal started
         if not started:
             started = True
+            notify_started()
             task_status.started(running)
 
     while True:

@@ -27,6 +27,12 @@ MAX_FILE_BYTES: Final = 16 * 1024 * 1024
 _MARKS: Final = {codecs.BOM_UTF8: "utf-8", codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
 _INVALID_BYTE = re.compile("[\udc80-\udcff]")
 _LINE_END = re.compile(r"\r\n|\r|\n")
+_SUBSTITUTES: Final[dict[pathlib.Path, RawSettings]] = {}
+
+
+def substitute(path: pathlib.Path, settings: RawSettings) -> None:
+    """Makes this process read `settings` in place of a file. The container image passes its variables this way."""
+    _SUBSTITUTES[path] = settings
 
 
 def read(path: pathlib.Path) -> RawSettings:
@@ -36,7 +42,7 @@ def read(path: pathlib.Path) -> RawSettings:
         InvalidSettings: the file cannot be read or parsed.
     """
     parse = _parse_toml if path.suffix.lower() == ".toml" else parse_properties
-    return parse(_content(path), str(path))
+    return _SUBSTITUTES.get(path) or parse(_content(path), str(path))
 
 
 def read_properties(path: pathlib.Path) -> Mapping[str, Text]:
@@ -50,7 +56,7 @@ def read_properties(path: pathlib.Path) -> Mapping[str, Text]:
 
 def read_java_properties(path: pathlib.Path) -> RawSettings:
     """As `read_properties`, with a warning for each key that is repeated."""
-    return parse_properties(_content(path), str(path))
+    return _SUBSTITUTES.get(path) or parse_properties(_content(path), str(path))
 
 
 def read_as_kafka(path: pathlib.Path) -> Mapping[str, Text]:

@@ -196,10 +196,18 @@ def environment_name(key: str) -> str:
     return ENVIRONMENT_PREFIX + key.removeprefix(OWN_PREFIX).replace(".", "_").upper()
 
 
+EXIT_CODE_VARIABLE: Final = "QUORATE_CONFIG_ERROR_EXIT_CODE"
 _NOT_SETTINGS: Final = frozenset(
-    {"QUORATE_BOOTSTRAP", "QUORATE_ZOOKEEPER", "QUORATE_FENCING_TOKEN", "QUORATE_LOCK_ZNODE", FROZEN_VALUES}
+    {
+        "QUORATE_BOOTSTRAP",
+        "QUORATE_ZOOKEEPER",
+        "QUORATE_FENCING_TOKEN",
+        "QUORATE_LOCK_ZNODE",
+        EXIT_CODE_VARIABLE,
+        FROZEN_VALUES,
+    }
 )
-"""Variables with the prefix that are not keys: the command line reads two and sets two, and one is for tests."""
+"""Variables with the prefix that are not keys: the command line reads three and sets two, and one is for tests."""
 
 
 # --- one setting

@@ -1,0 +1,1 @@
+"""The entry point of the container image, which configures a node from environment variables."""

@@ -1,0 +1,168 @@
+"""Translates the variables of Apache Kafka's image into a controller's configuration (pure).
+
+The result is validated like a file, which rejects combined roles and Kafka's unsupported security keys. This module
+rejects what that validation cannot see: security variables that name no Kafka key.
+"""
+
+import re
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final
+
+from quorate.admin.container.variables import (
+    DEFAULT,
+    ENVIRONMENT,
+    property_text,
+    rejected,
+    without_service_links,
+)
+from quorate.controller.config import ControllerConfig
+from quorate.ensemble.config.jvm_flags import unused_jvm_flags
+from quorate.metadata.configs.keys import base_name
+from quorate.metadata.server.config.node_checks import process_roles
+from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, Text, overlay
+
+SECRETS: Final = "/etc/kafka/secrets"
+DIRECTORY_KEYS: Final = ("metadata.log.dir", "log.dirs", "log.dir")
+_INPUTS: Final = ("node.id", "controller.listener.names", "quorate.bootstrap.voters", *DIRECTORY_KEYS)
+"""Other settings are derived from these keys, so their QUORATE_* overrides are applied first."""
+_PREFIX: Final = "KAFKA_"
+_FOR_THE_JVM: Final = re.compile(r"KAFKA_(VERSION|HOME|(\w+_)?OPTS|JMX_\w+|(TOOLS_)?LOG4J_\w+)")
+_ABOUT_SECURITY: Final = re.compile(r"_(SSL|TLS|SASL|JAAS|KERBEROS|SECURITY|ACLS?|AUTH|PASSWORDS?)(_|$)")
+_STORE_FILES: Final = {
+    "KAFKA_SSL_KEYSTORE_FILENAME": "ssl.keystore.location",
+    "KAFKA_SSL_TRUSTSTORE_FILENAME": "ssl.truststore.location",
+}
+_PASSWORD_FILES: Final = {
+    "KAFKA_SSL_KEY_CREDENTIALS": "ssl.key.password",
+    "KAFKA_SSL_KEYSTORE_CREDENTIALS": "ssl.keystore.password",
+    "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
+}
+_BOOTSTRAP: Final = "BOOTSTRAP_QUORUM"
+_LOG_LEVEL: Final = "KAFKA_LOG4J_ROOT_LOGLEVEL"
+_LEVELS: Final = {"trace": "debug", "all": "debug", "warn": "warning", "fatal": "error", "off": "error"}
+
+
+def kafka_variables(environment: Mapping[str, str]) -> dict[str, str]:
+    """Returns the variables that hold server settings."""
+    return {
+        name: value
+        for name, value in without_service_links(environment).items()
+        if name.startswith(_PREFIX) and not _FOR_THE_JVM.fullmatch(name)
+    }
+
+
+def key_of(name: str) -> str:
+    """Returns a variable's key: one underscore is a dot, two are an underscore, and three are a hyphen."""
+    separators = {"_": ".", "__": "_", "___": "-"}
+    return re.sub("_{1,3}", lambda match: separators[match[0]], name.removeprefix(_PREFIX).lower())
+
+
+def controller_settings(
+    environment: Mapping[str, str],
+    *,
+    mounted: Mapping[str, Text],
+    default_directory: str,
+    read_secret: Callable[[str], str],
+) -> RawSettings:
+    """Returns a controller's settings. The variables override `mounted`, which is Kafka's server.properties.
+
+    Raises:
+        InvalidSettings: a variable cannot be honored, and ignoring it would be unsafe.
+    """
+    texts = dict(mounted)
+    from_files: dict[str, Text] = {}
+    for name, value in kafka_variables(environment).items():
+        text = property_text(name, value)
+        if name not in _STORE_FILES | _PASSWORD_FILES:
+            texts[key_of(name)] = text
+        elif value and name in _STORE_FILES:
+            from_files[_STORE_FILES[name]] = Text(f"{SECRETS}/{value}", text.origin)
+        elif value:
+            password = read_secret(f"{SECRETS}/{value}").rstrip("\r\n")
+            from_files[_PASSWORD_FILES[name]] = Text(password, text.origin)
+    texts |= from_files
+    texts = dict(overlay(RawSettings(file=ENVIRONMENT, texts=texts), environment, _INPUTS).texts)
+    if problems := list(_unsupported(environment, texts)):
+        raise InvalidSettings(problems)
+    for key in ("advertised.listeners", "controller.quorum.bootstrap.servers", *DIRECTORY_KEYS):
+        if not _value(texts, key):  # Compose passes an unset ${VARIABLE} as an empty one
+            texts.pop(key, None)
+    if texts.keys().isdisjoint(DIRECTORY_KEYS):
+        texts["log.dir"] = Text(default_directory, DEFAULT)
+    if level := environment.get(_LOG_LEVEL, "").lower():
+        texts.setdefault("quorate.log.level", property_text(_LOG_LEVEL, _LEVELS.get(level, level)))
+    if cluster_id := environment.get("CLUSTER_ID"):
+        texts["cluster.id"] = property_text("CLUSTER_ID", cluster_id)
+    may_bootstrap = _may_bootstrap(environment)
+    voters = texts.pop("controller.quorum.voters", None)
+    if voters is not None and voters.value:
+        texts = _dynamic_quorum(voters, texts, may_bootstrap=may_bootstrap) | texts
+    if may_bootstrap and "cluster.id" in texts and _value(texts, "quorate.bootstrap.voters"):
+        texts.setdefault("quorate.bootstrap.cluster.id", texts["cluster.id"])
+    return RawSettings(file=ENVIRONMENT, texts=texts)
+
+
+def _may_bootstrap(environment: Mapping[str, str]) -> bool:
+    value = environment.get(_BOOTSTRAP, "true").lower()
+    if value not in ("true", "false"):
+        raise InvalidSettings([rejected(_BOOTSTRAP, "It must be true or false.")])
+    return value == "true"
+
+
+def _dynamic_quorum(voters: Text, texts: Mapping[str, Text], *, may_bootstrap: bool) -> dict[str, Text]:
+    """Returns the defaults that replace Kafka's static voters."""
+    entries = [entry.strip().rpartition("@") for entry in voters.cleaned.split(",") if entry.strip()]
+    addresses = {_canonical(node_id): address for node_id, _, address in entries}
+    defaults = {
+        "quorate.bootstrap.voters": voters,
+        "controller.quorum.bootstrap.servers": Text(
+            ",".join(address for _, _, address in entries), voters.origin
+        ),
+    }
+    own_id = _canonical(_value(texts, "node.id") or _value(texts, "broker.id"))
+    own_address = addresses.get(own_id)
+    if not may_bootstrap:  # a controller that is not in its own list only joins an existing quorum
+        peers = ",".join("".join(entry) for entry in entries if _canonical(entry[0]) != own_id)
+        defaults["quorate.bootstrap.voters"] = Text(peers, voters.origin)
+    listener = _value(texts, "controller.listener.names").partition(",")[0].strip()
+    if own_address and listener:
+        # A container's host name is often random, and changes when the container is replaced.
+        defaults["advertised.listeners"] = Text(f"{listener}://{own_address}", voters.origin)
+        # A static voter votes again after it lost its volume, so its replacement should too.
+        defaults["controller.quorum.auto.join.enable"] = Text("true", voters.origin)
+    return defaults
+
+
+def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> Iterator[Problem]:
+    if "broker" in process_roles(RawSettings(file=ENVIRONMENT, texts=texts)):
+        yield Problem(
+            origin=texts["process.roles"].origin,
+            key="process.roles",
+            why="It must be controller. This image stores no messages: run the brokers from Kafka's image.",
+        )
+    known = ControllerConfig.known_keys()
+    for name, value in kafka_variables(environment).items():
+        key = key_of(name)
+        if not value or name in _STORE_FILES | _PASSWORD_FILES or base_name(key) in known:
+            continue
+        if name.startswith("KAFKA_CFG_"):
+            yield rejected(
+                name, f"Only Bitnami's image reads it. Rename it to {name.replace('_CFG', '', 1)}."
+            )
+        elif _ABOUT_SECURITY.search(name) and not key.startswith(("config.providers.", "authorizer.")):
+            yield rejected(name, f"There is no security setting {key}. See docs/security.md, and unset it.")
+    for flag in unused_jvm_flags(environment, remedy=""):
+        if flag.key != "jute.maxbuffer":  # all others configure security, or may hide such a flag
+            yield rejected(
+                flag.origin,
+                f"{flag.key} has no effect without a JVM. Remove it, and use the keys in docs/security.md, "
+                "such as sasl.jaas.config.",
+            )
+
+
+def _canonical(node_id: str) -> str:
+    return node_id.strip().removeprefix("+").lstrip("0")
+
+
+def _value(texts: Mapping[str, Text], key: str) -> str:
+    return texts[key].cleaned.strip() if key in texts else ""

@@ -1,0 +1,43 @@
+"""The rules that the translations of Kafka's and ZooKeeper's variables share (pure)."""
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from quorate.metadata.server.config.files import unescaped
+from quorate.metadata.server.config.settings import InvalidSettings, Problem, Text, bare_value
+
+ENVIRONMENT: Final = "the environment"
+DEFAULT: Final = "the image's default"
+_SERVICE_LINK: Final = re.compile(r"\w+_(SERVICE_(HOST|PORT\w*)|PORT_\d+_\w+)")
+_CONTINUATION: Final = re.compile(r"\\\r?\n[ \t]*")
+
+
+def without_service_links(environment: Mapping[str, str]) -> dict[str, str]:
+    """Removes the variables that Kubernetes sets for each Service, such as KAFKA_PORT for one named kafka."""
+    return {
+        name: value
+        for name, value in sorted(environment.items())
+        if not _SERVICE_LINK.fullmatch(name) and not value.startswith("tcp://")
+    }
+
+
+def property_text(name: str, value: str) -> Text:
+    """Decodes a variable's value. The official images paste it into a `.properties` file, so it has that escaping.
+
+    Raises:
+        InvalidSettings: an escape is malformed.
+    """
+    value = _CONTINUATION.sub("", value).strip()
+    bare = bare_value(value)
+    try:
+        return Text(
+            unescaped(value), f"environment variable {name}", None if bare is None else unescaped(bare)
+        )
+    except ValueError as error:
+        raise InvalidSettings([rejected(name, f"{error}.")]) from None
+
+
+def rejected(name: str, why: str) -> Problem:
+    """Describes a variable that stops the start. Its value is left out, because it may be a secret."""
+    return Problem(origin=ENVIRONMENT, key=name, why=why)
