@@ -12,6 +12,7 @@ import structlog
 import trio
 
 from quorate.controller.audit.file import AuditLog
+from quorate.controller.bootstrap.startup import bootstrap_directory
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead, ConnectionClosed
@@ -41,6 +42,7 @@ from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.supervision import supervise
 from quorate.metadata.protocol import brokers, cluster, raft
 from quorate.metadata.protocol.table import prepare_codecs
+from quorate.metadata.raft.bootstrap.reports import running_report
 from quorate.metadata.raft.core.messages import FetchRequest, FetchSnapshotRequest
 from quorate.metadata.raft.fetch_codec import RequestReader
 from quorate.metadata.raft.limits import ReplicaLimits
@@ -113,6 +115,8 @@ async def run_controller(
 
     async def run_once(report_started: Callable[[Running], None]) -> None:
         async with bound_sockets(config) as (bound, metrics):
+            if not await bootstrap_directory(config, certificates, bound, metrics, stop):
+                return
             with (
                 closing(AuditLog(config)) as audit,
                 closing(open_node_directory(config, is_controller=True)) as directory,
@@ -184,6 +188,9 @@ def _services(
         denied=mixed.denied,
         fitness=fitness,
         on_successor=succession.on_announcement,
+        bootstrap_report=lambda: running_report(
+            directory.meta, parts.node.voters, parts.node.config.listener
+        ),
     )
     listeners = _listeners(config, certificates, server, machine)
     return _Services(

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 
 from quorate.controller.audit.trail import AuditTrail
+from quorate.controller.bootstrap.queries import to_response
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
@@ -31,6 +32,8 @@ from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.call import Call, handle_envelope, respond_to_read
 from quorate.metadata.protocol import brokers, cluster, configs, envelope, migration, raft, tokens, topics
+from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest
+from quorate.metadata.raft.bootstrap.reports import Report, State
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records import MigrationState
@@ -118,6 +121,7 @@ class ControllerServer:
         denied: DeniedVoters | None = None,
         on_successor: Callable[[raft.EndQuorumEpochRequest, str], None] = lambda request, host: None,
         fitness: FitnessWatch | None = None,
+        bootstrap_report: Callable[[], Report] = lambda: Report(state=State.VETO),
     ) -> None:
         """`migration_requests`: handles requests for the migration from ZooKeeper; None: it is disabled here."""
         self._machine = machine
@@ -127,6 +131,7 @@ class ControllerServer:
         self._on_successor = on_successor
         self._denied = denied or DeniedVoters(config, machine)
         self._fitness = fitness
+        self._bootstrap_report = bootstrap_report
         self._node = node
         self._kafka = kafka
         self._older_readers = older_readers
@@ -171,6 +176,7 @@ class ControllerServer:
         kinds: tuple[Any, ...] = (
             *raft.RAFT_REQUESTS,
             envelope.EnvelopeRequest,
+            DescribeBootstrapRequest,
             *HANDLERS,
             *self._reads.kinds,
             *of_migration,
@@ -221,6 +227,8 @@ class ControllerServer:
             self._raft.handle(call)
         elif isinstance(request, envelope.EnvelopeRequest):
             handle_envelope(call, self.serves, lambda: self._machine.image.offset, self.handle)
+        elif isinstance(request, DescribeBootstrapRequest):
+            call.respond(to_response(self._bootstrap_report()))
         elif isinstance(request, migration.SteerMigrationRequest):
             if self._migration_requests is not None:
                 self._migration_requests.submit(call)

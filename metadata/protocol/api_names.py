@@ -34,7 +34,7 @@ API_NAMES: Final[Mapping[int, str]] = MappingProxyType(dict(enumerate(_IN_ORDER.
 
 
 OWN_NAMES: Final[Mapping[int, str]] = MappingProxyType(
-    {20_000: "SteerMigration", 20_001: "Forward", 20_002: "DescribeMember"}
+    {20_000: "SteerMigration", 20_001: "Forward", 20_002: "DescribeMember", 20_003: "DescribeBootstrap"}
 )
 """Requests that Kafka does not have (`own_schemas`)."""
 

@@ -128,3 +128,32 @@ class DescribeMemberResponse:
     successor_id: str = dataclasses.field(metadata={"kafka_type": "string", "tag": 2}, default="")
     stands_down: bool = dataclasses.field(metadata={"kafka_type": "bool", "tag": 3}, default=False)
     awaits_sender: bool = dataclasses.field(metadata={"kafka_type": "bool", "tag": 4}, default=False)
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class DescribeBootstrapRequest:
+    __type__: ClassVar = EntityType.request
+    __version__: ClassVar[i16] = i16(0)
+    __flexible__: ClassVar[bool] = True
+    __api_key__: ClassVar[i16] = i16(20_003)
+    __header_schema__: ClassVar[type[RequestHeader]] = RequestHeader
+    node_id: i32 = dataclasses.field(metadata={"kafka_type": "int32"})
+    is_confirming: bool = dataclasses.field(metadata={"kafka_type": "bool"})
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class DescribeBootstrapResponse:
+    __type__: ClassVar = EntityType.response
+    __version__: ClassVar[i16] = i16(0)
+    __flexible__: ClassVar[bool] = True
+    __api_key__: ClassVar[i16] = i16(20_003)
+    __header_schema__: ClassVar[type[ResponseHeader]] = ResponseHeader
+    error_code: ErrorCode = dataclasses.field(metadata={"kafka_type": "error_code"})
+    error_message: str | None = dataclasses.field(metadata={"kafka_type": "string"})
+    state: i16 = dataclasses.field(metadata={"kafka_type": "int16"})
+    node_id: i32 = dataclasses.field(metadata={"kafka_type": "int32"})
+    directory_id: uuid.UUID | None = dataclasses.field(metadata={"kafka_type": "uuid"})
+    quorum_name: str = dataclasses.field(metadata={"kafka_type": "string"})
+    listed_voters: str = dataclasses.field(metadata={"kafka_type": "string"})
+    initial_voters: str = dataclasses.field(metadata={"kafka_type": "string"})
+    reason: str = dataclasses.field(metadata={"kafka_type": "string"})

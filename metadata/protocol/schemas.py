@@ -12,12 +12,14 @@ _OWN_REQUESTS: Final[Mapping[tuple[int, int], str]] = {
     (20_000, 0): "SteerMigrationRequest",
     (20_001, 0): "ForwardRequest",
     (20_002, 0): "DescribeMemberRequest",
+    (20_003, 0): "DescribeBootstrapRequest",
 }
 _OWN_RESPONSES: Final[Mapping[tuple[int, int], str]] = {
     (94, 0): "UnregisterControllerResponse",
     (20_000, 0): "SteerMigrationResponse",
     (20_001, 0): "ForwardResponse",
     (20_002, 0): "DescribeMemberResponse",
+    (20_003, 0): "DescribeBootstrapResponse",
 }
 _SAME_RESPONSE: Final[Mapping[tuple[int, int], tuple[int, int]]] = {(18, 5): (18, 4)}
 """Versions whose response has the layout of an older version."""

@@ -1,0 +1,208 @@
+"""Waits until an empty controller can create a quorum or join one, and then formats its directory (shell)."""
+
+import contextlib
+import random
+from collections.abc import AsyncIterator, Sequence
+from functools import partial
+from typing import Any, Final, cast
+
+import attrs
+import structlog
+import trio
+
+from quorate.controller.bootstrap.queries import PeerQueries
+from quorate.controller.bootstrap.service import NOT_BOOTSTRAPPED, WaitingService
+from quorate.controller.config import ControllerConfig
+from quorate.controller.mixed.scram_login import check_voters_login
+from quorate.metadata.ids import uuid_to_text
+from quorate.metadata.image.image import MetadataImage
+from quorate.metadata.network.addresses import is_wildcard
+from quorate.metadata.network.background import background_tasks
+from quorate.metadata.raft.bootstrap.machine import ASK_AGAIN, Bootstrap, Format
+from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY, Report, State
+from quorate.metadata.raft.bootstrap.storage import BootstrapDirectory
+from quorate.metadata.raft.log.errors import FormatRefused
+from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import DirectoryLock, MetaProperties
+from quorate.metadata.raft.log.initial_voters import own_entry
+from quorate.metadata.records.control import KRAFT_VERSION
+from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features, format_records
+from quorate.metadata.server.node_certificates import NodeCertificates
+from quorate.metadata.server.startup import BoundListener, BoundMetrics, make_listeners, stop_listeners
+
+_FIRST_PAUSE_S: Final = 0.05
+_PAUSE_GROWTH: Final = 1.2
+_LONGEST_PAUSE_S: Final = 1.0
+_WARN_EVERY_S: Final = 30.0
+
+_log = structlog.get_logger("controller")
+
+
+async def bootstrap_directory(
+    config: ControllerConfig,
+    certificates: NodeCertificates,
+    bound: list[BoundListener],
+    metrics: BoundMetrics | None,
+    stop: trio.Event,
+) -> bool:
+    """Returns True when the controller may open its directory, or False if `stop` was set while it was waiting.
+
+    Raises:
+        StorageRefused, StorageFailed, InvalidSettings: the controller cannot start.
+    """
+    if not config.bootstrap_voters:
+        return True
+    rng = random.SystemRandom()
+    directory = BootstrapDirectory(
+        files=RealFiles(),
+        path=config.metadata_log_dir,
+        node_id=config.node_id,
+        listener=config.controller_listener_names[0],
+        voters=config.bootstrap_voters,
+        new_cluster_id=config.bootstrap_cluster_id,
+        existing_cluster_id=config.cluster_id,
+    )
+    own, meta = directory.prepare(rng), directory.read_meta()
+    if own is None:
+        if meta is not None and directory.is_unused(meta):
+            _explain_unused_directory(meta)
+        return True
+    if veto := _configuration_veto(config, own, bound):
+        own = attrs.evolve(own, state=State.VETO, reason=veto)
+    bootstrap = Bootstrap(own, rng, config.bootstrap_servers)
+    service = WaitingService(config, bootstrap)
+    decision = None
+    with DirectoryLock.held(directory.files, directory.path):
+        async with _serving(config, certificates, service, bound, metrics, stop), background_tasks() as tasks:
+            tasks.start_soon(_cancel_on, stop, tasks.cancel_scope)
+            decision = await _decide(
+                config, bootstrap, service, PeerQueries(config, certificates.login()), meta
+            )
+    if decision is None:
+        return False
+    features = {
+        name: level
+        for name, level in default_features(DEFAULT_METADATA_VERSION).items()
+        if name != KRAFT_VERSION
+    }
+    directory.format(own, decision, format_records(DEFAULT_METADATA_VERSION, features), rng)
+    _log_decision(config, own, decision)
+    return True
+
+
+def _configuration_veto(config: ControllerConfig, own: Report, bound: list[BoundListener]) -> str | None:
+    """Returns why a listed controller could not work as an initial voter. It may still join an existing quorum."""
+    listed = next((voter for voter in config.bootstrap_voters if voter.id == config.node_id), None)
+    if listed is None:
+        return None
+    check_voters_login(config)
+    if config.migration_enabled and config.bootstrap_cluster_id is None:
+        return f"is set up to migrate a cluster from ZooKeeper, so it needs that cluster's id in {CLUSTER_ID_KEY}"
+    for listener in bound:
+        if listener.name == config.controller_listener_names[0] and not is_wildcard(listener.advertised.host):
+            try:
+                own_entry([listed.with_directory(own.directory_id)], config.node_id, listener.advertised)
+            except FormatRefused as error:
+                return f"has a wrong entry in {VOTERS_KEY}: {error.why}"
+    return None
+
+
+@contextlib.asynccontextmanager
+async def _serving(
+    config: ControllerConfig,
+    certificates: NodeCertificates,
+    service: WaitingService,
+    bound: list[BoundListener],
+    metrics: BoundMetrics | None,
+    stop: trio.Event,
+) -> AsyncIterator[None]:
+    """Serves on duplicates of the sockets, so the ports stay bound until the running controller takes them over."""
+    listeners = make_listeners(
+        config, certificates, service, lambda: MetadataImage.EMPTY, is_loaded=lambda: False
+    )
+    with contextlib.ExitStack() as sockets:
+
+        def duplicate(sources: Sequence[trio.abc.Listener[Any]]) -> list[trio.SocketListener]:
+            originals = cast(Sequence[trio.SocketListener], sources)
+            return [trio.SocketListener(sockets.enter_context(source.socket.dup())) for source in originals]
+
+        async with background_tasks() as nursery:
+            await certificates.start(nursery, lambda: None)
+            for listener, ports in zip(listeners, bound, strict=True):
+                await nursery.start(listener.serve, duplicate(ports.sources))
+            if metrics is not None:
+                from quorate.metadata.server.metrics.serving import serve_metrics  # a slow import
+
+                serve = partial(
+                    serve_metrics,
+                    image=lambda: None,
+                    listeners=lambda: listeners,
+                    certificates=certificates,
+                    of_the_role=tuple,
+                    readiness=lambda: {"bootstrap": NOT_BOOTSTRAPPED},
+                    stop=stop,
+                )
+                await nursery.start(serve, attrs.evolve(metrics, sources=duplicate(metrics.sources)))
+            yield
+            await stop_listeners(listeners)
+
+
+async def _cancel_on(stop: trio.Event, scope: trio.CancelScope) -> None:
+    await stop.wait()
+    scope.cancel()
+
+
+async def _decide(
+    config: ControllerConfig,
+    bootstrap: Bootstrap,
+    service: WaitingService,
+    peers: PeerQueries,
+    meta: MetaProperties | None,
+) -> Format:
+    """Runs rounds until there is a decision. `meta` is the identity of a directory that was formatted by hand."""
+    pause_s, warn_at = _FIRST_PAUSE_S, trio.current_time() + _WARN_EVERY_S
+    while True:
+        answers = await peers.ask_all(bootstrap.addresses, bootstrap.begin_round())
+        decision = bootstrap.end_round(answers)
+        if isinstance(decision, Format):
+            return decision
+        if meta is not None and Report(state=State.KAFKA) in answers.values():
+            return Format(quorum_name=meta.cluster_id)  # the operator has formatted it as a standby
+        if decision == ASK_AGAIN:
+            continue
+        message = f"has no log yet, and is waiting: {decision.why}"
+        if trio.current_time() >= warn_at:
+            warn_at = trio.current_time() + _WARN_EVERY_S
+            _log.warning(message, node=config.node_id)
+        elif decision.why != service.why:
+            _log.info(message, node=config.node_id)
+        service.why = decision.why
+        await trio.sleep(pause_s)
+        pause_s = min(_PAUSE_GROWTH * pause_s, _LONGEST_PAUSE_S)
+
+
+def _explain_unused_directory(meta: MetaProperties) -> None:
+    _log.info(
+        f"its directory is formatted without voters, so it only joins cluster {meta.cluster_id}",
+        node=meta.node_id,
+        what_to_do=f"if that cluster has never run, set {CLUSTER_ID_KEY}={meta.cluster_id} on all listed voters, "
+        "and restart them",
+    )
+
+
+def _log_decision(config: ControllerConfig, own: Report, decision: Format) -> None:
+    log = _log.bind(
+        node=config.node_id, cluster=decision.quorum_name, directory_id=uuid_to_text(own.directory_id)
+    )
+    if decision.creates_quorum:
+        log.info("bootstrapped a new quorum, because all listed voters are empty")
+    elif decision.initial_voters:
+        log.info("joins the new quorum as an initial voter")
+    elif config.auto_join:
+        log.info("joins the existing quorum as an observer, and will ask to become a voter")
+    else:
+        log.info(
+            "joins the existing quorum as an observer",
+            what_to_do="to make it a voter, run `quorate quorum replace-controller` if it has lost its disk, "
+            "or `add-controller` if it is new",
+        )

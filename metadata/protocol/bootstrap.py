@@ -1,0 +1,36 @@
+"""The request with which a controller without a log asks what its peers have. Kafka lacks it (`own_schemas`)."""
+
+import uuid
+from typing import ClassVar
+
+import attrs
+
+from quorate.metadata.errors import ErrorCode
+from quorate.metadata.ids import ZERO_UUID
+
+
+@attrs.frozen(kw_only=True)
+class DescribeBootstrapRequest:
+    """The wire form of `raft.bootstrap.machine.Query`."""
+
+    api_key: ClassVar[int] = 20_003
+
+    node_id: int = -1
+    is_confirming: bool = False
+
+
+@attrs.frozen(kw_only=True)
+class DescribeBootstrapResponse:
+    """The wire form of `raft.bootstrap.reports.Report`. The entries of both lists are separated by commas."""
+
+    api_key: ClassVar[int] = 20_003
+
+    error_code: ErrorCode = ErrorCode.none
+    error_message: str | None = None
+    state: int = 0
+    node_id: int = -1
+    directory_id: uuid.UUID = ZERO_UUID
+    quorum_name: str = ""
+    listed_voters: str = ""
+    initial_voters: str = ""
+    reason: str = ""
