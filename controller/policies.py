@@ -1,22 +1,4 @@
-"""An operator's policies for the creation of topics and changes of configs (KIP-108, KIP-133; pure).
-
-A policy is a class that the controllers' configuration names:
-
-    class ThreeReplicas:
-        def configure(self, configs: Mapping[str, str]) -> None:  # optional
-            self.least = int(configs["default.replication.factor"])
-
-        def validate(self, request: TopicToCreate) -> None:
-            if request.replication_factor is not None and request.replication_factor < self.least:
-                raise PolicyViolation(f"{request.name} needs {self.least} replicas")
-
-`create.topic.policy.class.name` is `module.Class`, `module:Class`, or the name of an entry point in the
-group `quorate.create_topic_policy`; likewise `alter.config.policy.class.name` and `quorate.alter_config_policy`. A
-controller creates it without arguments at startup and passes the keys and values of its configuration file to
-`configure`. The active controller calls `validate` in its event loop, after all of Kafka's own checks: it must be fast,
-must not block, and must be deterministic. After any exception but PolicyViolation the client gets UNKNOWN_SERVER_ERROR
-and the log a stack trace.
-"""
+"""The public interface of policies for topic creation and configuration changes (KIP-108, KIP-133; pure)."""
 
 from collections.abc import Mapping
 from typing import Protocol
@@ -30,13 +12,16 @@ class PolicyViolation(Exception):
 
 @attrs.frozen(kw_only=True)
 class TopicToCreate:
-    """A topic in a CreateTopics request. It has either both counts or the assignment."""
+    """A topic in a CreateTopics request. It has either both counts or an explicit replica assignment."""
 
     name: str
+    """The topic name."""
     num_partitions: int | None
+    """The number of partitions, or None with an explicit assignment."""
     replication_factor: int | None
+    """The replication factor, or None with an explicit assignment."""
     replicas_assignments: Mapping[int, tuple[int, ...]] | None
-    """partition -> brokers, if the client chose them."""
+    """The broker ids by partition number, if the client chose them."""
     configs: Mapping[str, str]
     """The configs in the request, without inherited ones."""
 
@@ -46,26 +31,69 @@ class ConfigsToAlter:
     """Changes of one resource's configs, or the configs of a new topic."""
 
     resource_type: int
-    """2 a topic, 4 a broker, 16 client metrics, 32 a group."""
+    """Kafka's resource type, which is 2 for a topic, 4 for a broker, 16 for client metrics and 32 for a group."""
     resource_name: str
-    """Empty: the default of all brokers."""
+    """The resource's name. It is empty for the cluster-wide broker defaults."""
     configs: Mapping[str, str | None]
     """The new values; None for a key that the request deletes. Unchanged values are included only for brokers."""
 
 
 class CreateTopicPolicy(Protocol):
+    """The protocol of a policy that can reject new topics (KIP-108).
+
+    Set `create.topic.policy.class.name` to `module.Class`, `module:Class`, or the name of an entry point in the group
+    `quorate.create_topic_policy`. At startup, a controller instantiates the class without arguments and passes the
+    settings of its configuration file to the optional `configure` method.
+
+    The active controller calls `validate` in its event loop, after all of Kafka's own checks. The method must be fast
+    and deterministic, and must not block. If it raises anything but `PolicyViolation`, the client gets
+    UNKNOWN_SERVER_ERROR and the controller logs a stack trace.
+
+    Example::
+
+        class EnoughReplicas:
+            def configure(self, configs):
+                self.minimum = int(configs["default.replication.factor"])
+
+            def validate(self, request):
+                factor = request.replication_factor
+                if factor is not None and factor < self.minimum:
+                    raise PolicyViolation(f"{request.name} needs {self.minimum} replicas")
+    """
+
     def validate(self, request: TopicToCreate) -> None:
-        """
+        """Checks one topic, and returns normally to allow it.
+
+        Args:
+            request: The topic to be created.
+
         Raises:
-            PolicyViolation: this topic may not be created. The others of the same request may.
+            PolicyViolation: The topic may not be created. Other topics in the same request are not affected.
         """
         ...
 
 
 class AlterConfigPolicy(Protocol):
+    """The protocol of a policy that can reject configuration changes (KIP-133).
+
+    It is loaded and called like a `CreateTopicPolicy`. The setting is `alter.config.policy.class.name`, and the entry
+    point group is `quorate.alter_config_policy`.
+
+    Example::
+
+        class FiniteRetention:
+            def validate(self, request):
+                if request.configs.get("retention.ms") == "-1":
+                    raise PolicyViolation("unlimited retention is not allowed")
+    """
+
     def validate(self, request: ConfigsToAlter) -> None:
-        """
+        """Checks the changes to one resource, and returns normally to allow them.
+
+        Args:
+            request: The resource and its new values.
+
         Raises:
-            PolicyViolation: these changes may not be made. Those of other resources may.
+            PolicyViolation: The changes are not allowed. Other resources in the same request are not affected.
         """
         ...

@@ -28,25 +28,33 @@ class ChildMember(NamedTuple):
     """A member that runs as a child of this process, and serves clients."""
 
     address: str
-    """The HOST:PORT at which clients on this machine reach the member."""
+    """The `HOST:PORT` at which clients on this machine reach the member."""
     process: subprocess.Popen[bytes]
+    """The child process."""
 
 
 @contextlib.contextmanager
 def member(
     zoo_cfg: str | os.PathLike[str], *, log: str | os.PathLike[str] | None = None, timeout: float = 120.0
 ) -> Iterator[ChildMember]:
-    """Runs a member for the duration of the block.
+    """Runs an ensemble member as a child process for the duration of a `with` block.
 
-    The member serves when the block begins. It shuts down at the block's end, and when this process dies.
+    The member is serving clients when the block begins. It shuts down when the block ends or this process dies.
 
     Args:
-        zoo_cfg: the path of the member's configuration.
-        log: a file to which the member's log is appended. By default the log goes to this process's stderr.
-        timeout: the seconds to wait until it serves. The first start needs every member, a later one a majority.
+        zoo_cfg: The path of the member's configuration file.
+        log: A file to which the member's log is appended. By default the log goes to this process's stderr.
+        timeout: How many seconds to wait until the member serves. The ensemble's first start needs every member; later
+            starts need a majority.
 
     Raises:
-        MemberError: the member has exited, or does not serve in time.
+        MemberError: The member exited, or did not serve in time.
+
+    Example::
+
+        with quorate.ensemble.child.member("zoo.cfg") as child:
+            with quorate.Coordinator(child.address) as coordinator:
+                print(coordinator.state)
     """
     # The child's stdin is a pipe that closes when this process dies, even by SIGKILL. --stop-at-eof then stops it.
     arguments = ["zookeeper", "start", "--stop-at-eof", "--output", "json", os.path.abspath(zoo_cfg)]

@@ -6,7 +6,10 @@ from quorate.metadata.explained import ExplainedError, Kind
 
 
 class Error(ExplainedError):
-    """The base of Quorate's exceptions. Like Python's own, it takes any arguments, since programs raise it too."""
+    """The base class of the library's exceptions. The classes are stable, but messages may change in any release.
+
+    Like a built-in exception, it accepts any positional arguments, so your own code can raise it too.
+    """
 
     def __init__(
         self,
@@ -23,7 +26,7 @@ class Error(ExplainedError):
 
 
 class InvalidArgument(Error, ValueError):
-    """An address, a path, a setting or another argument cannot be used. Nothing was sent."""
+    """An address, a path, a setting or another argument is invalid. No request was sent."""
 
     kind = Kind.USAGE
 
@@ -35,11 +38,15 @@ class Unreachable(Error, ConnectionError):
 
 
 class Rejected(Error):
-    """A server refused the login or the request. Trying again does not help until an operator has acted."""
+    """A server rejected the credentials, a certificate or a request. Retrying fails until an operator has acted.
+
+    This error also ends an election. A full ensemble raises it only for a lock with a timeout; other waits continue and
+    log a warning.
+    """
 
 
 class Closed(Error):
-    """The connection is not open: its `with` block has ended or has not begun, or the process was forked."""
+    """The connection is not open, because it was closed or never opened, or because the process was forked."""
 
 
 class LockTimeout(Error, TimeoutError):

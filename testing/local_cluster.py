@@ -29,26 +29,46 @@ _MAX_CONTROLLERS: Final = 9
 
 
 class LocalCluster:
-    """A running cluster. Controllers have the ids 1, 2, …, and brokers 101, 102, …."""
+    """A running test cluster, as provided by `cluster` and the `quorate_cluster` fixture. All methods block.
+
+    Raises:
+        ClusterError: A wait timed out, a node exited unexpectedly, or the cluster is used after its block.
+        ValueError: A method was given an unknown node id or user.
+
+    Example::
+
+        def test_failover(quorate_cluster):
+            killed = quorate_cluster.kill_leader()
+            assert quorate_cluster.leader() != killed
+    """
 
     def __init__(self, nodes: Nodes, token: trio.lowlevel.TrioToken, timeout: float) -> None:
         self._nodes = nodes
         self._token = token
         self._timeout = timeout
         self.cluster_id = nodes.files.cluster_id
+        """The cluster id."""
         self.directory = nodes.files.directory
-        """Has the nodes' configurations, data and logs."""
+        """The directory with the nodes' configurations, data and logs."""
         self.controllers = nodes.controllers
+        """The controller ids, which start at 1."""
         self.brokers = nodes.brokers
+        """The broker ids, which start at 101."""
         self.bootstrap_controllers = nodes.files.bootstrap_controllers
+        """The controllers' addresses, separated by commas."""
         self.bootstrap_servers = ",".join(self.address(id) for id in self.brokers or self.controllers)
+        """The brokers' addresses, separated by commas. Without brokers, it has the controllers' addresses."""
 
     def address(self, node_id: int) -> str:
-        """HOST:PORT of a node; a restart does not change it."""
+        """Returns a node's `HOST:PORT`, which stays the same across restarts."""
         return self._node(node_id).files.address
 
     def client_options(self, user: str = ADMIN) -> dict[str, Any]:
-        """Keyword arguments for the clients of kafka-python and aiokafka."""
+        """Returns keyword arguments for kafka-python and aiokafka clients.
+
+        Args:
+            user: The super user "admin", or the ordinary user "app", which needs `secure=True`.
+        """
         options: dict[str, Any] = {"bootstrap_servers": self.bootstrap_servers}
         if security := self._security(user):
             options.update(
@@ -61,7 +81,11 @@ class LocalCluster:
         return options
 
     def librdkafka_config(self, user: str = ADMIN) -> dict[str, Any]:
-        """The configuration for the clients of confluent-kafka."""
+        """Returns the configuration for confluent-kafka clients.
+
+        Args:
+            user: The user to authenticate as, as for `client_options`.
+        """
         security = self._security(user)
         login = security.librdkafka_settings(user) if security else {}
         return {"bootstrap.servers": self.bootstrap_servers, **login}
@@ -81,7 +105,7 @@ class LocalCluster:
         return leader
 
     def kill(self, node_id: int) -> None:
-        """Kills a node, as in a crash."""
+        """Kills a node, as in a crash. Does not wait for the failover."""
         self._call(self._nodes.kill, self._node(node_id))
 
     def stop(self, node_id: int) -> None:
@@ -97,7 +121,7 @@ class LocalCluster:
             self.wait_until_ready()
 
     def pause(self, node_id: int) -> None:
-        """Freezes a node's process; its connections stay open."""
+        """Freezes a node's process; its connections stay open. Needs `processes=True`."""
         process = self._process(node_id)
         if not process.running:
             raise ClusterError(f"{process.name} is not running, so it cannot be paused.")
@@ -145,20 +169,29 @@ def cluster(
     directory: str | os.PathLike[str] | None = None,
     timeout: float = 120.0,
 ) -> Iterator[LocalCluster]:
-    """Runs a cluster on loopback for the length of the block. It is ready when the block begins.
+    """Runs a cluster on loopback for the duration of a `with` block. It is ready when the block begins.
 
     Args:
-        brokers: by default 3, or 1 with `kafka`.
-        processes: each node is a process, instead of a task in a thread of this process.
-        secure: TLS, SASL and ACLs, with the super user "admin" and the ordinary user "app".
-        kafka: the brokers are Apache Kafka's, and store messages. A release such as "4.4.0", which Maven
-            downloads once, or the path of an unpacked distribution.
-        controller_config, broker_config: further keys for the nodes' configurations.
-        directory: a new or empty one, which is kept; by default a temporary one.
-        timeout: of every wait, in seconds.
+        controllers: The number of controllers, from 1 to 9.
+        brokers: The number of brokers. The default is 3, or 1 with `kafka`.
+        processes: Run each node as a process, which takes seconds to start. By default, nodes share a thread.
+        secure: Enable TLS, SASL and ACLs, with the super user "admin" and the ordinary user "app".
+        kafka: Run Apache Kafka brokers, which store messages and need Java 17. Pass a release such as "4.4.0", which
+            Maven downloads once, or the path of an unpacked distribution.
+        controller_config: Additional controller settings; see docs/configuration.md.
+        broker_config: Additional broker settings.
+        directory: A new or empty directory in which to keep data and logs. The default is a temporary directory, which
+            is kept only if an error message names it.
+        timeout: How many seconds any wait may take before it raises `ClusterError`.
 
     Raises:
-        ClusterError: it did not start.
+        ClusterError: The cluster did not start, or a configuration key is misspelled.
+        ValueError: A node count is out of range, or `directory` is not empty.
+
+    Example::
+
+        with quorate.testing.cluster(brokers=1) as cluster:
+            admin = KafkaAdminClient(**cluster.client_options())
     """
     if brokers is None:
         brokers = 3 if kafka is None else 1

@@ -26,26 +26,41 @@ class Client(Protocol):
 
 
 class LocalEnsemble:
-    """A running ZooKeeper ensemble. Its members have the ids 1, 2, …."""
+    """A running test ensemble, as provided by `ensemble` and the `quorate_ensemble` fixture. All methods block.
+
+    Raises:
+        ClusterError: A wait timed out, or the ensemble is used after its block.
+        ValueError: A method was given an unknown member id.
+
+    Example::
+
+        def test_expiry(quorate_ensemble):
+            with quorate.Coordinator(quorate_ensemble.hosts) as coordinator:
+                for tenure in coordinator.election("/leader"):
+                    quorate_ensemble.expire(coordinator)
+                    assert tenure.lost.wait(30)
+                    break
+    """
 
     def __init__(self, faults: Faults, token: trio.lowlevel.TrioToken, directory: pathlib.Path) -> None:
         self._faults, self._token = faults, token
         self.directory = directory
-        """Has the members' configurations, data and logs."""
+        """The directory with the members' configurations, data and logs."""
         self.members = tuple(faults.ensemble.members)
+        """The member ids, which start at 1."""
         self.hosts = faults.ensemble.hosts
-        """The connect string: HOST:PORT of every member."""
+        """The connect string, with the `HOST:PORT` of every member."""
 
     def address(self, member_id: int) -> str:
-        """HOST:PORT for the clients of one member; a restart does not change it."""
+        """Returns a member's `HOST:PORT` for clients, which stays the same across restarts."""
         return self._member(member_id).files.address
 
     def leader(self) -> int:
-        """The id of the leading member. Waits until all members that run and are connected serve clients."""
+        """Waits until the ensemble is ready, and returns the leader's id."""
         return self._call(self._faults.leader).files.id
 
     def wait_until_ready(self) -> None:
-        """Waits as `leader` does."""
+        """Waits until every member that is not stopped, paused or cut off serves clients."""
         self.leader()
 
     def kill_leader(self) -> int:
@@ -79,13 +94,19 @@ class LocalEnsemble:
         self._call(self._faults.cut, self._member(member_id))
 
     def heal(self) -> None:
-        """Ends all cuts."""
+        """Restores all traffic that `cut` has blocked."""
         self._call(self._faults.heal)
 
     def expire(self, client: Coordinator | Client | tuple[int, bytes]) -> None:
-        """Ends the session of a Coordinator or a KazooClient, or that with this id and password, behind its back.
+        """Expires a client's session, which deletes its ephemeral znodes. The client finds out when it reconnects.
 
-        Its ephemeral znodes are deleted. The client learns of the expiry when it has reconnected.
+        Args:
+            client: A connected `quorate.Coordinator` or `KazooClient`, or a session's `(id, password)`. A client object
+                is kept from reconnecting until the session has expired. That is impossible with only an id and a
+                password, so this form may time out on an overloaded ensemble.
+
+        Raises:
+            ClusterError: The client is not connected, or the session did not expire in time.
         """
         if isinstance(client, Coordinator):
             client = cast(Client, kazoo_client_of(client))
@@ -114,16 +135,24 @@ def ensemble(
     directory: str | os.PathLike[str] | None = None,
     timeout: float = 120.0,
 ) -> Iterator[LocalEnsemble]:
-    """Runs a ZooKeeper ensemble on loopback for the length of the block. It is ready when the block begins.
+    """Runs a ZooKeeper ensemble on loopback for the duration of a `with` block. It is ready when the block begins.
 
     Args:
-        proxies: the members reach each other through a thread of this process, so that `cut` works.
-        config: further keys of zoo.cfg. tickTime is 500, so session timeouts are 1 to 10 seconds.
-        directory: a new or empty one, which is kept; by default a temporary one.
-        timeout: of every wait, in seconds.
+        members: The number of members, from 1 to 9. Each is a process.
+        proxies: Route the traffic between members through a thread of this process. `LocalEnsemble.cut` needs this.
+        config: Additional settings; see docs/zoo-cfg.md. `tickTime` is 500, so session timeouts are 1 to 10 seconds.
+        directory: A new or empty directory in which to keep data and logs. The default is a temporary directory.
+        timeout: How many seconds any wait may take before it raises `ClusterError`.
 
     Raises:
-        ClusterError: it did not start.
+        ClusterError: The ensemble did not start.
+        ValueError: `members` is out of range, or `directory` is not empty.
+
+    Example::
+
+        with quorate.testing.ensemble(proxies=True) as ensemble:
+            ensemble.cut(ensemble.leader())
+            print("the new leader is", ensemble.leader())
     """
     if not 1 <= members <= MAX_MEMBERS:
         raise ValueError(f"An ensemble has 1 to {MAX_MEMBERS} members.")

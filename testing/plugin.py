@@ -13,7 +13,12 @@ _FIXTURES: Final = "quorate-fixtures"
 
 
 def pytest_configure(config: "Config") -> None:
-    """Registers the fixtures and their markers, once: the entry point and `pytest_plugins` may both lead here."""
+    """The pytest hook that registers the fixtures `quorate_cluster` and `quorate_ensemble`.
+
+    Each test gets a new `LocalCluster` or `LocalEnsemble`. `@pytest.mark.quorate(...)` takes the arguments of
+    `cluster`, and `@pytest.mark.quorate_ensemble(...)` takes those of `ensemble`. A second call has no effect, because
+    both the entry point and `pytest_plugins` may load the plugin.
+    """
     import pytest
 
     if config.pluginmanager.has_plugin(_FIXTURES):

@@ -113,7 +113,7 @@ class Repository:
             *self.source,
             *self.tests,
             *self._modules_in("benchmarks"),
-            *self._modules_in("tools/pages"),
+            *self._modules_in("tools/manual", "tools/pages"),
         ]
         self.source_folders = sorted({module.path.parent for module in self.source})
 

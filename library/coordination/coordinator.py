@@ -38,10 +38,34 @@ _MAX_NAME_BYTES: Final = 4096
 
 
 class Coordinator:
-    """A connection to a ZooKeeper ensemble, which threads and tasks may share.
+    """A connection to a ZooKeeper ensemble that provides distributed locks and leader elections.
 
-    It is open for one `with` or `async with` block, or from `start` to `close`. It reconnects by itself, and replaces
-    an expired session. The interpreter's exit closes it too.
+    The connection is open for one `with` or `async with` block, or from `start` until `close` or the interpreter's
+    exit. It reconnects automatically and replaces an expired session. Threads and tasks may share it. A forked process
+    needs its own `Coordinator` and inherits no locks. Processes patched by gevent or eventlet are rejected.
+
+    Args:
+        hosts: `HOST:PORT,HOST:PORT`, optionally followed by a chroot such as `/my-app`.
+        session_timeout: How many seconds a crashed holder keeps its locks. The default is 18. The ensemble may grant a
+            different value, usually between 4 and 40, which the `session_timeout` property returns.
+        timeout: How many seconds to wait for the first connection. The default is 10. A `lock` with a timeout waits
+            this much longer if the ensemble does not respond.
+        close_timeout: How many seconds `close` waits for lock holders to leave their blocks.
+        disconnect_on_close_timeout: Disconnect after `close_timeout` even if a holder is still working. A stuck holder
+            then loses its lock when the session expires, but a slow holder may overlap with its successor.
+        require_rising_tokens: Fail permanently if the servers come back with lower fencing tokens. By default, the
+            `Coordinator` only logs a warning.
+        config: TLS and authentication settings, as a mapping or as the path of a `--command-config` file. The keys are
+            listed in docs/coordination.md.
+
+    Raises:
+        InvalidArgument: An argument is invalid. Entering the block also raises the errors of `start`.
+
+    Example::
+
+        with quorate.Coordinator("zk1:2181,zk2:2181,zk3:2181") as coordinator:
+            with coordinator.lock("/locks/report") as tenure:
+                print("holding the lock with token", tenure.token)
     """
 
     def __init__(
@@ -55,18 +79,6 @@ class Coordinator:
         require_rising_tokens: bool = False,
         config: Config | None = None,
     ) -> None:
-        """
-        hosts: `HOST:PORT,HOST:PORT`, optionally followed by a chroot.
-        session_timeout: how many seconds a dead holder keeps its locks. The ensemble limits it. Default: 18.
-        timeout: how many seconds to wait for the first connection. Default: 10.
-        close_timeout: how many seconds a caller of `close` waits for holders to leave their blocks.
-        disconnect_on_close_timeout: let the session expire after `close_timeout`, even though a holder still works.
-        require_rising_tokens: give up, and do not only warn, if the servers come back with lower tokens.
-        config: TLS and logins, by Kafka's `zookeeper.` keys: a mapping, or the path of a file.
-
-        Raises:
-            InvalidArgument: an argument cannot be used.
-        """
         settings = _settings(hosts, config)
         if session_timeout is not None:
             check_seconds("session_timeout", session_timeout, least=0.5, most=_LONGEST_S)
@@ -95,7 +107,11 @@ class Coordinator:
 
     @property
     def state(self) -> Literal["connected", "reconnecting", "failed", "closed"]:
-        """The state of the connection, for a health check. "failed" and "closed" do not pass by waiting."""
+        """The state of the connection, for a health check.
+
+        "failed" means that the `Coordinator` has given up, for example because authentication was rejected. Waiting
+        does not resolve "failed" or "closed".
+        """
         try:
             zookeeper = self._thread.require_open().session.zookeeper
         except Closed:
@@ -106,16 +122,24 @@ class Coordinator:
 
     @property
     def session_timeout(self) -> float:
-        """The seconds that the ensemble has granted. Raises: Closed."""
+        """The session timeout that the ensemble granted, in seconds.
+
+        Raises:
+            Closed: The `Coordinator` is not open.
+        """
         return self._thread.require_open().session.timeout_s
 
     def start(self, *, wait: bool = True) -> Self:
-        """Connects, and blocks meanwhile. A Coordinator starts only once.
+        """Connects to the ensemble and returns this `Coordinator`, which can be started only once.
 
-        wait: if false, it only checks the settings, and connects in the background as after an outage.
+        Args:
+            wait: Block until connected. If false, only validate the settings, and connect in the background.
 
         Raises:
-            Unreachable, Rejected, InvalidArgument: there is no session.
+            Unreachable: No server responded within `timeout`.
+            Rejected: Authentication failed, or a certificate was rejected.
+            InvalidArgument: A setting is invalid.
+            Closed: The `Coordinator` was closed before or during the call.
         """
         _check_flag("wait", wait)
         self._waits_at_start = wait
@@ -124,7 +148,7 @@ class Coordinator:
         return self
 
     async def astart(self, *, wait: bool = True) -> Self:
-        """Does what `start` does, under asyncio or trio."""
+        """The async version of `start`, for asyncio and trio."""
         _check_flag("wait", wait)
         self._waits_at_start = wait
         await self._thread.open().awaited()
@@ -132,13 +156,14 @@ class Coordinator:
         return self
 
     def close(self, *, wait: bool = True) -> None:
-        """Ends all waits and tenures, and releases each lock when its holder has left. Any thread may call it.
+        """Ends all waits and tenures, and releases each lock once its holder has left its block.
 
-        It waits for the holders for at most `close_timeout`, and not at all if that would block one of them. Closing
-        then continues in the background.
+        The call waits for the holders for at most `close_timeout`, and not at all if waiting would block a holder.
+        Closing then continues in the background. Any thread may call this method, and may call it repeatedly.
 
-        wait: if false, it only starts the closing. Use that in a signal handler, because the interrupted code may
-            have a mutex that a holder needs.
+        Args:
+            wait: If false, start closing and return immediately. Use this in a signal handler, because the interrupted
+                code may hold a mutex that a lock holder needs.
         """
         _check_flag("wait", wait)
         self._thread.close()
@@ -146,7 +171,7 @@ class Coordinator:
             self._closing_wait().block()
 
     async def aclose(self) -> None:
-        """Does what `close` does, under asyncio or trio. A cancellation takes effect only afterwards."""
+        """The async version of `close`. A cancellation takes effect only after it has finished."""
         self._thread.close()
         if not self._would_wait_for_caller(blocks_thread=False):
             await run_to_end(self._closing_wait().wait())
@@ -154,12 +179,18 @@ class Coordinator:
     def lock(
         self, path: str, *, name: str | None = None, timeout: float | None = None, container: bool = False
     ) -> Lock:
-        """Returns a context manager that waits for the lock at `path`, and holds it.
+        """Returns a context manager that acquires and holds the lock at `path`.
 
-        name: what others see of the holder. Default: `HOST:PID`.
-        timeout: raise `LockTimeout` after this many seconds; 0 tries once. Default: wait for ever, also for an ensemble
-            that is down or full.
-        container: create a missing path so that the ensemble deletes it when it is unused. kazoo's Lock fails then.
+        Args:
+            path: The lock's znode, such as `/locks/report`, of at most 4,096 bytes. It is created if it is missing.
+            name: The holder's name as other clients see it, of at most 4,096 bytes. The default is `HOST:PID`.
+            timeout: How many seconds to wait for the lock; 0 tries once. The default is to wait indefinitely, even
+                while the ensemble is down or full.
+            container: Create a missing path as a container znode, which the ensemble deletes when it is unused. Do not
+                share such a path with kazoo's lock, which fails if its path disappears.
+
+        Raises:
+            InvalidArgument: An argument is invalid. `Lock` lists the errors of acquiring the lock.
         """
         if timeout is not None:
             check_seconds("timeout", timeout, least=0, most=math.inf)
@@ -167,15 +198,28 @@ class Coordinator:
         return Lock(self._candidate(path, name, timeout_s, container=container))
 
     def election(self, path: str, *, name: str | None = None, container: bool = False) -> Election:
-        """Returns an iterable that stands for election at `path`, and gives one `Tenure` after another.
+        """Returns an iterable that takes part in the leader election at `path`.
 
-        name: what others see of the leader, such as its address. Default: `HOST:PID`.
-        container: as for `lock`.
+        Args:
+            path: The election's znode, as for `lock`.
+            name: The leader's name as other clients see it, such as its address. The default is `HOST:PID`.
+            container: Create a missing path as a container znode, as for `lock`.
+
+        Raises:
+            InvalidArgument: An argument is invalid.
         """
         return Election(self._candidate(path, name, math.inf, container=container))
 
     def leaders(self, path: str) -> Leaders:
-        """Returns an iterator over the leaders of the election, or the holders of the lock, at `path`."""
+        """Returns an iterator that observes an election's leaders or a lock's holders, without competing.
+
+        Args:
+            path: The znode of the election or lock.
+
+        Raises:
+            InvalidArgument: The path is invalid.
+            Closed: The `Coordinator` is not open.
+        """
         return Leaders(self._thread, _checked_path(path))
 
     def __enter__(self) -> Self:

@@ -15,16 +15,31 @@ from quorate.metadata.zookeeper.lock_queue import KAZOO, Alarm, queue_at, unless
 
 @attrs.frozen
 class Leader:
-    """The first of a queue. It may not know that yet, or may have died less than a session timeout ago."""
+    """The first candidate in the queue of an election or lock, as reported by `Leaders`.
+
+    The candidate may not know yet that it leads, or may have crashed less than a session timeout ago.
+    """
 
     name: str
+    """The name that the candidate gave, by default its `HOST:PID`."""
     token: int
+    """The fencing token of the leader's `Tenure`."""
 
 
 class Leaders:
-    """An iterator, blocking and async. It gives the present `Leader` at once, and then waits for each change.
+    """An iterator over the leaders of an election, for `for` and `async for`. `Coordinator.leaders` creates it.
 
-    None means that there is no candidate. A slow reader skips leaders. It ends when the `Coordinator` is closed.
+    It yields the current `Leader` immediately and then waits for each change. None means that there is no candidate. A
+    slow reader skips leaders. The iteration ends when the `Coordinator` is closed.
+
+    Raises:
+        Unreachable: The ensemble did not respond in time for the first item. Later items wait through outages.
+        Rejected: Authentication failed, or the client may not read the path.
+
+    Example::
+
+        for leader in coordinator.leaders("/jobs/leader"):
+            print("no leader" if leader is None else leader.name)
     """
 
     def __init__(self, thread: LoopThread[Holder], path: str) -> None:

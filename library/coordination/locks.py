@@ -14,10 +14,26 @@ from quorate.library.errors import Closed
 
 
 class Lock:
-    """Holds a lock for one `with` or `async with` block, which gets its `Tenure`. It is not reentrant.
+    """A distributed lock that is held for one `with` or `async with` block. `Coordinator.lock` creates it.
 
-    If the lock is lost, async code is cancelled, and the block ends with `LockLost`. Blocking code cannot be
-    interrupted, so it gets that error from `Tenure.check`, or else at the end of the block.
+    Entering the block waits for the lock and returns a `Tenure`. The lock is not reentrant.
+
+    Raises:
+        LockLost: The lock was lost during the block. Async code is cancelled first. Blocking code cannot be
+            interrupted, so it gets this error from `Tenure.check`, or else at the end of the block.
+        LockTimeout: Another client still held the lock when the timeout expired.
+        Unreachable: The lock has a timeout, and no server responded in time.
+        Rejected: Authentication failed, a permission is missing, or the lock has a timeout and the ensemble is full.
+        Closed: The `Coordinator` is not open, or was closed during the wait.
+        RuntimeError: This object was already used. Call `Coordinator.lock` for each block.
+
+    Example::
+
+        try:
+            with coordinator.lock("/locks/report", timeout=0):
+                write_report()
+        except quorate.LockTimeout:
+            print("another process is writing the report")
     """
 
     def __init__(self, candidate: Candidate) -> None:
@@ -54,10 +70,21 @@ class Lock:
 
 
 class Election:
-    """`for` and `async for` wait until this candidate leads, and give its `Tenure`.
+    """A candidacy in a leader election, for `for` and `async for`. `Coordinator.election` creates it.
 
-    Each further turn of the loop resigns, and queues again. Leaving the loop resigns for good. The loop ends when the
-    election or its `Coordinator` is closed.
+    Each iteration waits until this candidate is the leader, and yields a `Tenure`. The next iteration resigns and
+    rejoins the queue. Leaving the loop resigns permanently. The loop ends when the election or its `Coordinator` is
+    closed. The body of an `async for` loop must begin with `async with tenure`.
+
+    Raises:
+        Rejected: Authentication failed, or a permission is missing.
+        Closed: The `Coordinator` is not open when the loop begins.
+
+    Example::
+
+        for tenure in coordinator.election("/jobs/leader", name="worker-1"):
+            while not tenure.lost.wait(1):
+                print("leading with token", tenure.token)
     """
 
     def __init__(self, candidate: Candidate) -> None:
@@ -67,13 +94,14 @@ class Election:
 
     @property
     def is_leader(self) -> bool:
-        """Whether a loop over this election has a live tenure. It reads the clock, and any thread may ask."""
+        """Whether this candidate is currently the leader. It sends no request, and any thread may read it."""
         return any(held.deadline.remaining_s() for held in self._attempts.holding().values())
 
     def close(self) -> None:
-        """Ends the wait or the tenure, and the loop. The next leader begins when this one has left the loop's body.
+        """Withdraws from the election, which ends the current wait or tenure, and the loop.
 
-        It returns at once, and any thread, task or signal handler may call it.
+        The next leader takes over once this candidate has left the loop's body. The call returns immediately, and is
+        safe in any thread, task or signal handler.
         """
         self._attempts.close()
 

@@ -43,11 +43,22 @@ class _EndEvent(threading.Event):
 
 
 class Tenure:
-    """The time for which a lock is held, or an election is won. It ends once, and never begins again.
+    """One uninterrupted period of holding a `Lock` or leading an `Election`. An ended tenure never resumes.
 
-    In an election, `with tenure:` and `async with tenure:` end their block when the leadership is lost, without an
-    error, so that the loop queues again. They release the lock at the end of the block. Entering a tenure that has
-    ended raises `LockLost`.
+    In an election, use the tenure in a `with` or `async with` block. A loss of leadership then ends only that block,
+    without an error, and the loop rejoins the queue. The end of the block gives up the leadership.
+
+    Raises:
+        LockLost: The tenure had already ended when its block was entered.
+        RuntimeError: The tenure is entered twice, or comes from `async for` and is used without `async with`.
+
+    Example::
+
+        for tenure in coordinator.election("/jobs/leader"):
+            with tenure:
+                for job in pending_jobs():
+                    tenure.check()
+                    job.run(fencing_token=tenure.token)
     """
 
     def __init__(
@@ -64,7 +75,7 @@ class Tenure:
 
     @property
     def token(self) -> int:
-        """The fencing token: each later holder of this path has a higher one. It needs 64 bits."""
+        """The fencing token, a 64-bit integer. Each later holder of this path gets a higher token."""
         self._require_block()
         return self._held.place.token
 
@@ -75,26 +86,29 @@ class Tenure:
 
     @property
     def lost(self) -> threading.Event:
-        """It is set when the tenure has ended, for whatever reason. Blocking code waits on it in place of sleeping."""
+        """A read-only event that is set when the tenure ends for any reason. Wait on it instead of sleeping."""
         return self._lost
 
     def check(self) -> None:
-        """Reads the clock and sends nothing, so it is cheap.
+        """Verifies that the lock is still held. It only reads the clock, so it is cheap.
 
         Raises:
-            LockLost: the tenure has ended.
+            LockLost: The tenure has ended.
         """
         self._require_block()
         self._ticket.check(self._held)
 
     async def shield(self, work: Awaitable[T]) -> T:
-        """Awaits `work` to its end, and only then lets a cancellation through.
+        """Awaits `work` and returns its result, delaying any cancellation until it has finished.
 
-        The lock is kept and its async block is not left while `work` runs, whichever task awaits this.
-        `asyncio.shield` would let it run on beside the next holder.
+        While `work` runs, the lock is not released and its async block does not exit, whichever task awaits this call.
+        With `asyncio.shield`, the work could overlap with the next holder.
+
+        Args:
+            work: The awaitable that must not be interrupted.
 
         Raises:
-            LockLost: another task calls this after the end of the block, other than to clean up after an exception.
+            LockLost: Another task calls this after the block has ended, except to clean up after an exception.
         """
         return await self._ticket.shield(self._held, work)
 

@@ -25,11 +25,34 @@ _LONGEST_S: Final = 3600
 
 
 class Feed:
-    """The updates of a cluster's metadata, for one `with` or `async with` block, and one reader at a time.
+    """A read-only stream of a Kafka cluster's metadata changes.
 
-    Entering it raises `InvalidArgument` for an unusable `config`, `Unreachable` if no leader responds in time, and
-    `Rejected` if the login fails or may not read the log. From then on it reconnects by itself, for as long as it
-    takes. A wait that is cancelled or times out loses no update. After Ctrl-C, resume from the stored position.
+    A feed is open for one `with` or `async with` block. Iterating with `for` or `async for` waits for each `Update`,
+    and ends when the feed is closed. An open feed reconnects automatically through outages of any length. A wait that
+    is cancelled or times out loses no update. After Ctrl-C, resume from the last stored position.
+
+    Args:
+        bootstrap: `HOST:PORT,HOST:PORT` of controllers or brokers. A broker only names the active controller, so the
+            controller listener must be reachable in either case. Later the feed also tries the last known voters.
+        position: The `Update.position` after which to resume. By default, the feed starts with the current metadata.
+        timeout: How many seconds to wait for the active controller on entering the block. The default is 10.
+        config: TLS and authentication settings with Kafka's client keys, as a mapping or as the path of a file. See
+            docs/metadata-feed.md.
+
+    Raises:
+        InvalidArgument: An argument is invalid. `config` is validated on entering the block.
+        Unreachable: On entering the block, no active controller responded within `timeout`.
+        Rejected: On entering the block, authentication failed, a permission is missing, or the servers have no metadata
+            log. Later it is raised only if the log has records that this release cannot replay.
+        Closed: The feed is used before its block, or in a forked process.
+        RuntimeError: A second reader began to wait. A feed serves one reader at a time.
+
+    Example::
+
+        with quorate.Feed("controller1:9093") as feed:
+            for update in feed:
+                for name, topic in update.topics.created.items():
+                    print(name, "has", len(topic.partitions), "partitions")
     """
 
     def __init__(
@@ -40,15 +63,6 @@ class Feed:
         timeout: float | None = None,
         config: Config | None = None,
     ) -> None:
-        """
-        bootstrap: `HOST:PORT,HOST:PORT` of controllers or brokers.
-        position: that of an update of an earlier feed, after which this one continues. Default: the present.
-        timeout: how many seconds to wait for the first connection. Default: 10.
-        config: TLS and logins, by the keys of Kafka's clients: a mapping, or the path of a file.
-
-        Raises:
-            InvalidArgument: an argument cannot be used.
-        """
         self._servers = _checked_servers(bootstrap)
         self._stored = None if position is None else parse_position(position)
         if timeout is not None:
@@ -84,11 +98,15 @@ class Feed:
         return math.inf if subscription is None else subscription.staleness_s()
 
     def poll(self, timeout: float) -> Update | None:
-        """Returns the next update, or None if there is none within `timeout` seconds. It blocks.
+        """Blocks until the next update and returns it, or returns None after the timeout.
+
+        Args:
+            timeout: How many seconds to wait. Use 0 to drain a backlog; while there is a backlog, the call still waits
+                up to a second for the next update.
 
         Raises:
-            Closed: the feed is not open, or is closed meanwhile.
-            Rejected: this release cannot replay the log.
+            Closed: The feed is not open, or was closed during the call.
+            Rejected: The log has records that this release cannot replay.
         """
         check_seconds("timeout", timeout, least=0, most=math.inf)
         number = self._taken + 1
@@ -98,7 +116,10 @@ class Feed:
         return update
 
     def close(self) -> None:
-        """Ends the reader's loop. It returns at once, and any thread or signal handler may call it."""
+        """Ends the reader's loop, and makes a waiting `poll` raise `Closed`.
+
+        The call returns immediately, and is safe in any thread or signal handler.
+        """
         self._thread.close()
 
     def __iter__(self) -> Self:

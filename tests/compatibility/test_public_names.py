@@ -32,7 +32,7 @@ def test_type_checkers_see_the_public_names_and_no_others():
 
 
 def test_the_manual_has_every_public_name():
-    manual = "".join((ROOT / "docs" / page).read_text() for page in ("coordination.md", "metadata-feed.md"))
+    manual = (ROOT / "docs" / "python-api.md").read_text()
 
     assert [name for name in quorate.__all__ if not re.search(rf"`(quorate\.)?{name}\b", manual)] == []
 

@@ -1,0 +1,43 @@
+"""A Sphinx extension that expands the names in docs/python-api.md into their docstrings.
+
+In the repository, that page is a list of links to the source. On the site, autodoc replaces each item.
+"""
+
+import inspect
+import pkgutil
+import re
+from typing import Final
+
+from sphinx.application import Sphinx
+
+_ITEM: Final = re.compile(r"^- \[`(quorate\.[\w.]+)`\]\(.*$", re.MULTILINE)
+
+
+def _directive(item: re.Match[str]) -> str:
+    name = item[1]
+    documented = pkgutil.resolve_name(":".join(name.rsplit(".", 1)))
+    if not inspect.isclass(documented):
+        lines = [f".. autofunction:: {name}"]
+    elif issubclass(documented, BaseException):
+        lines = [f".. autoexception:: {name}()"]
+        if name != "quorate.Error":  # its base class is private
+            lines.append(":show-inheritance:")
+    else:
+        # A class that documents no arguments is created by Quorate, so its constructor is not public.
+        signature = "" if "Args:" in (documented.__doc__ or "") else "()"
+        lines = [f".. autoclass:: {name}{signature}", ":members:", ":undoc-members:"]
+    return "```{eval-rst}\n" + "\n   ".join(lines) + "\n```\n"
+
+
+def _expand(app: Sphinx, docname: str, source: list[str]) -> None:
+    if docname == "docs/python-api":
+        source[0] = "```{highlight} python\n```\n\n" + _ITEM.sub(_directive, source[0])
+
+
+def _link_guides(app: Sphinx, kind: str, name: str, value: object, options: object, lines: list[str]) -> None:
+    lines[:] = [re.sub(r"\b(docs/[\w-]+)\.md", r":doc:`/\1`", line) for line in lines]
+
+
+def setup(app: Sphinx) -> None:
+    app.connect("autodoc-process-docstring", _link_guides)
+    app.connect("source-read", _expand)
