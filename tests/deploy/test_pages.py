@@ -54,9 +54,16 @@ def test_the_readme_stops_its_cluster_only_after_the_last_use() -> None:
     assert [port for port in _CONFIGURED_PORTS if f":{port}" in afterwards] == []
 
 
+def test_the_quick_start_of_the_readme_matches_getting_started() -> None:
+    quick_start = (ROOT / "README.md").read_text().partition("## Three uses")[0]
+    tutorial = (ROOT / "docs/getting-started.md").read_text().partition(_DEV_CLUSTER)[2]
+
+    assert _PROMPT.findall(quick_start) == _PROMPT.findall(tutorial)[:3]
+
+
 def test_the_readme_shows_steps_of_getting_started_in_their_order() -> None:
     """Only steps that look at the cluster or delete files are left out, so the next test covers the README too."""
-    readme = _PROMPT.findall((ROOT / "README.md").read_text())
+    readme = _PROMPT.findall((ROOT / "README.md").read_text().partition("## Three uses")[2])
     optional = ("quorate topics describe ", "quorate log dump ", "rm ")
     needed = [
         (command, shown) for command, shown in _steps_of_the_three_uses() if not command.startswith(optional)
