@@ -45,6 +45,7 @@ html_theme = "furo"
 html_title = f"Quorate {release}"
 html_static_path = ["../tools/manual/static"]
 html_css_files = ["manual.css"]
+html_js_files = ["manual.js"]
 html_copy_source = False
 html_show_copyright = False
 copybutton_exclude = ".linenos, .gp, .go"  # line numbers, prompts and output

@@ -14,8 +14,13 @@ tests:
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
-            exp_annotations: &no-targets
-              summary: No node of the cluster is a target any more. Check its pods and their discovery.
+            exp_annotations: &NoTargets
+              summary: Prometheus has no scrape targets for the cluster.
+              cause: All pods are gone, service discovery is broken, or no job name starts with `quorate`.
+              fix: Check the pods and the scrape configuration. If you deleted one of several clusters on purpose, the alert
+                clears after a day.
+              guide: docs/deploy.md#prometheus-and-grafana
+              runbook_url: docs/alerts.md#quoratenotargets
 
   # From minute 10, one migration is stalled, and another one only lags.
   - interval: 1m
@@ -32,13 +37,23 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
             exp_annotations:
-              summary: The quorum cannot write to ZooKeeper, which a rollback needs. Run `quorate migrate status`.
+              summary: The quorum cannot write to ZooKeeper, which a rollback needs.
+              cause: ZooKeeper is unreachable or rejects writes, or the quorum has lost its claim to be the controller in
+                ZooKeeper.
+              fix: Run `quorate migrate status` for the reason, and restore access to ZooKeeper.
+              guide: docs/migration.md#troubleshooting
+              runbook_url: docs/alerts.md#quoratemigrationstalled
       - alertname: QuorateMigrationLagging
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate-slow, severity: warning}
             exp_annotations:
-              summary: ZooKeeper is over a minute behind the log. Run `quorate migrate status`.
+              summary: ZooKeeper is more than a minute behind the metadata log.
+              cause: Metadata changes faster than the quorum can copy it to ZooKeeper.
+              fix: Check ZooKeeper's latency, and postpone bulk changes until `quorate migrate status` shows that it has caught
+                up.
+              guide: docs/migration.md#troubleshooting
+              runbook_url: docs/alerts.md#quoratemigrationlagging
 
   - interval: 1m
     input_series:
@@ -53,7 +68,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, instance: b, severity: warning}
             exp_annotations:
-              summary: The log grows, but not on this controller without a vote. Its /readyz says why.
+              summary: A standby or observer controller has stopped replicating the metadata log.
+              cause: The controller cannot reach the leader, is not authorized to fetch, or cannot store or replay the next
+                record.
+              fix: Read the reason from the controller's `/readyz` endpoint and its log, and correct it.
+              guide: docs/standby.md#what-to-watch
+              runbook_url: docs/alerts.md#quoratestandbynotfollowing
 
   # Voter b is unfit only during a rolling restart.
   - interval: 1m
@@ -67,7 +87,13 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, instance: a, severity: warning}
             exp_annotations:
-              summary: This voter would do harm as the active controller, so it only votes. `quorate quorum status` says why.
+              summary: This voter declines leadership because of configuration drift.
+              cause: The voter could do harm as the active controller, for example because its security settings differ from those
+                of the other voters.
+              fix: Run `quorate quorum status` for the reason. Correct the configuration and restart the voter, or finish the
+                rolling change on the other voters.
+              guide: docs/unfit-voters.md
+              runbook_url: docs/alerts.md#quoratevoterunfit
 
   # There never was a target.
   - interval: 1m
@@ -77,7 +103,7 @@ tests:
         eval_time: 18m
         exp_alerts:
           - exp_labels: {severity: critical}
-            exp_annotations: *no-targets
+            exp_annotations: *NoTargets
 
   # Voter b is down from minute 5, and no target from minute 10. Broker c does not make up for it.
   - interval: 1m
@@ -98,7 +124,13 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning}
             exp_annotations:
-              summary: A voter is no target. Start its pod, or run `quorate quorum remove-controller` if it was scaled away.
+              summary: A voter is missing from the scrape targets.
+              cause: The voter's pod has no address, was scaled away while it was still a voter, or is not in the scrape
+                configuration.
+              fix: Start the pod or add the target. If the voter is gone permanently, remove it with `quorate quorum
+                remove-controller`.
+              guide: docs/operations.md#remove-a-controller
+              runbook_url: docs/alerts.md#quoratevoterwithouttarget
 
   - interval: 1m
     input_series:
@@ -111,7 +143,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning, instance: a}
             exp_annotations:
-              summary: The node does not respond. Check its process and its log.
+              summary: Prometheus cannot scrape the node.
+              cause: The process has exited or hangs, or its metrics port is unreachable.
+              fix: Check the process and the network. If the node stopped itself, its last log message names the cause. Correct
+                that and restart the node.
+              guide: docs/operations.md#a-node-has-exited
+              runbook_url: docs/alerts.md#quoratenodedown
 
   - interval: 1m
     input_series:
@@ -125,8 +162,13 @@ tests:
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
-            exp_annotations:
-              summary: Metadata cannot change. Start a majority of the controllers.
+            exp_annotations: &NoActiveController
+              summary: There is no active controller, so metadata cannot change.
+              cause: A majority of the voters is down, cannot communicate, or cannot write to disk.
+              fix: Run `quorate quorum status`, and start a majority of the controllers. Use disaster recovery only if a majority
+                is permanently lost.
+              guide: docs/recovery.md
+              runbook_url: docs/alerts.md#quoratenoactivecontroller
 
   - interval: 1m
     input_series:
@@ -141,7 +183,13 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
             exp_annotations:
-              summary: The controllers form several quorums. Run `quorate quorum status`.
+              summary: Several controllers are active at once (split brain).
+              cause: The controllers form separate quorums, for example after being formatted separately, or one Prometheus job
+                covers several clusters.
+              fix: Run `quorate quorum status` with every controller in `--bootstrap`, and follow its advice. Delete no data
+                directory until you know which quorum the brokers follow. Give each cluster its own Prometheus job.
+              guide: docs/recovery.md
+              runbook_url: docs/alerts.md#quorateseveralactivecontrollers
 
   - interval: 1m
     input_series:
@@ -159,8 +207,13 @@ tests:
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning}
-            exp_annotations:
-              summary: A voter does not fetch from the leader. Run `quorate quorum status`.
+            exp_annotations: &VoterMissing
+              summary: A voter is not fetching from the leader.
+              cause: The voter is down, cannot connect or authenticate to the leader, or has lost its disk.
+              fix: Run `quorate quorum status` to identify the voter, and read its log. Restart or replace it before you restart
+                any other voter.
+              guide: docs/recovery.md#a-voter-that-lost-its-disk
+              runbook_url: docs/alerts.md#quoratevotermissing
 
   - interval: 1m
     input_series:
@@ -175,7 +228,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning, replica: "2"}
             exp_annotations:
-              summary: One more failure may stop all writes. Check the disk and network of this voter.
+              summary: A voter is more than 1,000 records behind, so one more failure may stop all writes.
+              cause: The voter is down or still catching up, or its disk or network is too slow.
+              fix: Check the voter's process, disk and network. Run `quorate quorum watch --until-healthy` before you restart
+                another voter.
+              guide: docs/operations.md#rolling-restart
+              runbook_url: docs/alerts.md#quoratevoterlagging
 
   - interval: 1m
     input_series:
@@ -188,7 +246,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning}
             exp_annotations:
-              summary: Leadership is unstable. The controllers' logs give the reason for each election.
+              summary: The quorum has elected more than three leaders in ten minutes.
+              cause: Voters are restarting, or a slow disk, CPU starvation or packet loss makes fetches time out.
+              fix: The voters' logs give the reason for each election. Correct that fault. If the network is always slow, raise
+                `controller.quorum.fetch.timeout.ms`.
+              guide: docs/limits.md
+              runbook_url: docs/alerts.md#quoratefrequentelections
 
   - interval: 1m
     input_series:
@@ -204,8 +267,13 @@ tests:
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
-            exp_annotations:
-              summary: Partitions have no leader. Start the brokers that hold them.
+            exp_annotations: &OfflinePartitions
+              summary: Partitions have no leader.
+              cause: Every replica that is eligible to lead is on a fenced broker or a failed disk.
+              fix: Run `quorate brokers list`, and start the fenced brokers. If they cannot return, elect the replica with the
+                longest log, which may lose messages.
+              guide: docs/leaders.md#elect-the-longest-log
+              runbook_url: docs/alerts.md#quorateofflinepartitions
 
   - interval: 1m
     input_series:
@@ -221,8 +289,13 @@ tests:
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning}
-            exp_annotations:
-              summary: A broker is down. Run `quorate brokers list`.
+            exp_annotations: &BrokerFenced
+              summary: A broker is fenced.
+              cause: The broker is stopped or still starting, or its heartbeats do not reach the active controller.
+              fix: Run `quorate brokers list`. Start the broker, or check its connection to the controllers. If it was drained and
+                removed, run `quorate brokers unregister --id ID`.
+              guide: docs/broker-failover.md
+              runbook_url: docs/alerts.md#quoratebrokerfenced
 
   - interval: 1m
     input_series:
@@ -235,7 +308,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning, instance: a}
             exp_annotations:
-              summary: The controller met a bug. Its log has the details.
+              summary: The controller hit an unexpected error.
+              cause: This is a bug in Quorate.
+              fix: Check the cluster with `quorate quorum status`. Report the error in the controller's log, with the output of
+                `quorate --version`. The alert clears when the controller restarts.
+              guide: docs/operations.md#a-node-has-exited
+              runbook_url: docs/alerts.md#quoratecontrollerfault
 
   - interval: 1m
     input_series:
@@ -248,7 +326,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical, instance: a}
             exp_annotations:
-              summary: The node refuses writes. Free some space or enlarge the volume.
+              summary: The node is low on disk space, and rejects writes.
+              cause: Free space is below `quorate.free.space.floor.bytes`.
+              fix: Free some space or enlarge the volume, and the node resumes automatically. Never delete log segments or the
+                newest snapshot.
+              guide: docs/operations.md#full-disk
+              runbook_url: docs/alerts.md#quoratedisklow
 
   - interval: 1m
     input_series:
@@ -261,7 +344,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical, instance: a}
             exp_annotations:
-              summary: A flush does not end, so this node does not count towards a majority. Restart no other voter.
+              summary: A disk flush hangs, so this node does not count towards a majority.
+              cause: The disk or network volume has not completed an fsync for more than ten seconds.
+              fix: Repair the storage or replace the node. Do not restart any other voter until then.
+              guide: docs/operations.md#stalled-disk
+              runbook_url: docs/alerts.md#quoratediskstalled
 
   - interval: 1m
     input_series:
@@ -274,7 +361,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning, instance: a}
             exp_annotations:
-              summary: Snapshots cannot be written, so the log grows. The node's log has the reason.
+              summary: Snapshots cannot be written, so the log keeps growing.
+              cause: The data directory is usually full or not writable.
+              fix: Correct the error that the node's log reports. The node retries automatically.
+              guide: docs/operations.md#full-disk
+              runbook_url: docs/alerts.md#quoratesnapshotfailing
 
   - interval: 1m
     input_series:
@@ -287,7 +378,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning, instance: a}
             exp_annotations:
-              summary: Flushes take longer than quorate.slow.flush.ms. Use a faster disk.
+              summary: Disk flushes are slow.
+              cause: The median of the last 20 flushes exceeds `quorate.slow.flush.ms`, or a flush is overdue.
+              fix: Move the data directory to a faster disk, or move other workloads off its disk.
+              guide: docs/limits.md
+              runbook_url: docs/alerts.md#quoratediskslow
 
   # Standby b of a static quorum cannot vote, which is no reason for an alert.
   - interval: 1m
@@ -303,7 +398,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical, instance: a, effect: refused}
             exp_annotations:
-              summary: This controller does not fit the quorum of Kafka's controllers. Its log and /readyz say why.
+              summary: This controller is incompatible with the Kafka controllers in its quorum.
+              cause: A setting or feature level of the cluster rules out this controller's current role.
+              fix: Read the finding in the controller's log or in `quorate quorum status`. Correct it, or roll this voter back to
+                Kafka.
+              guide: docs/mixed-quorum.md
+              runbook_url: docs/alerts.md#quoratemixedquorumrefused
 
   # The first certificate expires 14 days and 10 minutes after the start, the second after 10 minutes.
   - interval: 1m
@@ -318,7 +418,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning, instance: a, store: keystore}
             exp_annotations:
-              summary: A certificate expires within 14 days. Renew it; the node's log names it.
+              summary: A certificate expires within 14 days.
+              cause: The certificate has not been renewed, or the node rejected the renewal.
+              fix: Renew the certificate that the node's log names, and rename the new file over the old one. No restart is
+                needed.
+              guide: docs/operations.md#certificates
+              runbook_url: docs/alerts.md#quoratecertificateexpiressoon
 
   - interval: 1m
     input_series:
@@ -331,7 +436,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical, instance: a, store: keystore}
             exp_annotations:
-              summary: New connections fail. Renew the certificate; the node's log names it.
+              summary: A certificate has expired, so new TLS connections fail.
+              cause: The certificate was not renewed in time, or the node rejected the renewal.
+              fix: Renew the certificate that the node's log names, and rename the new file over the old one. No restart is
+                needed.
+              guide: docs/operations.md#certificates
+              runbook_url: docs/alerts.md#quoratecertificateexpired
 
   - interval: 1m
     input_series:
@@ -344,7 +454,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning, instance: a}
             exp_annotations:
-              summary: A renewal would not work; the node's log says why. Correct it before the next restart.
+              summary: The node rejected a new keystore or truststore, and still uses the old one.
+              cause: The new file cannot be read, or TLS connections would fail with it.
+              fix: Correct the problem that the node's log reports. Do so before the next restart, because the old certificate
+                exists only in memory.
+              guide: docs/operations.md#certificates
+              runbook_url: docs/alerts.md#quoratecertificaterenewalrefused
 
   # Controller a counts at minute 80, and ends. The first sample of b, at minute 200, is not 0.
   - interval: 1m
@@ -358,7 +473,13 @@ tests:
         exp_alerts: &unclean-elections
           - exp_labels: {job: quorate, severity: critical}
             exp_annotations:
-              summary: Acknowledged messages may be lost. The controllers' logs name the partitions.
+              summary: An unclean leader election may have lost acknowledged messages.
+              cause: A replica that was not known to be complete became leader, for example because of
+                `unclean.leader.election.enable` or an operator's request.
+              fix: Search the controllers' logs for `Unclean leader election` to find the partitions, and tell the topics' owners.
+                The alert clears after an hour.
+              guide: docs/operations.md#unclean-elections
+              runbook_url: docs/alerts.md#quorateuncleanelection
       - {alertname: QuorateUncleanElection, eval_time: 150m, exp_alerts: []}
       - {alertname: QuorateUncleanElection, eval_time: 210m, exp_alerts: *unclean-elections}
       - {alertname: QuorateUncleanElection, eval_time: 270m, exp_alerts: []}
@@ -375,7 +496,13 @@ tests:
         exp_alerts: &min-isr-lowered
           - exp_labels: {job: quorate, severity: critical}
             exp_annotations:
-              summary: Writes may be acknowledged with fewer replicas than before. The controller's log has the values and the remedy.
+              summary: Writes may be acknowledged by fewer replicas than before.
+              cause: Enabling eligible leader replicas replaced each broker's `min.insync.replicas` with a cluster-wide value that
+                may be lower.
+              fix: Read the values in the controller's log. Set the intended value, for example with `quorate configs alter
+                --broker-defaults --add-config min.insync.replicas=2`.
+              guide: docs/operations.md#eligible-leader-replicas-and-mininsyncreplicas
+              runbook_url: docs/alerts.md#quoratemininsyncreplicaslowered
       - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 150m, exp_alerts: []}
       - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 210m, exp_alerts: *min-isr-lowered}
       - {alertname: QuorateMinInsyncReplicasLowered, eval_time: 270m, exp_alerts: []}
@@ -392,7 +519,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate-ensemble, severity: critical}
             exp_annotations:
-              summary: No client is served. Run `quorate quorum status`, which names the remedy.
+              summary: The ensemble has no leader, and serves no clients.
+              cause: A majority of the members is down or cannot communicate. At the first start, one missing member is enough.
+              fix: Run `quorate quorum status`, and start the missing members. Recover the ensemble only if a majority is
+                permanently lost.
+              guide: docs/ensemble-recovery.md
+              runbook_url: docs/alerts.md#quorateensemblenoleader
 
   - interval: 1m
     input_series:
@@ -405,7 +537,11 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate-ensemble, severity: critical}
             exp_annotations:
-              summary: The members form rival ensembles. Run `quorate quorum status`.
+              summary: Several ensemble members are leaders at once (split brain).
+              cause: The members form separate ensembles, or one Prometheus job covers several ensembles.
+              fix: Run `quorate quorum status`, decide which data tree to keep, and rejoin the other members to that ensemble.
+              guide: docs/ensemble.md#split-brain-members-with-different-trees
+              runbook_url: docs/alerts.md#quorateensembleseveralleaders
 
   - interval: 1m
     input_series:
@@ -418,7 +554,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate-ensemble, severity: warning, instance: a}
             exp_annotations:
-              summary: The member runs, but does not serve or vote. Its /readyz says why. Restart no other member.
+              summary: An ensemble member is running, but does not serve clients.
+              cause: The member is waiting for its peers, is catching up, or cannot reach the leader.
+              fix: Read the reason from the member's `/readyz` endpoint, and correct it. Do not restart any other member until
+                then.
+              guide: docs/ensemble.md#probes
+              runbook_url: docs/alerts.md#quorateensemblemembernotserving
 
   - interval: 1m
     input_series:
@@ -431,7 +572,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate-ensemble, severity: warning}
             exp_annotations:
-              summary: The number of voters is even, so a member may have lost its vote. Run `quorate quorum status`.
+              summary: The ensemble has an even number of voters.
+              cause: A member has lost its vote, or a membership change is unfinished.
+              fix: Compare the voters in `quorate quorum status` with the intended members, and add or remove one. Four voters
+                tolerate no more failures than three.
+              guide: docs/ensemble.md
+              runbook_url: docs/alerts.md#quorateensembleevenvoters
 
   - interval: 1m
     input_series:
@@ -444,7 +590,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate-ensemble, severity: warning}
             exp_annotations:
-              summary: At its limit the tree may only shrink. Delete znodes, or raise the limit.
+              summary: The data tree is above 80% of its size limit.
+              cause: The znodes are approaching `quorate.tree.max.bytes`. At the limit, writes that enlarge the tree fail.
+              fix: Delete unused znodes. Alternatively, raise the limit on every member, provided that the members have enough
+                memory.
+              guide: docs/zoo-cfg.md
+              runbook_url: docs/alerts.md#quorateensembletreealmostfull
 
   - interval: 1m
     input_series:
@@ -457,8 +608,7 @@ tests:
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate-ensemble, severity: warning}
-            exp_annotations:
-              summary: A voter does not fetch from the leader. Run `quorate quorum status`.
+            exp_annotations: *VoterMissing
 
   # A timer and a CronJob succeed only at minute 0, another timer keeps succeeding, and one cluster has no backups.
   - interval: 1m
@@ -476,14 +626,19 @@ tests:
         exp_alerts:
           - &never
             exp_labels: {job: quorate-never, severity: warning}
-            exp_annotations: &too-old
-              summary: The cluster has no backup from the last three hours. Check the timer or the CronJob, and its log.
+            exp_annotations: &BackupTooOld
+              summary: The cluster has no backup from the last three hours.
+              cause: Backups are not scheduled or are failing, or their metrics do not reach Prometheus.
+              fix: Check the systemd timer or the CronJob, and its log. If backups succeed, check the node exporter's textfile
+                collector or kube-state-metrics.
+              guide: docs/deploy.md#scheduled-backups
+              runbook_url: docs/alerts.md#quoratebackuptooold
       - alertname: QuorateBackupTooOld
         eval_time: 190m
         exp_alerts:
           - *never
-          - {exp_labels: {job: quorate, severity: warning}, exp_annotations: *too-old}
-          - {exp_labels: {job: quorate-ensemble, severity: warning}, exp_annotations: *too-old}
+          - {exp_labels: {job: quorate, severity: warning}, exp_annotations: *BackupTooOld}
+          - {exp_labels: {job: quorate-ensemble, severity: warning}, exp_annotations: *BackupTooOld}
 
   # CronJobs of one name are in two namespaces, and one of them fails. Targets c and d have no namespace.
   - interval: 1m
@@ -499,8 +654,8 @@ tests:
       - alertname: QuorateBackupTooOld
         eval_time: 190m
         exp_alerts:
-          - {exp_labels: {job: quorate, namespace: production, severity: warning}, exp_annotations: *too-old}
-          - {exp_labels: {job: quorate, severity: warning}, exp_annotations: *too-old}
+          - {exp_labels: {job: quorate, namespace: production, severity: warning}, exp_annotations: *BackupTooOld}
+          - {exp_labels: {job: quorate, severity: warning}, exp_annotations: *BackupTooOld}
 
   - interval: 1m
     input_series:
@@ -513,7 +668,11 @@ tests:
         exp_alerts:
           - exp_labels: {backup: quorate, severity: warning}
             exp_annotations:
-              summary: Recent backups may lack acknowledged writes. Check that the backup reaches the leader and most voters.
+              summary: Recent backups may lack acknowledged writes.
+              cause: The backup command could not confirm that a majority of the voters still followed the leader that it copied.
+              fix: Make sure that the backup job can reach the leader and a majority of the voters.
+              guide: docs/operations.md#backup
+              runbook_url: docs/alerts.md#quoratebackupnotconfirmed
 
   # A follower that is still catching up does not overrule the active controller.
   - interval: 1m
@@ -532,22 +691,36 @@ tests:
         eval_time: 22m
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
-            exp_annotations:
-              summary: Partitions reject writes with acks=all. Start the brokers that hold them, or find out why they lag.
+            exp_annotations: &UnderMinIsrPartitions
+              summary: Partitions reject writes with acks=all.
+              cause: Fewer replicas are in sync than `min.insync.replicas` requires, because brokers are down or lagging.
+              fix: Pause any rolling restart. Start the brokers that hold the missing replicas, or find out why they lag.
+              guide: docs/operations.md#rolling-restart
+              runbook_url: docs/alerts.md#quorateunderminisrpartitions
       - {alertname: QuorateUnderReplicatedPartitions, eval_time: 28m, exp_alerts: []}
       - alertname: QuorateUnderReplicatedPartitions
         eval_time: 31m
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning}
-            exp_annotations:
-              summary: Replicas are out of sync. Run `quorate topics describe --under-replicated-partitions`.
+            exp_annotations: &UnderReplicatedPartitions
+              summary: Replicas are out of sync.
+              cause: A broker is down, is catching up after a restart, or cannot keep up with the leaders.
+              fix: Run `quorate topics describe --under-replicated-partitions`, and check the brokers that are missing from the
+                ISRs. Drain a broker that will not return.
+              guide: docs/moving-replicas.md
+              runbook_url: docs/alerts.md#quorateunderreplicatedpartitions
       - {alertname: QuorateReassignmentSlow, eval_time: 370m, exp_alerts: []}
       - alertname: QuorateReassignmentSlow
         eval_time: 390m
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning}
             exp_annotations:
-              summary: Partitions have been moving for six hours. Run `quorate partitions reassign list`, and check the throttle.
+              summary: Partition reassignments have been running for six hours.
+              cause: The partitions are large, the throttle is too low for their write rate, or a target broker is down.
+              fix: Run `quorate partitions reassign list`. Start the target brokers, raise the throttle, or cancel the
+                reassignment.
+              guide: docs/moving-replicas.md#the-throttle
+              runbook_url: docs/alerts.md#quoratereassignmentslow
 
   # A standby of Kafka's controllers never leads. After 20 minutes it loses their quorum.
   - interval: 1m
@@ -566,34 +739,29 @@ tests:
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
-            exp_annotations:
-              summary: Partitions reject writes with acks=all. Start the brokers that hold them, or find out why they lag.
+            exp_annotations: *UnderMinIsrPartitions
       - alertname: QuorateUnderReplicatedPartitions
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning}
-            exp_annotations:
-              summary: Replicas are out of sync. Run `quorate topics describe --under-replicated-partitions`.
+            exp_annotations: *UnderReplicatedPartitions
       - alertname: QuorateOfflinePartitions
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
-            exp_annotations:
-              summary: Partitions have no leader. Start the brokers that hold them.
+            exp_annotations: *OfflinePartitions
       - alertname: QuorateBrokerFenced
         eval_time: 18m
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning}
-            exp_annotations:
-              summary: A broker is down. Run `quorate brokers list`.
+            exp_annotations: *BrokerFenced
       - {alertname: QuorateNoActiveController, eval_time: 18m, exp_alerts: []}
       - {alertname: QuorateUnderMinIsrPartitions, eval_time: 28m, exp_alerts: []}
       - alertname: QuorateNoActiveController
         eval_time: 28m
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
-            exp_annotations:
-              summary: Metadata cannot change. Start a majority of the controllers.
+            exp_annotations: *NoActiveController
 
   - interval: 1m
     input_series:
@@ -605,4 +773,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: warning, instance: a}
             exp_annotations:
-              summary: The audit log has a gap. Check the disk of its file.
+              summary: The audit log has a gap.
+              cause: The audit log's disk is full or too slow, or a former leader could not tell whether its last requests were
+                committed.
+              fix: Free space on that disk, or move the audit log to a faster one. A line with a `dropped` field marks the gap.
+              guide: docs/audit-log.md#a-slow-or-full-disk
+              runbook_url: docs/alerts.md#quorateauditlinesdropped

@@ -1,3 +1,4 @@
+# docs/alerts.md is generated from these annotations, and explains how to turn their paths into URLs.
 groups:
   - name: quorate
     rules:
@@ -6,7 +7,12 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The node does not respond. Check its process and its log.
+          summary: Prometheus cannot scrape the node.
+          cause: The process has exited or hangs, or its metrics port is unreachable.
+          fix: Check the process and the network. If the node stopped itself, its last log message names the cause. Correct
+            that and restart the node.
+          guide: docs/operations.md#a-node-has-exited
+          runbook_url: docs/alerts.md#quoratenodedown
 
       # With discovery by DNS, a pod without an address has no `up` series. One cluster of several is missed for a day.
       - alert: QuorateNoTargets
@@ -16,7 +22,12 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No node of the cluster is a target any more. Check its pods and their discovery.
+          summary: Prometheus has no scrape targets for the cluster.
+          cause: All pods are gone, service discovery is broken, or no job name starts with `quorate`.
+          fix: Check the pods and the scrape configuration. If you deleted one of several clusters on purpose, the alert
+            clears after a day.
+          guide: docs/deploy.md#prometheus-and-grafana
+          runbook_url: docs/alerts.md#quoratenotargets
 
       # A target that does not respond may be a voter, and raises QuorateNodeDown. Kafka's voters are no targets.
       - alert: QuorateVoterWithoutTarget
@@ -29,7 +40,13 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A voter is no target. Start its pod, or run `quorate quorum remove-controller` if it was scaled away.
+          summary: A voter is missing from the scrape targets.
+          cause: The voter's pod has no address, was scaled away while it was still a voter, or is not in the scrape
+            configuration.
+          fix: Start the pod or add the target. If the voter is gone permanently, remove it with `quorate quorum
+            remove-controller`.
+          guide: docs/operations.md#remove-a-controller
+          runbook_url: docs/alerts.md#quoratevoterwithouttarget
 
       # A controller that follows a growing log has a leader, which may be one of Kafka's controllers.
       - alert: QuorateNoActiveController
@@ -45,7 +62,12 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Metadata cannot change. Start a majority of the controllers.
+          summary: There is no active controller, so metadata cannot change.
+          cause: A majority of the voters is down, cannot communicate, or cannot write to disk.
+          fix: Run `quorate quorum status`, and start a majority of the controllers. Use disaster recovery only if a majority
+            is permanently lost.
+          guide: docs/recovery.md
+          runbook_url: docs/alerts.md#quoratenoactivecontroller
 
       # Before a migration's copy and after its rollback, one broker is active beside the quorum's leader.
       - alert: QuorateSeveralActiveControllers
@@ -56,7 +78,13 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The controllers form several quorums. Run `quorate quorum status`.
+          summary: Several controllers are active at once (split brain).
+          cause: The controllers form separate quorums, for example after being formatted separately, or one Prometheus job
+            covers several clusters.
+          fix: Run `quorate quorum status` with every controller in `--bootstrap`, and follow its advice. Delete no data
+            directory until you know which quorum the brokers follow. Give each cluster its own Prometheus job.
+          guide: docs/recovery.md
+          runbook_url: docs/alerts.md#quorateseveralactivecontrollers
 
       - alert: QuorateVoterMissing
         expr: |
@@ -66,14 +94,24 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: A voter does not fetch from the leader. Run `quorate quorum status`.
+          summary: A voter is not fetching from the leader.
+          cause: The voter is down, cannot connect or authenticate to the leader, or has lost its disk.
+          fix: Run `quorate quorum status` to identify the voter, and read its log. Restart or replace it before you restart
+            any other voter.
+          guide: docs/recovery.md#a-voter-that-lost-its-disk
+          runbook_url: docs/alerts.md#quoratevotermissing
 
       - alert: QuorateVoterLagging
         expr: max by (job, replica) (quorate_quorum_replica_lag_records{kind="voter"}) > 1000
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: One more failure may stop all writes. Check the disk and network of this voter.
+          summary: A voter is more than 1,000 records behind, so one more failure may stop all writes.
+          cause: The voter is down or still catching up, or its disk or network is too slow.
+          fix: Check the voter's process, disk and network. Run `quorate quorum watch --until-healthy` before you restart
+            another voter.
+          guide: docs/operations.md#rolling-restart
+          runbook_url: docs/alerts.md#quoratevoterlagging
 
       - alert: QuorateStandbyNotFollowing
         expr: |
@@ -83,13 +121,23 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The log grows, but not on this controller without a vote. Its /readyz says why.
+          summary: A standby or observer controller has stopped replicating the metadata log.
+          cause: The controller cannot reach the leader, is not authorized to fetch, or cannot store or replay the next
+            record.
+          fix: Read the reason from the controller's `/readyz` endpoint and its log, and correct it.
+          guide: docs/standby.md#what-to-watch
+          runbook_url: docs/alerts.md#quoratestandbynotfollowing
 
       - alert: QuorateFrequentElections
         expr: sum by (job) (increase(quorate_quorum_elections_won_total[10m])) > 3
         labels: {severity: warning}
         annotations:
-          summary: Leadership is unstable. The controllers' logs give the reason for each election.
+          summary: The quorum has elected more than three leaders in ten minutes.
+          cause: Voters are restarting, or a slow disk, CPU starvation or packet loss makes fetches time out.
+          fix: The voters' logs give the reason for each election. Correct that fault. If the network is always slow, raise
+            `controller.quorum.fetch.timeout.ms`.
+          guide: docs/limits.md
+          runbook_url: docs/alerts.md#quoratefrequentelections
 
       # The active controller's counts decide. While one of Kafka's controllers leads, those of nodes that follow it do.
       # While a broker is the controller, the log of a migration's quorum does not describe the cluster.
@@ -101,7 +149,12 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Partitions have no leader. Start the brokers that hold them.
+          summary: Partitions have no leader.
+          cause: Every replica that is eligible to lead is on a fenced broker or a failed disk.
+          fix: Run `quorate brokers list`, and start the fenced brokers. If they cannot return, elect the replica with the
+            longest log, which may lose messages.
+          guide: docs/leaders.md#elect-the-longest-log
+          runbook_url: docs/alerts.md#quorateofflinepartitions
 
       - alert: QuorateUnderMinIsrPartitions
         expr: |
@@ -111,7 +164,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Partitions reject writes with acks=all. Start the brokers that hold them, or find out why they lag.
+          summary: Partitions reject writes with acks=all.
+          cause: Fewer replicas are in sync than `min.insync.replicas` requires, because brokers are down or lagging.
+          fix: Pause any rolling restart. Start the brokers that hold the missing replicas, or find out why they lag.
+          guide: docs/operations.md#rolling-restart
+          runbook_url: docs/alerts.md#quorateunderminisrpartitions
 
       - alert: QuorateUnderReplicatedPartitions
         expr: |
@@ -121,7 +178,12 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Replicas are out of sync. Run `quorate topics describe --under-replicated-partitions`.
+          summary: Replicas are out of sync.
+          cause: A broker is down, is catching up after a restart, or cannot keep up with the leaders.
+          fix: Run `quorate topics describe --under-replicated-partitions`, and check the brokers that are missing from the
+            ISRs. Drain a broker that will not return.
+          guide: docs/moving-replicas.md
+          runbook_url: docs/alerts.md#quorateunderreplicatedpartitions
 
       - alert: QuorateReassignmentSlow
         expr: |
@@ -131,7 +193,12 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: Partitions have been moving for six hours. Run `quorate partitions reassign list`, and check the throttle.
+          summary: Partition reassignments have been running for six hours.
+          cause: The partitions are large, the throttle is too low for their write rate, or a target broker is down.
+          fix: Run `quorate partitions reassign list`. Start the target brokers, raise the throttle, or cancel the
+            reassignment.
+          guide: docs/moving-replicas.md#the-throttle
+          runbook_url: docs/alerts.md#quoratereassignmentslow
 
       # The second line is for a controller whose first sample has the election already.
       - alert: QuorateUncleanElection
@@ -140,7 +207,13 @@ groups:
           or max by (job) (quorate_controller_unclean_elections_total unless last_over_time(quorate_controller_unclean_elections_total[1d] offset 1h)) > 0
         labels: {severity: critical}
         annotations:
-          summary: Acknowledged messages may be lost. The controllers' logs name the partitions.
+          summary: An unclean leader election may have lost acknowledged messages.
+          cause: A replica that was not known to be complete became leader, for example because of
+            `unclean.leader.election.enable` or an operator's request.
+          fix: Search the controllers' logs for `Unclean leader election` to find the partitions, and tell the topics' owners.
+            The alert clears after an hour.
+          guide: docs/operations.md#unclean-elections
+          runbook_url: docs/alerts.md#quorateuncleanelection
 
       - alert: QuorateMinInsyncReplicasLowered
         expr: |
@@ -148,7 +221,13 @@ groups:
           or max by (job) (quorate_controller_min_isr_lowered_total unless last_over_time(quorate_controller_min_isr_lowered_total[1d] offset 1h)) > 0
         labels: {severity: critical}
         annotations:
-          summary: Writes may be acknowledged with fewer replicas than before. The controller's log has the values and the remedy.
+          summary: Writes may be acknowledged by fewer replicas than before.
+          cause: Enabling eligible leader replicas replaced each broker's `min.insync.replicas` with a cluster-wide value that
+            may be lower.
+          fix: Read the values in the controller's log. Set the intended value, for example with `quorate configs alter
+            --broker-defaults --add-config min.insync.replicas=2`.
+          guide: docs/operations.md#eligible-leader-replicas-and-mininsyncreplicas
+          runbook_url: docs/alerts.md#quoratemininsyncreplicaslowered
 
       - alert: QuorateBrokerFenced
         expr: |
@@ -158,52 +237,89 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: A broker is down. Run `quorate brokers list`.
+          summary: A broker is fenced.
+          cause: The broker is stopped or still starting, or its heartbeats do not reach the active controller.
+          fix: Run `quorate brokers list`. Start the broker, or check its connection to the controllers. If it was drained and
+            removed, run `quorate brokers unregister --id ID`.
+          guide: docs/broker-failover.md
+          runbook_url: docs/alerts.md#quoratebrokerfenced
 
       - alert: QuorateControllerFault
         expr: quorate_controller_faults_total > 0
         labels: {severity: warning}
         annotations:
-          summary: The controller met a bug. Its log has the details.
+          summary: The controller hit an unexpected error.
+          cause: This is a bug in Quorate.
+          fix: Check the cluster with `quorate quorum status`. Report the error in the controller's log, with the output of
+            `quorate --version`. The alert clears when the controller restarts.
+          guide: docs/operations.md#a-node-has-exited
+          runbook_url: docs/alerts.md#quoratecontrollerfault
 
       - alert: QuorateAuditLinesDropped
         expr: increase(quorate_controller_audit_lines_dropped_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: The audit log has a gap. Check the disk of its file.
+          summary: The audit log has a gap.
+          cause: The audit log's disk is full or too slow, or a former leader could not tell whether its last requests were
+            committed.
+          fix: Free space on that disk, or move the audit log to a faster one. A line with a `dropped` field marks the gap.
+          guide: docs/audit-log.md#a-slow-or-full-disk
+          runbook_url: docs/alerts.md#quorateauditlinesdropped
 
       - alert: QuorateDiskLow
         expr: quorate_disk_low == 1
         labels: {severity: critical}
         annotations:
-          summary: The node refuses writes. Free some space or enlarge the volume.
+          summary: The node is low on disk space, and rejects writes.
+          cause: Free space is below `quorate.free.space.floor.bytes`.
+          fix: Free some space or enlarge the volume, and the node resumes automatically. Never delete log segments or the
+            newest snapshot.
+          guide: docs/operations.md#full-disk
+          runbook_url: docs/alerts.md#quoratedisklow
 
       - alert: QuorateDiskStalled
         expr: quorate_log_flush_overdue_seconds > 10
         labels: {severity: critical}
         annotations:
-          summary: A flush does not end, so this node does not count towards a majority. Restart no other voter.
+          summary: A disk flush hangs, so this node does not count towards a majority.
+          cause: The disk or network volume has not completed an fsync for more than ten seconds.
+          fix: Repair the storage or replace the node. Do not restart any other voter until then.
+          guide: docs/operations.md#stalled-disk
+          runbook_url: docs/alerts.md#quoratediskstalled
 
       - alert: QuorateSnapshotFailing
         expr: increase(quorate_snapshot_failures_total[5m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Snapshots cannot be written, so the log grows. The node's log has the reason.
+          summary: Snapshots cannot be written, so the log keeps growing.
+          cause: The data directory is usually full or not writable.
+          fix: Correct the error that the node's log reports. The node retries automatically.
+          guide: docs/operations.md#full-disk
+          runbook_url: docs/alerts.md#quoratesnapshotfailing
 
       - alert: QuorateDiskSlow
         expr: quorate_disk_slow == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Flushes take longer than quorate.slow.flush.ms. Use a faster disk.
+          summary: Disk flushes are slow.
+          cause: The median of the last 20 flushes exceeds `quorate.slow.flush.ms`, or a flush is overdue.
+          fix: Move the data directory to a faster disk, or move other workloads off its disk.
+          guide: docs/limits.md
+          runbook_url: docs/alerts.md#quoratediskslow
 
       - alert: QuorateMixedQuorumRefused
         expr: quorate_controller_mixed_quorum_findings{effect="refused"} > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: This controller does not fit the quorum of Kafka's controllers. Its log and /readyz say why.
+          summary: This controller is incompatible with the Kafka controllers in its quorum.
+          cause: A setting or feature level of the cluster rules out this controller's current role.
+          fix: Read the finding in the controller's log or in `quorate quorum status`. Correct it, or roll this voter back to
+            Kafka.
+          guide: docs/mixed-quorum.md
+          runbook_url: docs/alerts.md#quoratemixedquorumrefused
 
       # A voter may be unfit for a while during a rolling change of a setting.
       - alert: QuorateVoterUnfit
@@ -211,14 +327,25 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: This voter would do harm as the active controller, so it only votes. `quorate quorum status` says why.
+          summary: This voter declines leadership because of configuration drift.
+          cause: The voter could do harm as the active controller, for example because its security settings differ from those
+            of the other voters.
+          fix: Run `quorate quorum status` for the reason. Correct the configuration and restart the voter, or finish the
+            rolling change on the other voters.
+          guide: docs/unfit-voters.md
+          runbook_url: docs/alerts.md#quoratevoterunfit
 
       - alert: QuorateMigrationStalled
         expr: max by (job) (quorate_migration_stalled) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The quorum cannot write to ZooKeeper, which a rollback needs. Run `quorate migrate status`.
+          summary: The quorum cannot write to ZooKeeper, which a rollback needs.
+          cause: ZooKeeper is unreachable or rejects writes, or the quorum has lost its claim to be the controller in
+            ZooKeeper.
+          fix: Run `quorate migrate status` for the reason, and restore access to ZooKeeper.
+          guide: docs/migration.md#troubleshooting
+          runbook_url: docs/alerts.md#quoratemigrationstalled
 
       # The lag returns to 0 after each batch of changes, also if the next one is waiting.
       - alert: QuorateMigrationLagging
@@ -226,26 +353,46 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: ZooKeeper is over a minute behind the log. Run `quorate migrate status`.
+          summary: ZooKeeper is more than a minute behind the metadata log.
+          cause: Metadata changes faster than the quorum can copy it to ZooKeeper.
+          fix: Check ZooKeeper's latency, and postpone bulk changes until `quorate migrate status` shows that it has caught
+            up.
+          guide: docs/migration.md#troubleshooting
+          runbook_url: docs/alerts.md#quoratemigrationlagging
 
       - alert: QuorateCertificateExpiresSoon
         expr: quorate_certificate_expiration_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: A certificate expires within 14 days. Renew it; the node's log names it.
+          summary: A certificate expires within 14 days.
+          cause: The certificate has not been renewed, or the node rejected the renewal.
+          fix: Renew the certificate that the node's log names, and rename the new file over the old one. No restart is
+            needed.
+          guide: docs/operations.md#certificates
+          runbook_url: docs/alerts.md#quoratecertificateexpiressoon
 
       - alert: QuorateCertificateExpired
         expr: quorate_certificate_expiration_timestamp_seconds - time() < 0
         labels: {severity: critical}
         annotations:
-          summary: New connections fail. Renew the certificate; the node's log names it.
+          summary: A certificate has expired, so new TLS connections fail.
+          cause: The certificate was not renewed in time, or the node rejected the renewal.
+          fix: Renew the certificate that the node's log names, and rename the new file over the old one. No restart is
+            needed.
+          guide: docs/operations.md#certificates
+          runbook_url: docs/alerts.md#quoratecertificateexpired
 
       - alert: QuorateCertificateRenewalRefused
         expr: quorate_certificate_renewal_refused == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: A renewal would not work; the node's log says why. Correct it before the next restart.
+          summary: The node rejected a new keystore or truststore, and still uses the old one.
+          cause: The new file cannot be read, or TLS connections would fail with it.
+          fix: Correct the problem that the node's log reports. Do so before the next restart, because the old certificate
+            exists only in memory.
+          guide: docs/operations.md#certificates
+          runbook_url: docs/alerts.md#quoratecertificaterenewalrefused
 
   # The rules above for targets, voters, elections, disks and certificates also hold for members.
   - name: quorate-ensemble
@@ -255,14 +402,23 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No client is served. Run `quorate quorum status`, which names the remedy.
+          summary: The ensemble has no leader, and serves no clients.
+          cause: A majority of the members is down or cannot communicate. At the first start, one missing member is enough.
+          fix: Run `quorate quorum status`, and start the missing members. Recover the ensemble only if a majority is
+            permanently lost.
+          guide: docs/ensemble-recovery.md
+          runbook_url: docs/alerts.md#quorateensemblenoleader
 
       - alert: QuorateEnsembleSeveralLeaders
         expr: sum by (job) (quorate_zookeeper_leader) > 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: The members form rival ensembles. Run `quorate quorum status`.
+          summary: Several ensemble members are leaders at once (split brain).
+          cause: The members form separate ensembles, or one Prometheus job covers several ensembles.
+          fix: Run `quorate quorum status`, decide which data tree to keep, and rejoin the other members to that ensemble.
+          guide: docs/ensemble.md#split-brain-members-with-different-trees
+          runbook_url: docs/alerts.md#quorateensembleseveralleaders
 
       # A member that waits for its peers has no metrics yet.
       - alert: QuorateEnsembleMemberNotServing
@@ -270,21 +426,36 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The member runs, but does not serve or vote. Its /readyz says why. Restart no other member.
+          summary: An ensemble member is running, but does not serve clients.
+          cause: The member is waiting for its peers, is catching up, or cannot reach the leader.
+          fix: Read the reason from the member's `/readyz` endpoint, and correct it. Do not restart any other member until
+            then.
+          guide: docs/ensemble.md#probes
+          runbook_url: docs/alerts.md#quorateensemblemembernotserving
 
       - alert: QuorateEnsembleEvenVoters
         expr: max by (job) (quorate_quorum_voters and on (job, instance) quorate_zookeeper_leader == 1) % 2 == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The number of voters is even, so a member may have lost its vote. Run `quorate quorum status`.
+          summary: The ensemble has an even number of voters.
+          cause: A member has lost its vote, or a membership change is unfinished.
+          fix: Compare the voters in `quorate quorum status` with the intended members, and add or remove one. Four voters
+            tolerate no more failures than three.
+          guide: docs/ensemble.md
+          runbook_url: docs/alerts.md#quorateensembleevenvoters
 
       - alert: QuorateEnsembleTreeAlmostFull
         expr: max by (job) (quorate_zookeeper_tree_bytes / quorate_zookeeper_tree_limit_bytes) > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: At its limit the tree may only shrink. Delete znodes, or raise the limit.
+          summary: The data tree is above 80% of its size limit.
+          cause: The znodes are approaching `quorate.tree.max.bytes`. At the limit, writes that enlarge the tree fail.
+          fix: Delete unused znodes. Alternatively, raise the limit on every member, provided that the members have enough
+            memory.
+          guide: docs/zoo-cfg.md
+          runbook_url: docs/alerts.md#quorateensembletreealmostfull
 
       # Every cluster needs a recent backup, so this also fires if there never was one, or if nothing reports it.
       # The times come from the node exporter's textfile collector, or from kube-state-metrics. See docs/deploy.md.
@@ -304,7 +475,12 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The cluster has no backup from the last three hours. Check the timer or the CronJob, and its log.
+          summary: The cluster has no backup from the last three hours.
+          cause: Backups are not scheduled or are failing, or their metrics do not reach Prometheus.
+          fix: Check the systemd timer or the CronJob, and its log. If backups succeed, check the node exporter's textfile
+            collector or kube-state-metrics.
+          guide: docs/deploy.md#scheduled-backups
+          runbook_url: docs/alerts.md#quoratebackuptooold
 
       - alert: QuorateBackupNotConfirmed
         expr: |
@@ -314,4 +490,8 @@ groups:
         for: 3h
         labels: {severity: warning}
         annotations:
-          summary: Recent backups may lack acknowledged writes. Check that the backup reaches the leader and most voters.
+          summary: Recent backups may lack acknowledged writes.
+          cause: The backup command could not confirm that a majority of the voters still followed the leader that it copied.
+          fix: Make sure that the backup job can reach the leader and a majority of the voters.
+          guide: docs/operations.md#backup
+          runbook_url: docs/alerts.md#quoratebackupnotconfirmed
