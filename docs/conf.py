@@ -1,7 +1,6 @@
 """The Sphinx configuration of the documentation site, which `python -m tools.manual` builds."""
 
 import quorate
-from tools.pages import ROOT
 
 project = "Quorate"
 release = quorate.__version__
@@ -25,9 +24,7 @@ include_patterns = [
     *(f"{name}.md" for name in ("ARCHITECTURE", "CHANGELOG", "CONTRIBUTING", "GLOSSARY", "README")),
 ]
 # Sphinx walks every folder that is not excluded, and tools/quorate is a looping link.
-exclude_patterns = [
-    path.name for path in ROOT.iterdir() if path.is_dir() and path.name not in ("docs", "tests")
-]
+exclude_patterns = [".*", "build", "data", "tools"]
 
 myst_heading_anchors = 6
 smartquotes = False  # they would turn --option into a dash

@@ -68,8 +68,12 @@ def test_search_lists_the_right_page_among_the_first_three(
     assert expected in [pathlib.PurePath(path).stem for path in paths[:3]]
 
 
-@pytest.mark.parametrize("name", ["ARCHITECTURE", "docs/configuration", "docs/python-api", "docs/transitions"])
-def test_a_page_fits_a_phone_and_shows_its_diagrams_offline(site: pathlib.Path, page: Page, name: str) -> None:
+@pytest.mark.parametrize(
+    "name", ["ARCHITECTURE", "docs/configuration", "docs/python-api", "docs/transitions"]
+)
+def test_a_page_fits_a_phone_and_shows_its_diagrams_offline(
+    site: pathlib.Path, page: Page, name: str
+) -> None:
     requested: list[str] = []
     page.on("request", lambda request: requested.append(request.url))
     page.context.set_offline(True)

@@ -70,7 +70,7 @@ def _check_gate(gate: str, number: int) -> None:
         install, tests = wanted
         assert tests in run
         (installed,) = [step for step in run if step[:-1] == install[:-1] and "-e" in step]
-        assert installed[-1] in (install[-1], install[-1].replace("[test]", "[test,lint]"))
+        assert installed[-1] in (install[-1], install[-1].replace("[test]", "[test,lint,docs]"))
 
 
 @pytest.mark.parametrize("number", [0, 1])

@@ -6,11 +6,12 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from tools.pages import apis, commands, configuration, metrics, migration, transitions, zoo_cfg
+from tools.pages import alerts, apis, commands, configuration, metrics, migration, transitions, zoo_cfg
 
 Generators = Mapping[pathlib.Path, Callable[[], str]]
 
 PAGES: Final[Mapping[str, Generators]] = {
+    "alerts": {alerts.PAGE: alerts.page},
     "apis": {apis.PAGE: apis.page},
     "commands": {commands.PAGE: commands.page},
     "configuration": {
