@@ -17,8 +17,10 @@ import attrs
 
 from quorate.controller.audit.trail import AuditTrail
 from quorate.controller.bootstrap.queries import to_response
+from quorate.controller.bootstrap.status import BootstrapWarnings
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
+from quorate.controller.engine.rejected_brokers import RejectedBrokers
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
 from quorate.controller.findings import Finding
 from quorate.controller.fitness.watch import FitnessWatch
@@ -54,6 +56,7 @@ from quorate.metadata.server.shared_ids import (
     OBSERVED_REFUSED_BROKERS,
     OBSERVED_SHARED_IDS,
     describe_id_taken_by_broker,
+    ids_taken_by_brokers,
     observed,
     shared_ids,
 )
@@ -150,6 +153,9 @@ class ControllerServer:
         self._quorum = QuorumService(node, lambda: self._shared_ids().values())
         self._raft = self._quorum.raft
         self._raft.on_fetch = machine.on_fetch
+        self._raft.on_other_cluster = kafka.on_other_cluster = self._on_other_cluster
+        self._bootstrap = BootstrapWarnings(config, cluster_id, is_recovered=node.quorum_name != cluster_id)
+        self._clashing_controllers = RejectedBrokers()
         self._reads = ImageReads(
             ReadContext(
                 authorizer=self._authorizer,
@@ -242,6 +248,9 @@ class ControllerServer:
         call.reject(ErrorCode.not_controller, "This controller is not the active one.")
         return True
 
+    def _on_other_cluster(self, replica_id: int, quorum_name: str | None) -> None:
+        self._bootstrap.on_rejected_fetch(replica_id, quorum_name, self._node.now_ms())
+
     def _on_denied(self, call: Call) -> None:
         if not call.own_tags:
             self._denied.on_denied(call.request, call.principal, call.client_host)
@@ -300,7 +309,16 @@ class ControllerServer:
     def _shared_ids(self) -> dict[int, str]:
         cluster, voters = self._machine.image.cluster, self._node.voters.last
         kinds = voter_kinds(self._node.id, voters, cluster, self._machine.fetchers())
-        return shared_ids(cluster, voters, self._observers(), of_kafka(kinds))
+        observers = self._observers()
+        rejected = self._clashing_controllers.recent(self._node.now_ms())
+        return ids_taken_by_brokers(cluster, rejected.keys() - kinds.keys(), observers) | shared_ids(
+            cluster, voters, observers, of_kafka(kinds)
+        )
+
+    def _note_clashing_controller(self, controller_id: int) -> None:
+        """Such a controller's registration is rejected, so the image never shows it."""
+        if self._machine.image.cluster.broker(controller_id) is not None:
+            self._clashing_controllers.add(controller_id, "", "", self._node.now_ms())
 
     def _observed(self) -> dict[str, str]:
         """This node's observations: the speed of its disk and, on the leader, ids that two processes try to use."""
@@ -325,6 +343,8 @@ class ControllerServer:
                 "addresses.",
             )
             return
+        if call.own_tags and isinstance(call.request, brokers.ControllerRegistrationRequest):
+            self._note_clashing_controller(call.request.controller_id)
         is_heartbeat = isinstance(call.request, brokers.BrokerHeartbeatRequest)
         wait_ms = _HEARTBEAT_TIMEOUT_MS if is_heartbeat else timeout_ms(call.request)
         pending = PendingRequest(
@@ -415,7 +435,13 @@ class ControllerServer:
         return AtController(cluster_id=self._cluster_id, leader=leader, listener_name=call.listener_name)
 
     def _describe_quorum(self, call: Call, _image: MetadataImage) -> Any:
-        response, findings = self._quorum.describe_quorum(call.request), self._findings()
+        response = self._quorum.describe_quorum(call.request)
+        of_bootstrap = self._bootstrap.findings(
+            self._node.now_ms(),
+            log_age_ms=self._node.wall_ms() - self._node.election.log_began_ms,
+            has_brokers=bool(self._machine.image.cluster.brokers),
+        )
+        findings = [*self._findings(), *of_bootstrap]
         problems = [*response.remarks.splitlines(), *(one.text for one in findings if one.is_outage)]
         warnings = [one.text for one in findings if not one.is_outage]
         return attrs.evolve(response, remarks="\n".join(problems), warnings="\n".join(warnings))

@@ -39,6 +39,15 @@ _RECOVER: Final = (
     "`quorate storage recover DIRECTORY` on an intact one; {then} (docs/recovery.md). "
     "Writes that only the lost directories had are lost"
 )
+_NO_VOTERS: Final = (
+    "the controllers that responded know no voters: they were formatted without initial voters, and have not found "
+    "a quorum to join"
+)
+_NO_VOTERS_REMEDY: Final = (
+    "if the cluster has voters, start them, and check controller.quorum.bootstrap.servers. If their disks are lost, "
+    "recover the quorum (docs/recovery.md). Only if the cluster has never run: set quorate.bootstrap.voters and "
+    "quorate.bootstrap.cluster.id={cluster_id} on each controller, and restart them (docs/bootstrap.md)"
+)
 
 
 class Kind(enum.StrEnum):
@@ -139,6 +148,8 @@ class QuorumView:
     """What they report that does not make the quorum unhealthy."""
     is_ensemble: bool = False
     """Its nodes are members of a ZooKeeper ensemble."""
+    has_no_voters: bool = False
+    """Every node that has described the quorum is a formatted controller that has never heard of a voter."""
 
     @property
     def voters(self) -> list[Replica]:
@@ -185,7 +196,7 @@ class QuorumView:
         """How many votes are needed, and how many there are."""
         total, votes = len(self.voters), sum(one.can_vote for one in self.voters)
         if total == 0:
-            return []
+            return [_NO_VOTERS] if self.has_no_voters else []
         outcome = "a leader should be elected soon" if votes >= self._needed else "there is no majority"
         if votes >= self._needed and self.remarks:
             outcome = "that is a majority, but the nodes report other problems"
@@ -208,6 +219,8 @@ class QuorumView:
                 )
                 return f"{condition}, run `quorate quorum replace-controller {replaced[0]}`"
             return None
+        if self.has_no_voters:
+            return _NO_VOTERS_REMEDY.format(cluster_id=self.cluster_id)
         if self._has_lost_majority and self.is_ensemble:
             then = "then run `quorate storage set-aside` for the others, and start all members"
             return _RECOVER.format(nodes="members", then=then)

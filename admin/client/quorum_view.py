@@ -394,7 +394,21 @@ async def _leaderless(session: Session) -> QuorumView:
         remarks=remarks(responses.values()),
         is_ensemble=has_members(responses.values()),
         warnings=warnings(responses.values()),
+        has_no_voters=not voters and _are_all_unused(session.servers, responses),
     )
+
+
+def _are_all_unused(servers: Iterable[Address], responses: Mapping[Any, Any]) -> bool:
+    """Tells whether all servers that described their quorum are formatted controllers that have seen no election."""
+    described = [
+        responses[address, API_VERSIONS]
+        for address in servers
+        if isinstance(responses[address], DescribeQuorumResponse) and responses[address].topics
+    ]
+    unused = [
+        isinstance(versions, ApiVersionsResponse) and versions.quorum_epoch == 0 for versions in described
+    ]
+    return bool(unused) and all(unused) and not has_members(described)
 
 
 async def _find_voters(session: Session, responses: dict[Any, Any]) -> list[tuple[Replica, Address]]:

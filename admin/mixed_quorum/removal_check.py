@@ -3,7 +3,8 @@
 Kafka's brokers look for a leader only at their bootstrap servers. Kafka's controller with auto-join asks for a vote
 whenever it has none, and first removes a voter that has its id. `quorum_voters.check_majority` counts the majority.
 
-Only a harm that is certain refuses the removal. An unknown server may be a load balancer, so it gives a warning.
+Only a harm that is certain refuses the removal. An unknown server may be a load balancer, so it is asked who it is,
+and gives a warning unless a remaining voter responds there.
 """
 
 import contextlib
@@ -39,6 +40,8 @@ _KEYS: Final = (_SERVERS, _VOTERS, _ROLES, AUTO_JOIN, *_LISTENERS)
 _LIST_OFFSETS: Final = 2
 """The key of an API that Kafka's brokers offer, and lightweight brokers do not."""
 _AT_ONCE: Final = 100
+_CONNECTIONS_PER_SERVER: Final = 12
+"""A load balancer may pass several connections in a row to the voter that is being removed."""
 _LOOKUP_TIMEOUT_S: Final = 3.0
 _ADD_SERVERS: Final = f"add the remaining voters to {_SERVERS} of these brokers, and restart them in turn"
 
@@ -107,6 +110,11 @@ async def check_removal(
         # The removal of a stopped voter takes nothing from the brokers.
         known = [place for own in places.values() for place in own] if removed.id in controllers else []
         brokers, unasked = await _brokers(session, report, removed, controllers)
+        remaining = {key for key in report.voters.values() if key != removed}
+        remaining |= {step.key for step in steps if step.adds}
+        doubtful = [node.servers for node in brokers.values() if set(node.servers).isdisjoint(left)]
+        unknown = {server for servers in doubtful for server in servers}.difference(*places.values())
+        left += await _leading_to(session, unknown, remaining)
         harms += [*await _stranded(brokers, left, known), *unasked]
     certain = [harm for harm in harms if harm.is_certain]
     if certain and not force:
@@ -154,6 +162,26 @@ def _places(
                 place for key in _LISTENERS for place in controllers[id].addresses(key, first.host)
             ]
     return places
+
+
+async def _leading_to(
+    session: Session, servers: Collection[Address], voters: Collection[ReplicaKey]
+) -> list[Address]:
+    """Returns the servers at which one of these voters responds. Kafka controllers do not identify themselves."""
+    confirmed = []
+    undecided = sorted(servers, key=str)[:_AT_ONCE]
+    options = attrs.evolve(session.request_options, lookup_ms=int(_LOOKUP_TIMEOUT_S * 1000))
+    for _ in range(_CONNECTIONS_PER_SERVER):
+        responses = await call_nodes({server: (server, API_VERSIONS) for server in undecided}, options)
+        undecided = []
+        for server, response in responses.items():
+            if isinstance(response, Failure):
+                continue
+            if ReplicaKey(response.replica_id, response.replica_directory_id) in voters:
+                confirmed.append(server)
+            else:
+                undecided.append(server)
+    return confirmed
 
 
 async def _stranded(

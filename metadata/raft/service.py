@@ -41,6 +41,8 @@ class RaftService:
         self._fetch_responses = _FetchResponses()
         self.on_fetch: Callable[[FetchRequest, Callable[[], bool]], None] = lambda fetch, connected: None
         """Is called for each fetch that names this quorum and goes on to Raft, with its `Call.connected`."""
+        self.on_other_cluster: Callable[[int, str | None], None] = lambda replica_id, quorum_name: None
+        """Is called for each fetch that does not name this quorum."""
         self.serves = frozenset(kind.api_key for kind in RAFT_REQUESTS)
 
     def api_versions(
@@ -100,6 +102,8 @@ class RaftService:
             message = attrs.evolve(message, is_from_kafka=True)
         if isinstance(message, FetchRequest) and call.request.cluster_id == self._quorum_name:
             self.on_fetch(message, call.connected)
+        elif isinstance(message, FetchRequest):
+            self.on_other_cluster(message.replica.id, call.request.cluster_id)
         self._node.receive(message, call.request.cluster_id, respond)
 
 

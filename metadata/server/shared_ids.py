@@ -65,6 +65,21 @@ def shared_ids(
     return found
 
 
+def ids_taken_by_brokers(
+    cluster: ClusterImage, applicants: Collection[int], observers: Collection[ReplicaKey]
+) -> dict[int, str]:
+    """The problem of each controller that cannot register, because a running broker has its id.
+
+    `applicants` have tried to register. That request has no cluster id, so only those count that also fetch.
+    """
+    problems: dict[int, str] = {}
+    for observer in observers:
+        broker = cluster.broker(observer.id) if observer.id in applicants else None
+        if broker is not None and not broker.fenced and observer.directory_id not in broker.log_dirs:
+            problems[broker.id] = describe_id_taken_by_broker(observer.id, broker)
+    return dict(sorted(problems.items()))
+
+
 def describe_shared_id(broker: BrokerRegistration, controller: str) -> str:
     """The message for logs, `quorum status` and `brokers describe`."""
     remedy = (

@@ -33,7 +33,7 @@ class NodeDirectories:
     root: pathlib.Path
     port: int
 
-    def controller(self) -> ControllerConfig:
+    def controller(self, **settings: str) -> ControllerConfig:
         return ControllerConfig.of(
             {
                 "process.roles": "controller",
@@ -43,6 +43,7 @@ class NodeDirectories:
                 "controller.listener.names": "CONTROLLER",
                 "controller.quorum.bootstrap.servers": f"127.0.0.1:{self.port}",
                 "quorate.free.space.floor.bytes": "0",
+                **{name.replace("_", "."): value for name, value in settings.items()},
             }
         )
 

@@ -83,6 +83,8 @@ class KafkaBrokerService:
         self._converter = trio.lowlevel.ParkingLot()
         self.on_fetch: Callable[[FetchRequest, Callable[[], bool]], None] = lambda fetch, connected: None
         """Is called for each fetch that names this quorum and goes on to Raft, with its `Call.connected`."""
+        self.on_other_cluster: Callable[[int, str | None], None] = lambda replica_id, cluster_id: None
+        """Is called for each fetch that does not name this cluster."""
         self.replicas: set[ReplicaKey] = set()
         """The replicas that fetch in Kafka's form: Kafka's brokers, and its controllers."""
 
@@ -119,6 +121,8 @@ class KafkaBrokerService:
         self._check_not_refused(call, asked)
         if call.request.cluster_id == self._cluster_id:
             self.on_fetch(asked, call.connected)
+        else:
+            self.on_other_cluster(asked.replica.id, call.request.cluster_id)
         self._node.receive(asked, self._quorum_name(call), call.guard(partial(self._fetched, call, asked)))
 
     def _fetched(self, call: Call, asked: FetchRequest, response: Response | None) -> None:

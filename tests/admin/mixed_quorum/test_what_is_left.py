@@ -2,13 +2,20 @@
 
 import uuid
 
+import attrs
 import pytest
 
 from quorate.admin.mixed_quorum import file_check
 from quorate.admin.mixed_quorum.nodes import AskedNode, ask_voters
 from quorate.controller.mixed.compared_settings import ComparedSettings, NodeReport
 from quorate.metadata.protocol import cluster
-from tests.admin.mixed_quorum.described_kafka import DescribedKafka, json_beside, replica, run_beside
+from tests.admin.mixed_quorum.described_kafka import (
+    LEADERS_DIRECTORY,
+    DescribedKafka,
+    json_beside,
+    replica,
+    run_beside,
+)
 from tests.rigs.ports import free_port
 
 LONG_AGO_MS = 60_000
@@ -154,6 +161,32 @@ async def test_remove_looks_for_a_remaining_voter_among_a_brokers_servers(
 
     assert (ran.code, "broker 101 name no remaining voter" in ran.err) == (code, is_reported), ran.err
     assert "not checked" not in ran.err
+
+
+class LoadBalancer(DescribedKafka):
+    """Its first connections lead to voter 70, and the later ones to node 71 with this directory."""
+
+    def __init__(self, directory_id):
+        super().__init__()
+        self._backends = iter([(70, LEADERS_DIRECTORY)] * 4)
+        self._last = (71, directory_id)
+
+    def api_versions(self, *arguments):
+        node_id, directory_id = next(self._backends, self._last)
+        response = super().api_versions(*arguments)
+        return attrs.evolve(response, replica_id=node_id, replica_directory_id=directory_id)
+
+
+@pytest.mark.parametrize(("directory", "is_reported"), [(71, False), (999, True)])
+async def test_remove_asks_an_unknown_server_whether_it_leads_to_a_remaining_voter(
+    run, directory, is_reported
+):
+    kafka, balancer = WithBroker(), LoadBalancer(uuid.UUID(int=directory))
+    kafka.broker.file["controller.quorum.bootstrap.servers"] = balancer.address
+    async with kafka.serving(), kafka.broker.serving(), balancer.serving():
+        ran = await remove(run, kafka)
+
+    assert (ran.code, "name no remaining voter" in ran.err) == (0, is_reported), ran.err
 
 
 async def test_remove_names_a_broker_that_it_could_not_ask(run):

@@ -1,0 +1,70 @@
+"""The warnings of `quorum status` for a controller that has quorate.bootstrap.voters (pure).
+
+When all controllers lose their disks, they cannot tell that from a first start, and bootstrap a new quorum. The only
+sign is that the old brokers keep fetching with the old cluster id. A misconfigured broker of another cluster does the
+same, so this causes a warning and nothing else.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from quorate.controller.config import ControllerConfig
+from quorate.controller.findings import Finding
+from quorate.controller.wording import listed
+from quorate.metadata.ids import is_quorum_of, split_quorum_name
+from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY
+
+NEW_QUORUM_MS: Final = 24 * 3_600_000
+"""A quorum counts as new for this long, and also for as long as it has no brokers."""
+FORGET_AFTER_MS: Final = 120_000
+"""A rejected broker that was restarted exits after a minute, and its service manager may wait before the next start."""
+MAX_BROKERS: Final = 100
+_MAX_CLUSTERS_SHOWN: Final = 3
+_MAX_ID_CHARACTERS: Final = 64
+_RUNBOOK: Final = 'follow "If all controllers lose their disks" in docs/bootstrap.md'
+
+
+class BootstrapWarnings:
+    """Followers track rejected fetches too, because a rejected broker tries every controller."""
+
+    def __init__(self, config: ControllerConfig, cluster_id: str, *, is_recovered: bool) -> None:
+        self._config = config
+        self._cluster_id = cluster_id
+        self._may_be_accidental = bool(config.bootstrap_voters) and not is_recovered
+        self._last_fetch_ms: dict[tuple[str, int], int] = {}
+        """By cluster id and broker id, least recent first."""
+
+    def on_rejected_fetch(self, broker_id: int, quorum_name: str | None, now_ms: int) -> None:
+        if not self._may_be_accidental or broker_id < 0 or not quorum_name:
+            return
+        if is_quorum_of(quorum_name, self._cluster_id):
+            return  # another recovery of this cluster
+        key = split_quorum_name(quorum_name)[0][:_MAX_ID_CHARACTERS], broker_id
+        self._last_fetch_ms.pop(key, None)
+        self._last_fetch_ms[key] = now_ms
+        if len(self._last_fetch_ms) > MAX_BROKERS:
+            del self._last_fetch_ms[next(iter(self._last_fetch_ms))]
+
+    def findings(self, now_ms: int, *, log_age_ms: int, has_brokers: bool) -> Iterator[Finding]:
+        if self._config.bootstrap_voters and self._config.bootstrap_cluster_id:
+            yield Finding(
+                "configured cluster id",
+                f"Controller {self._config.node_id} can still bootstrap a quorum with a configured cluster id. If all "
+                "controllers lose their disks, brokers may follow a new, empty quorum and lose their topics. Once the "
+                f"quorum has formed, remove {CLUSTER_ID_KEY} or {VOTERS_KEY}, and restart the controllers in turn "
+                "(docs/bootstrap.md).",
+            )
+        if has_brokers and log_age_ms >= NEW_QUORUM_MS:
+            return
+        brokers: dict[str, list[int]] = {}
+        for (cluster_id, broker_id), fetched_ms in sorted(self._last_fetch_ms.items()):
+            if now_ms < fetched_ms + FORGET_AFTER_MS:
+                brokers.setdefault(cluster_id, []).append(broker_id)
+        for cluster_id in sorted(brokers, key=lambda id: -len(brokers[id]))[:_MAX_CLUSTERS_SHOWN]:
+            yield Finding(
+                ("brokers of another cluster", cluster_id),
+                f"This quorum is new and has the cluster id {self._cluster_id}, so it rejects the fetches of broker "
+                f"{listed(brokers[cluster_id])} of cluster {cluster_id!a}. If that was this cluster's id, all "
+                "controllers lost their disks and bootstrapped again: do not format or restart any broker, and "
+                f"{_RUNBOOK}. Otherwise correct those brokers' cluster id or bootstrap servers.",
+            )

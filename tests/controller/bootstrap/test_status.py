@@ -1,0 +1,69 @@
+"""When `quorum status` warns about a configured cluster id, or about the brokers of another cluster."""
+
+import pytest
+
+from quorate.controller.bootstrap.status import FORGET_AFTER_MS, NEW_QUORUM_MS, BootstrapWarnings
+from quorate.controller.config import ControllerConfig
+
+RECOVERY_ID = "abcdefghijklmnopqrstuA"
+
+
+def tracker(*, voters="1@localhost:9093", cluster_id="", is_recovered=False):
+    settings = {
+        "process.roles": "controller",
+        "node.id": "1",
+        "metadata.log.dir": "unused",
+        "listeners": "CONTROLLER://localhost:9093",
+        "controller.listener.names": "CONTROLLER",
+        "controller.quorum.bootstrap.servers": "localhost:9093",
+        "quorate.bootstrap.voters": voters,
+        "quorate.bootstrap.cluster.id": cluster_id,
+    }
+    return BootstrapWarnings(ControllerConfig.of(settings), "new", is_recovered=is_recovered)
+
+
+def texts(warnings, now_ms=0, *, log_age_ms=0, has_brokers=False):
+    findings = list(warnings.findings(now_ms, log_age_ms=log_age_ms, has_brokers=has_brokers))
+    assert not any(finding.is_outage for finding in findings)
+    return [finding.text for finding in findings]
+
+
+def test_a_configured_id_is_reported_only_while_bootstrapping_is_on():
+    (text,) = texts(tracker(cluster_id="new"), log_age_ms=NEW_QUORUM_MS, has_brokers=True)
+
+    assert "remove quorate.bootstrap.cluster.id" in text
+    assert texts(tracker(cluster_id="new", voters="")) == texts(tracker()) == []
+
+
+def test_old_brokers_are_reported_while_they_fetch_from_a_new_quorum():
+    warnings = tracker()
+    for broker_id, quorum in (
+        (5, "old"),
+        (4, f"old/{RECOVERY_ID}"),
+        (-1, "old"),
+        (6, f"new/{RECOVERY_ID}"),
+        (7, None),
+    ):
+        warnings.on_rejected_fetch(broker_id, quorum, 0)
+
+    (text,) = texts(warnings)
+    assert "broker 4, 5 of cluster 'old'" in text
+    assert texts(warnings, has_brokers=True) == texts(warnings, log_age_ms=NEW_QUORUM_MS) == [text]
+    assert texts(warnings, log_age_ms=NEW_QUORUM_MS, has_brokers=True) == []
+    assert texts(warnings, FORGET_AFTER_MS) == []
+
+
+@pytest.mark.parametrize("options", [{"voters": ""}, {"is_recovered": True}])
+def test_a_quorum_that_was_not_bootstrapped_reports_no_other_cluster(options):
+    warnings = tracker(**options)
+    warnings.on_rejected_fetch(4, "old", 0)
+
+    assert texts(warnings) == []
+
+
+def test_many_long_cluster_ids_give_a_few_short_lines():
+    warnings = tracker()
+    for number in range(1_000):
+        warnings.on_rejected_fetch(number, f"{number}\n\x1b" + "x" * 1_000, 0)
+
+    assert [text.isprintable() and len(text) < 600 for text in texts(warnings)] == [True] * 3
