@@ -28,6 +28,7 @@ from quorate.metadata.raft.log.initial_voters import own_entry
 from quorate.metadata.records.control import KRAFT_VERSION
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION, default_features, format_records
 from quorate.metadata.server.node_certificates import NodeCertificates
+from quorate.metadata.server.service_manager import notify_started
 from quorate.metadata.server.startup import BoundListener, BoundMetrics, make_listeners, stop_listeners
 
 _FIRST_PAUSE_S: Final = 0.05
@@ -143,6 +144,7 @@ async def _serving(
                     stop=stop,
                 )
                 await nursery.start(serve, attrs.evolve(metrics, sources=duplicate(metrics.sources)))
+            notify_started()
             yield
             await stop_listeners(listeners)
 
