@@ -129,7 +129,7 @@ tests:
                 configuration.
               fix: Start the pod or add the target. If the voter is gone permanently, remove it with `quorate quorum
                 remove-controller`.
-              guide: docs/operations.md#remove-a-controller
+              guide: docs/operations.md#decommission-a-controller
               runbook_url: docs/alerts.md#quoratevoterwithouttarget
 
   - interval: 1m

@@ -45,7 +45,7 @@ groups:
             configuration.
           fix: Start the pod or add the target. If the voter is gone permanently, remove it with `quorate quorum
             remove-controller`.
-          guide: docs/operations.md#remove-a-controller
+          guide: docs/operations.md#decommission-a-controller
           runbook_url: docs/alerts.md#quoratevoterwithouttarget
 
       # A controller that follows a growing log has a leader, which may be one of Kafka's controllers.
