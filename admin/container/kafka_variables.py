@@ -93,11 +93,11 @@ def controller_settings(
         texts.setdefault("quorate.log.level", property_text(_LOG_LEVEL, _LEVELS.get(level, level)))
     if cluster_id := environment.get("CLUSTER_ID"):
         texts["cluster.id"] = property_text("CLUSTER_ID", cluster_id)
-    may_bootstrap = _may_bootstrap(environment)
     voters = texts.pop("controller.quorum.voters", None)
     if voters is not None and voters.value:
-        texts = _dynamic_quorum(voters, texts, may_bootstrap=may_bootstrap) | texts
-    if may_bootstrap and "cluster.id" in texts and _value(texts, "quorate.bootstrap.voters"):
+        texts = _dynamic_quorum(voters, texts) | texts
+    # With cluster.id alone, an empty controller joins that cluster but never creates it.
+    if _may_bootstrap(environment) and cluster_id and _value(texts, "quorate.bootstrap.voters"):
         texts.setdefault("quorate.bootstrap.cluster.id", texts["cluster.id"])
     return RawSettings(file=ENVIRONMENT, texts=texts)
 
@@ -106,10 +106,14 @@ def _may_bootstrap(environment: Mapping[str, str]) -> bool:
     value = environment.get(_BOOTSTRAP, "true").lower()
     if value not in ("true", "false"):
         raise InvalidSettings([rejected(_BOOTSTRAP, "It must be true or false.")])
+    if value == "false" and not environment.get("CLUSTER_ID"):
+        raise InvalidSettings(
+            [rejected(_BOOTSTRAP, "It is false, so CLUSTER_ID must name the cluster to join.")]
+        )
     return value == "true"
 
 
-def _dynamic_quorum(voters: Text, texts: Mapping[str, Text], *, may_bootstrap: bool) -> dict[str, Text]:
+def _dynamic_quorum(voters: Text, texts: Mapping[str, Text]) -> dict[str, Text]:
     """Returns the defaults that replace Kafka's static voters."""
     entries = [entry.strip().rpartition("@") for entry in voters.cleaned.split(",") if entry.strip()]
     addresses = {_canonical(node_id): address for node_id, _, address in entries}
@@ -121,9 +125,6 @@ def _dynamic_quorum(voters: Text, texts: Mapping[str, Text], *, may_bootstrap: b
     }
     own_id = _canonical(_value(texts, "node.id") or _value(texts, "broker.id"))
     own_address = addresses.get(own_id)
-    if not may_bootstrap:  # a controller that is not in its own list only joins an existing quorum
-        peers = ",".join("".join(entry) for entry in entries if _canonical(entry[0]) != own_id)
-        defaults["quorate.bootstrap.voters"] = Text(peers, voters.origin)
     listener = _value(texts, "controller.listener.names").partition(",")[0].strip()
     if own_address and listener:
         # A container's host name is often random, and changes when the container is replaced.

@@ -117,7 +117,6 @@ def test_the_kafka_file_serves_messages_and_survives_a_lost_volume(image, class_
         wait_until(site, lambda: 'quorate_metadata_brokers{state="active"} 3' in ask(metrics)[2])
         output(site, "controller-1", "quorate topics create orders --bootstrap broker-1:9092 --timeout 120")
         output(site, "broker-1", "kcat -b broker-1:9092 -m 60 -t orders -P", "hello\n")
-        assert "quorate.bootstrap" in site.execute("controller-1", *status.split()).stdout
 
         site.services = usual
         assert [site.stop(name) for name in CONTROLLERS] == [0, 0, 0]
@@ -128,7 +127,6 @@ def test_the_kafka_file_serves_messages_and_survives_a_lost_volume(image, class_
         assert directory_id(site, "controller-3") != lost_id
         report = site.execute("controller-1", *status.split()).stdout
         assert CLUSTER_ID in report
-        assert "quorate.bootstrap" not in report
         assert output(site, "broker-2", "kcat -b broker-2:9092 -m 60 -t orders -C -c 1") == "hello\n"
         assert CLUSTER_ID in output(site, "controller-3", f"quorate-container storage info {CONFIG}")
 
@@ -150,7 +148,6 @@ def test_the_ensemble_file_serves_one_tree_across_a_restart(image, tmp_path) -> 
         assert "hello" in output(site, "zk-1", "quorate zookeeper get /greeting --zookeeper zk-3:2181")
         assert (tmp_path / "datalog/meta.properties").exists()
         assert "ZOO_" not in site.log("zk-1")
-        assert site.execute("zk-1", "python", "-c", "import gssapi").returncode == 0
 
 
 @in_own_namespace

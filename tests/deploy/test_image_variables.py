@@ -77,13 +77,13 @@ def test_static_voters_become_a_dynamic_quorum_without_a_default_cluster_id(cont
 @pytest.mark.parametrize(
     "node_id", [{}, {"KAFKA_NODE_ID": "02"}, {"KAFKA_NODE_ID": "1", "QUORATE_NODE_ID": "2"}]
 )
-def test_a_controller_with_bootstrapping_off_is_no_initial_voter(container, node_id) -> None:
+def test_a_controller_with_bootstrapping_off_only_joins_its_cluster(container, node_id) -> None:
     variables = KAFKA | node_id | {"CLUSTER_ID": CLUSTER_ID}
     assert container.load(variables).bootstrap_cluster_id == CLUSTER_ID
 
     config = container.load(variables | {"BOOTSTRAP_QUORUM": "false"})
 
-    assert [voter.id for voter in config.bootstrap_voters] == [1, 3]
+    assert (len(config.bootstrap_voters), config.advertised_listeners[0].host) == (3, "b")
     assert (config.cluster_id, config.bootstrap_cluster_id) == (CLUSTER_ID, None)
 
 
@@ -123,6 +123,7 @@ def test_variables_override_server_properties_and_name_secret_files(container) -
         (KAFKA, "KAFKA_CFG_LOG_DIRS", "/elsewhere"),
         (KAFKA, "KAFKA_CONTROLLER_QUORUM_VOTERS", "a:9093"),
         (KAFKA, "BOOTSTRAP_QUORUM", "no"),
+        (KAFKA, "BOOTSTRAP_QUORUM", "false"),
         (ZOO, "ZOO_MY_ID", ""),
         (ZOO, "ZOO_MY_ID", "4"),
         (ZOO, "ZOO_TICK_TIME", "soon"),

@@ -168,7 +168,7 @@ def test_three_hosts_form_a_quorum_that_requires_a_certificate(
         )
         host.type(f"{without_root.replace('N=1', f'N={number}')}\n{start}")
     for host in hosts.values():
-        host.wait_for("Formatted")
+        host.wait_for("listening")
     probes = [Address(f"{_NETWORK}{number}", metrics_port) for number in hosts]
     wait_for_site(lambda: all(ask(probe, path="/readyz")[0] == 200 for probe in probes))
     workstation.run(check)
