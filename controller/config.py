@@ -119,7 +119,7 @@ class ControllerConfig(NodeConfig):
         "password.encoder.secret",
         ConfigType.PASSWORD,
         "",
-        "The brokers' secret for passwords among their dynamic configs in ZooKeeper.",
+        "The secret that encrypts passwords in dynamic broker configs in ZooKeeper.",
         convert=lambda text: text or None,
     )
     password_encoder_old_secret: str | None = plugin_setting(
@@ -172,16 +172,16 @@ class ControllerConfig(NodeConfig):
         "accepted.differences",
         ConfigType.STRING,
         "",
-        "The keys, separated by commas, in which this controller differs on purpose from the nodes that it joins or "
-        "succeeds. Such a difference only warns (docs/mixed-quorum.md#the-check).",
+        "Comma-separated keys whose values intentionally differ from those of the nodes that this controller "
+        "joins or replaces. These differences cause only a warning (docs/mixed-quorum.md#the-check).",
     )
 
     leads_when_unfit: bool = own_setting(
         LEADS_WHEN_UNFIT.removeprefix("quorate."),
         ConfigType.BOOLEAN,
         "false",
-        "Whether this voter serves as the active controller even if it locks out a broker, or allows what other "
-        "voters deny (docs/unfit-voters.md).",
+        "Whether this voter may be the active controller despite configuration drift, such as settings that "
+        "lock out a broker or allow requests that other voters deny (docs/unfit-voters.md).",
     )
 
     audit_log_file: pathlib.Path | None = own_setting(  # noqa: RUF009  it is attrs.field()

@@ -76,7 +76,7 @@ COUNTERS: Final[Mapping[str, Family]] = {
     ),
     "sessions_extended_ms": counter(
         "controller_silence_forgiven_seconds",
-        "Time in which this process was paused or overloaded; it does not count for the brokers' sessions.",
+        "Time in which this process was paused or overloaded; it does not count toward broker session timeouts.",
         unit="seconds",
     ),
     "unclean_elections": counter(

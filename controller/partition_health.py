@@ -43,13 +43,15 @@ REASSIGNING: Final = gauge(
 )
 UNDER_REPLICATED: Final = gauge(
     "controller_under_replicated_partitions",
-    "Partitions whose ISR is smaller than their replication factor. Replicas that a reassignment adds are not missed.",
+    "Partitions whose ISR is smaller than their replication factor. Replicas that a reassignment is "
+    "adding do not count as missing.",
     kafka="UnderReplicatedPartitions, summed over the brokers",
 )
 UNDER_MIN_ISR: Final = gauge(
     "controller_under_min_isr_partitions",
-    "Partitions that reject writes with acks=all: they have no leader, or an ISR below min.insync.replicas. That is "
-    "the topic's value, else the cluster's, else that of this controller's file; at most the number of replicas.",
+    "Partitions that reject writes with acks=all: they have no leader, or an ISR below "
+    "min.insync.replicas. The minimum comes from the topic, the cluster default or this controller's "
+    "configuration, in that order, and is capped at the replica count.",
     kafka="UnderMinIsrPartitionCount, summed over the brokers",
 )
 ISR_AGE: Final = gauge(

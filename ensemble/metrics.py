@@ -21,13 +21,13 @@ SESSIONS: Final = gauge("zookeeper_sessions", "Sessions of the whole ensemble.")
 EXPIRED: Final = counter("zookeeper_expired_sessions", "Sessions that the leader has expired in its epoch.")
 CONNECTIONS: Final = gauge("zookeeper_connections", "Connections of clients to this member.")
 WATCH_BYTES: Final = gauge(
-    "zookeeper_watch_bytes", "Size of their watches, as its limit counts it.", unit="bytes"
+    "zookeeper_watch_bytes", "Size of client watches, as counted for the limit.", unit="bytes"
 )
 RECEIVED: Final = counter("zookeeper_received_messages", "Requests and pings from clients.")
 SENT: Final = counter("zookeeper_sent_messages", "Responses and watch events to clients.")
 WRITES: Final = counter("zookeeper_writes", "Writes of this member's clients that were answered.")
 WRITE_TIME: Final = counter(
-    "zookeeper_write_seconds", "Time that those writes took together.", unit="seconds"
+    "zookeeper_write_seconds", "Total latency of answered client writes.", unit="seconds"
 )
 
 

@@ -29,7 +29,9 @@ LAG_RECORDS: Final = gauge(
     unit="records",
     kafka="ZkWriteBehindLag",
 )
-LAG_TIME: Final = gauge("migration_lag_seconds", "For how long it has lacked them.", unit="seconds")
+LAG_TIME: Final = gauge(
+    "migration_lag_seconds", "How long ZooKeeper has lagged behind the log.", unit="seconds"
+)
 FAILURES: Final = counter("migration_failures", "Steps of the migration that failed, and were retried.")
 
 

@@ -34,8 +34,8 @@ from quorate.metadata.server.voter_kinds import registered_as_kafkas
 
 MIXED_FINDINGS: Final = gauge(
     "controller_mixed_quorum_findings",
-    "Findings beside Kafka's controllers: `refused` rules out this node's present role, `no-vote` only a vote for this "
-    "standby, and `warning` is a setting that differs.",
+    "Compatibility problems with Kafka controllers: `refused` rules out this node's current role, "
+    "`no-vote` keeps this standby from becoming a voter, and `warning` is a setting that differs.",
     labels=("effect",),
 )
 

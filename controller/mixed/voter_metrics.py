@@ -22,9 +22,9 @@ from quorate.metadata.server.metrics.families import Sample, gauge
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from quorate.metadata.server.voter_kinds import VoterKind, registered_as_kafkas, voter_kinds
 
-KAFKA_VOTERS: Final = gauge("controller_kafka_voters", "Voters that are controllers of Apache Kafka.")
+KAFKA_VOTERS: Final = gauge("controller_kafka_voters", "Voters that are Apache Kafka controllers.")
 FOLLOWS_KAFKA: Final = gauge(
-    "controller_follows_kafka", "1 while a controller of Apache Kafka leads, and answers this node's fetches."
+    "controller_follows_kafka", "1 while an Apache Kafka controller leads, and answers this node's fetches."
 )
 
 _POLL_INTERVAL_S: Final = 2.0

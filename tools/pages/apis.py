@@ -19,23 +19,23 @@ from tools.pages import ROOT
 PAGE: Final = ROOT / "docs" / "apis.md"
 
 
-_HEADER: Final = """# Kafka's APIs
+_HEADER: Final = """# Kafka protocol support
 
 The table lists the supported APIs of Kafka 4.4 with their versions and required ACLs.
 [The others](#unsupported-apis) follow. "Brokers" are Quorate's lightweight brokers.
 
-A broker serves reads from its own image and forwards writes to the active controller, which authorizes the original
-client. For a forwarded API, a broker offers the versions that the controller also supports.
+A broker serves reads from its local metadata and forwards writes to the active controller, which authorizes the
+original client. For a forwarded API, a broker offers the versions that the controller also supports.
 
 Super users need no ACLs. A denied request gets CLUSTER_AUTHORIZATION_FAILED, or the corresponding topic or group error.
-Only the Raft requests of Kafka's own nodes get UNKNOWN_SERVER_ERROR in its place, because those nodes would exit.
+Denied Raft requests from Kafka nodes get UNKNOWN_SERVER_ERROR instead, because those nodes would otherwise exit.
 Lists omit topics without DESCRIBE. READ, WRITE, DELETE and ALTER imply DESCRIBE; ALTER_CONFIGS implies
 DESCRIBE_CONFIGS.
 
 - UnregisterController works at every metadata.version; Kafka needs 33 (4.4-IV2).
 - ListGroups returns an empty list. kafka-configs calls it before describing group configs.
-- FindCoordinator, InitProducerId and ListTransactions are offered while Kafka's brokers are registered, because clients
-  may ask any broker. Coordinators are always Kafka's brokers. An idempotent producer gets its id from the active
+- FindCoordinator, InitProducerId and ListTransactions are offered while Kafka brokers are registered, because clients
+  may ask any broker. Coordinators are always Kafka brokers. An idempotent producer gets its id from the active
   controller, a transactional one from its coordinator.
 - Only controllers list the active controller in Metadata. So librdkafka, bootstrapped at controllers, may drop that
   connection and fail a request with `_DESTROY_BROKER`. Bootstrap it at brokers.
@@ -44,7 +44,7 @@ DESCRIBE_CONFIGS.
 - New since Kafka 4.1: AddRaftVoter 1 (4.2), BrokerHeartbeat 2 (4.3), and ApiVersions 5, UnregisterController and
   StreamsGroupTopologyDescriptionUpdate (4.4).
 
-Written from the code (`python -m tools.pages apis`); a test compares them.
+The table is generated from the code (`python -m tools.pages apis`); a test compares them.
 
 | key | API | versions | at brokers | at controllers | needs |
 |---|---|---|---|---|---|
@@ -56,17 +56,17 @@ _UNSUPPORTED_HEAD: Final = """
 """
 
 _CONTROLLERS_HEAD: Final = """
-## Where Quorate's controllers differ from Kafka's
+## Differences from Kafka controllers
 
 """
 
 _OWN_HEAD: Final = """
 ## Quorate's own APIs
 
-Some of Kafka's responses have tagged fields of Quorate's own, numbered from 10,000. They go only to clients that sent
+Some Kafka responses have Quorate-specific tagged fields, numbered from 10,000. They go only to clients that sent
 `client_software_name=quorate` in ApiVersions, as the nodes and commands of every release do.
 
-Requests that Kafka does not have. Clients skip the keys that they do not know.
+The following APIs exist only in Quorate. Clients ignore API keys that they do not know.
 
 | key | API | versions | where | needs |
 |---|---|---|---|---|
@@ -90,8 +90,8 @@ PER_RESOURCE: Final[Mapping[str, str]] = {
     "IncrementalAlterConfigs": "ALTER_CONFIGS on each topic or group; on the cluster for brokers and client metrics; "
     "CLUSTER_ACTION on it for a controller's log levels",
     "CreatePartitions": "ALTER on each topic",
-    "CreateDelegationToken": "a non-token login; CREATE_TOKENS on the user, for another owner",
-    "DescribeDelegationToken": "a non-token login; DESCRIBE on tokens of others, or DESCRIBE_TOKENS on "
+    "CreateDelegationToken": "non-token authentication; CREATE_TOKENS on the user, for another owner",
+    "DescribeDelegationToken": "non-token authentication; DESCRIBE on tokens of others, or DESCRIBE_TOKENS on "
     "their owners",
     "DescribeCluster": "nothing at brokers, ALTER on the cluster at controllers; DESCRIBE for authorized operations",
     "DescribeTopicPartitions": "DESCRIBE on each topic",
@@ -102,9 +102,9 @@ PER_RESOURCE: Final[Mapping[str, str]] = {
 
 _OF_CALLERS: Final = dict.fromkeys(
     ("RenewDelegationToken", "ExpireDelegationToken"),
-    "to be the token's owner or one of its renewers, by a non-token login",
+    "to be the token's owner or one of its renewers, authenticated without a token",
 )
-_AT_LOGIN: Final = "at login"
+_AT_LOGIN: Final = "during authentication"
 
 GONE: Final = ("LeaderAndIsr", "StopReplica", "UpdateMetadata", "ControlledShutdown")
 """Removed in Kafka 4.0."""

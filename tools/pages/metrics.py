@@ -27,11 +27,12 @@ _HEAD: Final = """# Metrics
 
 A node with `quorate.metrics.listener = "127.0.0.1:9464"` serves its metrics at `http://127.0.0.1:9464/metrics`, in
 Prometheus' text format. There is no authentication: bind the listener to an address that only your monitoring reaches.
-Kafka's names stand in brackets. The metrics named `process_…` exist only on Linux.
+The equivalent Kafka metrics are in brackets. The metrics named `process_…` exist only on Linux.
 Values may be half a second old, because a node reuses its page for that long.
 
 [deploy.md](deploy.md) has health probes, a scrape configuration, alert rules and a dashboard.
-A member of a [ZooKeeper ensemble](ensemble.md) serves them at `metricsProvider.httpPort`, without the section Metadata.
+A member of a [ZooKeeper ensemble](ensemble.md) serves its metrics at `metricsProvider.httpPort`, except for those in
+the Metadata section.
 
 The tables below are written from the declarations by `python -m tools.pages metrics`.
 """

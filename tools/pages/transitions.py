@@ -5,11 +5,12 @@ from tools.pages import ROOT
 
 PAGE = ROOT / "docs" / "transitions.md"
 
-_HEAD = """# The roles of a replica
+_HEAD = """# Raft state transitions
 
-Drawn from `metadata/raft/core/transitions.py` (`python -m tools.pages transitions`); a test compares
-them. Any other transition raises an error. The diagram omits two that every role has: to Unattached on a higher epoch
-without a known leader, and to Follower on learning the leader of this or a higher epoch.
+The diagram shows the roles of a Raft replica. It is generated from `metadata/raft/core/transitions.py` (`python -m
+tools.pages transitions`); a test compares them. Any other transition raises an error. The diagram omits two
+transitions that are possible from every role: to Unattached on a higher epoch without a known leader, and to Follower
+on learning the leader of this or a higher epoch.
 
 """
 

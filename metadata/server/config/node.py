@@ -186,7 +186,7 @@ class NodeConfig:
         "slow.flush.ms",
         ConfigType.INT,
         "100",
-        "A disk whose flushes take longer, by the median of the last 20, is reported as slow.",
+        "The disk is reported as slow if the median of the last 20 flushes exceeds this time.",
         allowed=at_least(1),
         unit="ms",
     )
@@ -194,7 +194,7 @@ class NodeConfig:
         "shutdown.timeout.ms",
         ConfigType.INT,
         "30000",
-        "How long an orderly shutdown may take before the process ends anyway.",
+        "How long a graceful shutdown may take before the process exits anyway.",
         allowed=at_least(1),
         unit="ms",
     )

@@ -22,10 +22,10 @@ ROLE: Final = state_set(
 VOTER: Final = gauge("quorum_voter", "1 if this replica is a voter, 0 if it observes.")
 EPOCH: Final = gauge("quorum_epoch", "The newest epoch that this replica knows.", kafka="current-epoch")
 LEADER: Final = gauge(
-    "quorum_leader_id", "The leader of that epoch; -1 if none is known.", kafka="current-leader"
+    "quorum_leader_id", "The current epoch's leader; -1 if none is known.", kafka="current-leader"
 )
 VOTED: Final = gauge(
-    "quorum_voted_id", "The candidate it voted for in that epoch; -1 if none.", kafka="current-vote"
+    "quorum_voted_id", "This replica's vote in the current epoch; -1 if none.", kafka="current-vote"
 )
 HIGH_WATERMARK: Final = gauge(
     "quorum_high_watermark",
@@ -41,17 +41,15 @@ OBSERVERS: Final = gauge(
 )
 PRE_VOTES: Final = counter("quorum_pre_votes_started", "Pre-vote rounds started.")
 ELECTIONS_STARTED: Final = counter("quorum_elections_started", "Elections started.")
-ELECTIONS_WON: Final = counter("quorum_elections_won", "Elections that made it leader.")
-ELECTIONS_LOST: Final = counter(
-    "quorum_elections_lost", "Elections in which it was a candidate and did not win."
-)
+ELECTIONS_WON: Final = counter("quorum_elections_won", "Elections that this node won.")
+ELECTIONS_LOST: Final = counter("quorum_elections_lost", "Elections that this node lost as a candidate.")
 LEADERSHIPS_ENDED: Final = counter(
-    "quorum_leaderships_ended", "Times it stopped being leader, whatever the reason."
+    "quorum_leaderships_ended", "Times this node lost leadership, for any reason."
 )
 REPLICA_LAG: Final = gauge(
     "quorum_replica_lag_records",
-    "Records of the leader's log that a voter or observer lacks, as of its last Fetch. The leader exports it; "
-    "if that is Kafka's, the controllers that follow it export its report on the voters. "
+    "Records of the leader's log that a voter or observer lacks, as of its last Fetch. Exported by the "
+    "leader. If a Kafka controller leads, its Quorate followers export the voter lag that it reports. "
     f"Lists at most the {MAX_OBSERVER_SERIES:,} observers that are furthest behind.",
     unit="records",
     labels=_REPLICA,
@@ -59,7 +57,7 @@ REPLICA_LAG: Final = gauge(
 )
 REPLICA_SILENCE: Final = gauge(
     "quorum_replica_fetch_age_seconds",
-    "Time since the last Fetch of the same voters and observers, from the same nodes.",
+    "Time since a voter or observer last fetched. Exported wherever the replica lag is.",
     unit="seconds",
     labels=_REPLICA,
     kafka="DescribeQuorum: lastFetchTimestamp",
@@ -85,7 +83,7 @@ SNAPSHOT_END: Final = gauge(
     "The offset at which the newest snapshot on this disk ends; -1 if there is none.",
     unit="offset",
 )
-SNAPSHOT_EPOCH: Final = gauge("snapshot_epoch", "The epoch of that snapshot; -1 if there is none.")
+SNAPSHOT_EPOCH: Final = gauge("snapshot_epoch", "The newest snapshot's epoch; -1 if there is none.")
 
 
 def quorum_samples(replica: ReplicaMetrics) -> Iterator[Sample]:
