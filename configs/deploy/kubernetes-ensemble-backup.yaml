@@ -1,8 +1,10 @@
-# Hourly backups for kubernetes-ensemble.yaml. They have their own file, so that deleting the cluster leaves them.
+# Generated from configs/deploy/chart by `python -m tools.manifests`, for Kubernetes 1.31 or newer.
+# docs/kubernetes.md explains how to use it.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: quorate-ensemble-backup
+  annotations: {helm.sh/resource-policy: keep}
 spec:
   # Choose a storage class that does not fail together with the nodes' volumes.
   accessModes: [ReadWriteOnce]
@@ -16,6 +18,7 @@ metadata:
   name: quorate-ensemble-backup
 spec:
   schedule: "17 * * * *"
+  suspend: false
   concurrencyPolicy: Forbid
   startingDeadlineSeconds: 1800
   jobTemplate:
@@ -29,6 +32,7 @@ spec:
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
+          # Service links would be variables named QUORATE_*, which nodes read as configuration.
           enableServiceLinks: false
           securityContext:
             runAsNonRoot: true
@@ -37,9 +41,13 @@ spec:
             fsGroup: 10001
             fsGroupChangePolicy: OnRootMismatch
             seccompProfile: {type: RuntimeDefault}
+          volumes:
+            - name: config
+              configMap: {name: quorate-ensemble}
+            - name: data
+              persistentVolumeClaim: {claimName: quorate-ensemble-backup}
           containers:
             - name: backup
-              image: quorate:0.6.0
               args:
                 - snapshot
                 - rotate
@@ -48,16 +56,16 @@ spec:
                 - --keep=48
                 - --timeout=60
                 - --bootstrap=quorate-ensemble-0.quorate-ensemble-peers:2888,quorate-ensemble-1.quorate-ensemble-peers:2888,quorate-ensemble-2.quorate-ensemble-peers:2888
-              # A backup needs up to twice a node's memory.
+                - --command-config=/etc/quorate/client.properties
+              # A backup or a recovery needs up to twice a node's memory.
               resources:
                 requests: {cpu: 250m, memory: 1Gi}
                 limits: {memory: 4Gi}
+              image: quorate:0.6.0
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
                 capabilities: {drop: [ALL]}
               volumeMounts:
-                - {name: backups, mountPath: /var/lib/quorate}
-          volumes:
-            - name: backups
-              persistentVolumeClaim: {claimName: quorate-ensemble-backup}
+                - {name: data, mountPath: /var/lib/quorate}
+                - {name: config, mountPath: /etc/quorate, readOnly: true}

@@ -1,7 +1,7 @@
 #!/bin/sh
-# Replaces the outdated pods of the StatefulSet after `kubectl apply` or `kubectl rollout restart`. It may be repeated.
+# Replaces the outdated pods of the StatefulSet after `helm upgrade` or `kubectl apply`. It may be repeated.
 # Arguments go to kubectl, such as --namespace=kafka. WITHIN: seconds to wait for the pods before giving up.
-# STATEFULSET: quorate, or quorate-ensemble for the members of a ZooKeeper ensemble.
+# STATEFULSET: the name of the Helm release. The plain manifests have quorate, the default, and quorate-ensemble.
 #
 # A ready pod is replaced only while all pods are ready. Kubernetes' own rolling update does not check that.
 set -eu
@@ -25,6 +25,17 @@ evict() {
   echo "{\"apiVersion\": \"policy/v1\", \"kind\": \"Eviction\", \"metadata\": {\"name\": \"$pod\"}}" |
     kubectl "$@" create --raw "/api/v1/namespaces/$namespace/pods/$pod/eviction" --filename - >/dev/null
 }
+
+sha256() { if command -v sha256sum >/dev/null; then sha256sum; else shasum -a 256; fi | cut -d ' ' -f 1; }
+
+# Helm keeps the configuration's checksum current. After an edit by hand, this marks the pods as outdated.
+recorded=$(set_field .spec.template.metadata.annotations.checksum/config "$@")
+if [ -n "$recorded" ]; then
+  files=$(kubectl "$@" get configmap "$name" --output 'go-template={{range .data}}{{.}}{{end}}')
+  checksum=$(printf '%s\n' "$files" | sha256)
+  [ "$checksum" = "$recorded" ] || kubectl "$@" patch statefulset "$name" --patch \
+    "{\"spec\": {\"template\": {\"metadata\": {\"annotations\": {\"checksum/config\": \"$checksum\"}}}}}"
+fi
 
 generation=$(set_field .metadata.generation "$@")
 kubectl "$@" wait statefulset "$name" --for "jsonpath={.status.observedGeneration}=$generation" >/dev/null

@@ -1,36 +1,65 @@
-# Three controllers, for Kubernetes 1.31 or newer. docs/deploy.md shows the first start, updates and scaling.
-apiVersion: v1
-kind: ConfigMap
+# Generated from configs/deploy/chart by `python -m tools.manifests`, for Kubernetes 1.31 or newer.
+# docs/kubernetes.md explains how to use it.
+# Without TLS or SASL, whoever reaches the controller listener or an ensemble's quorum port is trusted.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
 metadata:
   name: quorate
-data:
-  controller.toml: |
-    process.roles = "controller"
-    metadata.log.dir = "/var/lib/quorate/controller"
-    listeners = ["CONTROLLER://:9093"]
-    controller.listener.names = "CONTROLLER"
-    listener.security.protocol.map = "CONTROLLER:PLAINTEXT"
-    controller.quorum.auto.join.enable = true
-    quorate.log.format = "json"
-  format.sh: |
-    set -eu
-    [ ! -e /var/lib/quorate/controller/meta.properties ] || exit 0
-
-    # Only a new cluster gets the initial voters. A pod that lost its volume must get a new directory id,
-    # or it could vote twice. It starts as an observer, and then replaces its old entry among the voters.
-    voters=--no-initial-controllers
-    if [ -n "${DIRECTORY_IDS:-}" ] && ! quorate quorum describe --bootstrap quorate:9093 --timeout 2 >/dev/null 2>&1
-    then
-      set -- $DIRECTORY_IDS
-      voters="--initial-controllers=0@quorate-0.$DOMAIN:9093:$1,1@quorate-1.$DOMAIN:9093:$2,2@quorate-2.$DOMAIN:9093:$3"
-    fi
-    exec quorate storage format /etc/quorate/controller.toml --cluster-id="$QUORATE_CLUSTER_ID" "$voters"
+  labels:
+    app.kubernetes.io/name: quorate
+spec:
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: quorate
+  ingress:
+    - from:
+        - podSelector: {}
+      ports: [{port: controller}]
+    - from:
+        - podSelector: {matchLabels: {app.kubernetes.io/name: quorate}}
+        - podSelector: {matchLabels: {app.kubernetes.io/name: quorate-backup}}
+      ports: [{port: controller}]
+    - ports: [{port: metrics}]
 ---
-# For the controllers themselves. They become ready only with a majority, so their names must resolve before that.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: quorate
+  labels:
+    app.kubernetes.io/name: quorate
+spec:
+  # Kubernetes rounds up, so this is a majority of any number of replicas: 2 of 3, or 3 of 5.
+  minAvailable: 51%
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: quorate
+---
+apiVersion: v1
+kind: ConfigMap
+data:
+  client.properties: |
+    security.protocol=PLAINTEXT
+  controller.toml: |
+    "controller.listener.names" = "CONTROLLER"
+    "controller.quorum.auto.join.enable" = true
+    "listener.security.protocol.map" = "CONTROLLER:PLAINTEXT"
+    "listeners" = "CONTROLLER://:9093"
+    "metadata.log.dir" = "/var/lib/quorate/controller"
+    "process.roles" = "controller"
+    "quorate.log.format" = "json"
+metadata:
+  name: quorate
+  labels:
+    app.kubernetes.io/name: quorate
+---
+# For the nodes themselves. They become ready only with a majority, so their names must resolve before that.
 apiVersion: v1
 kind: Service
 metadata:
   name: quorate-peers
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/component: peers
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -40,45 +69,26 @@ spec:
     - {name: controller, port: 9093}
     - {name: metrics, port: 9464}
 ---
-# For clients: only ready controllers.
+# For clients: only ready nodes.
 apiVersion: v1
 kind: Service
 metadata:
   name: quorate
+  labels:
+    app.kubernetes.io/name: quorate
+    app.kubernetes.io/component: clients
 spec:
   selector:
     app.kubernetes.io/name: quorate
   ports:
     - {name: controller, port: 9093}
 ---
-# The listener has no authentication, so only this namespace may reach it. docs/security.md shows TLS and SASL.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: quorate
-spec:
-  podSelector:
-    matchLabels:
-      app.kubernetes.io/name: quorate
-  ingress:
-    - from: [{podSelector: {}}]
-      ports: [{port: controller}]
-    - ports: [{port: metrics}]
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: quorate
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels:
-      app.kubernetes.io/name: quorate
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: quorate
+  labels:
+    app.kubernetes.io/name: quorate
 spec:
   # Before lowering this, run `quorate quorum remove-controller` for each pod that will go.
   replicas: 3
@@ -96,12 +106,14 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: quorate
+      annotations:
+        checksum/config: "658f5e2fa95d53e76fe050bd1ff23866e6b0043ab609a7ea40a4982150313fc6"
     spec:
+      # Long enough for a leader to hand over and shut down.
+      terminationGracePeriodSeconds: 45
       automountServiceAccountToken: false
       # Service links would be variables named QUORATE_*, which nodes read as configuration.
       enableServiceLinks: false
-      # Longer than quorate.shutdown.timeout.ms.
-      terminationGracePeriodSeconds: 45
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -109,69 +121,77 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      volumes:
+        - name: config
+          configMap: {name: quorate}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
-          # Remove minDomains to try this on fewer than three machines.
+          # Lower this to 1 for a trial on a single machine.
           minDomains: 3
           whenUnsatisfiable: DoNotSchedule
           # Otherwise a tainted machine counts as an empty one, and no other may get a second pod.
           nodeTaintsPolicy: Honor
-          labelSelector: &pods
-            matchLabels:
-              app.kubernetes.io/name: quorate
+          labelSelector: {matchLabels: {app.kubernetes.io/name: quorate}}
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           nodeTaintsPolicy: Honor
-          labelSelector: *pods
+          labelSelector: {matchLabels: {app.kubernetes.io/name: quorate}}
       initContainers:
-        - name: format
-          image: &image quorate:0.6.0
-          command: [sh, /etc/quorate/format.sh]
-          env: &env
-            - name: NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - name: DOMAIN
-              value: quorate-peers.$(NAMESPACE).svc
-            - name: DIRECTORY_IDS
-              valueFrom: {configMapKeyRef: {name: quorate-first-start, key: directory-ids, optional: true}}
-            - name: QUORATE_CLUSTER_ID
-              valueFrom: {configMapKeyRef: {name: quorate-cluster, key: id}}
-            - name: QUORATE_NODE_ID
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-            - name: QUORATE_ADVERTISED_LISTENERS
-              value: CONTROLLER://quorate-$(QUORATE_NODE_ID).$(DOMAIN):9093
-            - name: QUORATE_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS
-              value: quorate-0.$(DOMAIN):9093,quorate-1.$(DOMAIN):9093,quorate-2.$(DOMAIN):9093
-            - name: QUORATE_METRICS_LISTENER
-              value: 0.0.0.0:9464
-          resources: &resources
+        # Cluster DNS may still give out this pod's former address, and no drain may go on until that has expired.
+        # Delaying readiness instead would keep clients out of the Service while their sessions time out.
+        - name: wait-for-dns
+          command: [sh, -c, "trap 'exit 1' TERM; sleep 35 & wait"]
+          resources:
             requests: {cpu: 500m, memory: 1Gi}
             limits: {memory: 1Gi}
-          securityContext: &restricted
+          image: quorate:0.6.0
+          securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          volumeMounts: &mounts
+          volumeMounts:
             - {name: data, mountPath: /var/lib/quorate}
             - {name: config, mountPath: /etc/quorate, readOnly: true}
       containers:
         - name: controller
-          image: *image
           args: [controller, start, /etc/quorate/controller.toml]
-          env: *env
-          resources: *resources
-          securityContext: *restricted
-          volumeMounts: *mounts
           ports:
             - {name: controller, containerPort: 9093}
             - {name: metrics, containerPort: 9464}
+          env:
+            - name: QUORATE_NODE_ID
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - name: NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: DOMAIN
+              value: quorate-peers.$(NAMESPACE).svc
+            - name: QUORATE_ADVERTISED_LISTENERS
+              value: CONTROLLER://quorate-$(QUORATE_NODE_ID).$(DOMAIN):9093
+            - name: QUORATE_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS
+              value: quorate-0.$(DOMAIN):9093,quorate-1.$(DOMAIN):9093,quorate-2.$(DOMAIN):9093
+            # A quorum is created only if all of these report an empty volume. List every replica.
+            - name: QUORATE_BOOTSTRAP_VOTERS
+              value: 0@quorate-0.$(DOMAIN):9093,1@quorate-1.$(DOMAIN):9093,2@quorate-2.$(DOMAIN):9093
+            - name: QUORATE_METRICS_LISTENER
+              value: 0.0.0.0:9464
+          resources:
+            requests: {cpu: 500m, memory: 1Gi}
+            limits: {memory: 1Gi}
+          image: quorate:0.6.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/quorate}
+            - {name: config, mountPath: /etc/quorate, readOnly: true}
           startupProbe:
             httpGet: {path: /livez, port: metrics}
-            periodSeconds: 2
+            periodSeconds: 1
             timeoutSeconds: 2
-            failureThreshold: 150
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 10
@@ -179,14 +199,9 @@ spec:
             failureThreshold: 6
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
-            # Cluster DNS may give the other voters this pod's former address for 30 s. No drain may go on before that.
-            initialDelaySeconds: 35
-            periodSeconds: 2
+            periodSeconds: 1
             timeoutSeconds: 2
-            failureThreshold: 3
-      volumes:
-        - name: config
-          configMap: {name: quorate}
+            failureThreshold: 6
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 DEPLOY: Final = pathlib.Path(__file__).parents[2] / "configs" / "deploy"
+RELEASED: Final = pathlib.Path(__file__).parent / "manifests-0.5.0"
 UNIT: Final = (DEPLOY / "systemd" / "quorate@.service").read_text()
 MEMBER_DROP_IN: Final = DEPLOY / "systemd" / "quorate@zookeeper.service.d" / "member.conf"
 
@@ -46,7 +47,7 @@ def instruction(name: str) -> str:
     return re.findall(rf"^{name} (.*)", text, re.MULTILINE)[-1]
 
 
-def pod_variables(of: Deployment, pod: int, config_maps: dict[tuple[str, str], str]) -> dict[str, str]:
+def pod_variables(of: Deployment, pod: int) -> dict[str, str]:
     """The environment that Kubernetes gives a pod in the namespace kafka."""
     fields = {"metadata.namespace": "kafka", "metadata.labels['apps.kubernetes.io/pod-index']": str(pod)}
     variables: dict[str, str] = {}
@@ -58,9 +59,6 @@ def pod_variables(of: Deployment, pod: int, config_maps: dict[tuple[str, str], s
                 )
             case {"fieldRef": {"fieldPath": path}}:
                 variables[entry["name"]] = fields[path]
-            case {"configMapKeyRef": {"name": name, "key": key} as reference}:
-                if (name, key) in config_maps or not reference.get("optional"):
-                    variables[entry["name"]] = config_maps[name, key]
     return variables
 
 

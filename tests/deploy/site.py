@@ -20,7 +20,6 @@ from typing import IO, Any, Final
 import yaml
 
 from quorate.admin.ports import LOOPBACK, HeldPorts
-from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from tests.deploy.files import CONTROLLERS, DEPLOY, Deployment, instruction, pod_variables, prometheus_file
 from tests.e2e.scraping import ask
@@ -61,23 +60,14 @@ class Site:
         self.clients: Final = [Address(LOOPBACK, ports.reserve(rng)) for _ in range(MOST_PODS)]
         self._prometheus = Address(LOOPBACK, ports.reserve(rng))
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        cluster_id, *directory_ids = (uuid_to_text(random_uuid(rng)) for _ in range(4))
-        self.config_maps = {
-            ("quorate-cluster", "id"): cluster_id,
-            ("quorate-first-start", "directory-ids"): " ".join(directory_ids),
-        }
 
     def volume(self, pod: int) -> pathlib.Path:
         return self._directory / f"data-{pod}"
 
     def start(self, *pods: int) -> None:
-        for pod in pods:
-            config = pathlib.Path(self._local("/etc/quorate", pod))
-            config.mkdir(exist_ok=True)
-            for name, text in self.of.config.items():
-                (config / name).write_text(self._local(text, pod))
-        inits = [self._in_pod(pod, self.of.pod["initContainers"][0]["command"]) for pod in pods]
-        assert not any(init.wait(WITHIN_S) for init in inits)
+        for container in self.of.pod["initContainers"]:
+            if container["name"] != "wait-for-dns":
+                assert not any(self.execute(pod, *container["command"]) for pod in pods)
         for pod in pods:
             with (self._directory / f"pod-{pod}.log").open("w") as log:
                 self.processes[pod] = self._in_pod(
@@ -125,7 +115,7 @@ class Site:
         return json.loads(body)["data"]["result"]
 
     def _local(self, text: str, pod: int) -> str:
-        peer = rf"quorate-(\d)\.(?:\$DOMAIN|{self.of.stateful_set['serviceName']}\.kafka\.svc):9093"
+        peer = rf"quorate-(\d)\.{self.of.stateful_set['serviceName']}\.kafka\.svc:9093"
         text = (
             re.sub(peer, lambda found: self._listeners[int(found[1])], text)
             .replace("quorate:9093", ",".join(self._listeners[: len(PODS)]))
@@ -147,11 +137,16 @@ class Site:
         return str(self._metrics[pod]) if text.endswith(":9464") else text
 
     def _in_pod(self, pod: int, command: list[str], log: IO[str] | None = None) -> subprocess.Popen[bytes]:
+        config = pathlib.Path(self._local("/etc/quorate", pod))
+        if not config.exists():
+            config.mkdir()
+            for name, text in self.of.config.items():
+                (config / name).write_text(self._local(text, pod))
         name, _, value = instruction("ENV").partition("=")
         variables = {
             "PATH": f"{sys.prefix}/bin:{os.defpath}",
             name: value,
-            **pod_variables(self.of, pod, self.config_maps),
+            **pod_variables(self.of, pod),
         }
         environment = {name: self._local(value, pod) for name, value in variables.items()}
         return self._spawn([self._local(word, pod) for word in command], environment, log)

@@ -77,7 +77,8 @@ def test_updates_and_drains_wait_for_the_quorum_and_the_dns_cache(of: Deployment
 
     assert of.stateful_set["updateStrategy"] == {"type": "OnDelete"}
     assert of.stateful_set["minReadySeconds"] > dns_cache_s
-    assert of.pod["containers"][0]["readinessProbe"]["initialDelaySeconds"] > dns_cache_s
+    assert int(re.search(r"sleep (\d+)", of.pod["initContainers"][0]["command"][-1])[1]) > dns_cache_s
+    assert "initialDelaySeconds" not in of.pod["containers"][0]["readinessProbe"], "sessions would expire"
 
 
 @pytest.mark.parametrize("of", BOTH)
@@ -89,7 +90,7 @@ def test_the_client_service_and_the_disruption_budget_follow_readiness(of: Deplo
 
     assert (clients["selector"], clients.get("publishNotReadyAddresses")) == (labels, None)
     assert of.manifests["PodDisruptionBudget", of.name]["spec"] == {
-        "maxUnavailable": 1,
+        "minAvailable": "51%",
         "selector": {"matchLabels": labels},
     }
     assert (spread["minDomains"], spread["labelSelector"]["matchLabels"]) == (
@@ -102,9 +103,7 @@ def test_a_pods_configuration_is_valid_with_its_real_addresses(tmp_path: pathlib
     path = tmp_path / "controller.toml"
     path.write_text(CONTROLLERS.config[path.name])
 
-    config, warnings = ControllerConfig.load(
-        path, pod_variables(CONTROLLERS, 0, {("quorate-cluster", "id"): "7n8XvgPdowKSvhuEh8JPiA"})
-    )
+    config, warnings = ControllerConfig.load(path, pod_variables(CONTROLLERS, 0))
 
     assert warnings == ()
     assert instruction("ENV") == f"QUORATE_METRICS_LISTENER={config.metrics_listener}"
@@ -117,7 +116,7 @@ def test_a_pods_configuration_is_valid_with_its_real_addresses(tmp_path: pathlib
 def test_a_members_configuration_is_valid_with_its_real_addresses(tmp_path: pathlib.Path) -> None:
     path = tmp_path / "zoo.cfg"
     path.write_text(MEMBERS.config[path.name])
-    (tmp_path / "myid").write_text(pod_variables(MEMBERS, 2, {})["POD_INDEX"])
+    (tmp_path / "myid").write_text(pod_variables(MEMBERS, 2)["POD_INDEX"])
 
     config, warnings = read_zoo_cfg(path, {"dataDir": str(tmp_path)})
 
@@ -197,7 +196,7 @@ def test_the_backup_job_fits_its_cluster(of: Deployment) -> None:
     assert pod["securityContext"] == of.pod["securityContext"]
     assert memory_limit(pod) >= 2 * memory_limit(of.pod)
     assert job["volumeMounts"][0]["mountPath"] in job["args"]
-    assert pod["volumes"][0]["persistentVolumeClaim"]["claimName"] == of.backup_claim["metadata"]["name"]
+    assert pod["volumes"][-1]["persistentVolumeClaim"]["claimName"] == of.backup_claim["metadata"]["name"]
 
 
 @pytest.mark.slow
@@ -233,16 +232,19 @@ def test_the_backup_units_command_writes_the_metrics_that_the_alerts_read(
     assert set(written) == set(re.findall(r"quorate_backup_\w+", " ".join(alerts().values())))
 
 
-def test_the_recovery_pod_is_a_controllers_pod_that_no_service_selects() -> None:
-    file = DEPLOY / "kubernetes-recovery.yaml"
-    pod = yaml.safe_load(file.read_text())
-    (own,), (controller,) = pod["spec"]["containers"], CONTROLLERS.pod["containers"]
+@pytest.mark.parametrize("of", BOTH)
+def test_each_node_has_a_recovery_pod_that_no_service_selects(of: Deployment) -> None:
+    file = of.file.with_stem(f"{of.file.stem}-recovery")
+    (node,) = of.pod["containers"]
 
     assert "passed" in output(f"{sys.prefix}/bin/kubernetes-validate", "--strict", "-k", "1.31", file)
-    assert "labels" not in pod["metadata"]
-    assert (own["image"], pod["spec"]["securityContext"]) == (
-        controller["image"],
-        CONTROLLERS.pod["securityContext"],
-    )
-    assert [one["name"] for one in own["env"] if one not in controller["env"]] == ["QUORATE_NODE_ID"]
-    assert own["volumeMounts"][:2] == controller["volumeMounts"]
+    for node_id, pod in zip("012", yaml.safe_load_all(file.read_text()), strict=True):
+        (container,), labels = pod["spec"]["containers"], pod["metadata"]["labels"]
+        assert labels == {
+            "app.kubernetes.io/name": f"{of.name}-recovery",
+            "apps.kubernetes.io/pod-index": node_id,
+        }
+        assert pod["spec"]["volumes"][1]["persistentVolumeClaim"]["claimName"] == f"data-{of.name}-{node_id}"
+        assert pod["spec"]["securityContext"] == of.pod["securityContext"]
+        assert (container["image"], container["env"]) == (node["image"], node["env"])
+        assert container["volumeMounts"][:2] == node["volumeMounts"]

@@ -87,8 +87,6 @@ def test_a_quorum_loses_its_majority_and_a_volume_and_recovers(site: Site) -> No
     needs("prometheus")
     site.start_prometheus()
     start_ready(site, *PODS)
-    first_start = dict(site.config_maps)
-    del site.config_maps["quorate-first-start", "directory-ids"]
     wait_for_site(lambda: shown(site, "Nodes down") == ["0"] and shown(site, "Active controllers") == ["1"])
     wait_for_site(lambda: not raised(site) & {"NodeDown", "NoActiveController", "VoterMissing"})
 
@@ -109,7 +107,6 @@ def test_a_quorum_loses_its_majority_and_a_volume_and_recovers(site: Site) -> No
     start_ready(site, 1)
     check_a_new_volume_joins_as_a_new_voter(site, 0)
     if full():
-        site.config_maps = first_start  # the operator forgot to delete it
         check_a_new_volume_joins_as_a_new_voter(site, 1)
 
     site.processes[2].terminate()
@@ -118,10 +115,9 @@ def test_a_quorum_loses_its_majority_and_a_volume_and_recovers(site: Site) -> No
 
 @pytest.mark.full  # the gate has these steps in e2e/test_membership.py and e2e/test_auto_join.py
 def test_a_quorum_that_was_scaled_up_and_down_survives_the_loss_of_a_pod(site: Site) -> None:
-    """The steps of docs/deploy.md."""
+    """The steps of docs/kubernetes.md."""
     added = range(len(PODS), size(4, full=5))
     start_ready(site, *PODS)
-    del site.config_maps["quorate-first-start", "directory-ids"]
     start_ready(site, *added)
 
     def quorum(*words: str) -> None:

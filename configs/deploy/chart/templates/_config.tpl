@@ -1,0 +1,98 @@
+{{/* The files in /etc/quorate. */}}
+{{- define "quorate.files" -}}
+client.properties: |
+  {{- include "quorate.clientProperties" . | trim | nindent 2 }}
+{{- if eq .Values.kind "ensemble" }}
+myid.sh: |
+  set -eu
+  # Nothing is formatted: a pod with an empty volume fetches the log, and then replaces its old vote.
+  mkdir -p /var/lib/quorate/zookeeper
+  [ -s /var/lib/quorate/zookeeper/myid ] || echo "$POD_INDEX" >/var/lib/quorate/zookeeper/myid
+zoo.cfg: |
+  {{- include "quorate.zooCfg" . | trim | nindent 2 }}
+{{- else }}
+controller.toml: |
+  {{- include "quorate.controllerToml" . | trim | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{/* The SHA-256 of the files, in the order of their names. kubernetes-update.sh computes the same. */}}
+{{- define "quorate.checksum" }}
+{{- $text := "" }}
+{{- range include "quorate.files" . | printf "%s\n" | fromYaml }}{{ $text = print $text . }}{{ end }}
+{{- sha256sum $text }}
+{{- end }}
+
+{{/* Writes a dict as Java properties. toJson keeps large numbers out of scientific notation. */}}
+{{- define "quorate.properties" }}
+{{- range $key, $value := . }}
+{{ $key }}={{ if kindIs "string" $value }}{{ replace "\\" "\\\\" $value }}{{ else }}{{ toJson $value }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.controllerToml" }}
+{{- $tls := .Values.tls }}
+{{- $settings := dict
+  "process.roles" "controller"
+  "metadata.log.dir" "/var/lib/quorate/controller"
+  "listeners" "CONTROLLER://:9093"
+  "controller.listener.names" "CONTROLLER"
+  "listener.security.protocol.map" "CONTROLLER:PLAINTEXT"
+  "controller.quorum.auto.join.enable" true
+  "quorate.log.format" "json" }}
+{{- if $tls.secretName }}
+{{- $settings = mergeOverwrite $settings (dict
+  "listener.security.protocol.map" "CONTROLLER:SSL"
+  "ssl.keystore.location" (print "/etc/tls/quorum/" $tls.keystoreKey)
+  "ssl.truststore.location" (print "/etc/tls/quorum/" $tls.truststoreKey)
+  "ssl.client.auth" "required") }}
+{{- end }}
+{{- range $key, $value := mergeOverwrite $settings .Values.settings }}
+{{ quote $key }} = {{ toRawJson $value }}
+{{- end }}
+{{- end }}
+
+{{- define "quorate.zooCfg" }}
+{{- $tls := .Values.tls }}
+{{- /* A member listens on all addresses, because its own name may still resolve to its former one. */}}
+{{- $settings := dict
+  "dataDir" "/var/lib/quorate/zookeeper"
+  "quorumListenOnAllIPs" true
+  "4lw.commands.whitelist" "conf, mntr, ruok, srvr"
+  "metricsProvider.httpPort" 9464
+  "quorate.tree.max.bytes" 536870912
+  "quorate.watches.max.bytes" 268435456
+  "quorate.watches.connection.max.bytes" 134217728 }}
+{{- range splitList " " (include "quorate.ids" .) }}
+{{- $_ := set $settings (print "server." .) (printf "%s-%s.%s-peers:2888:3888" $.Release.Name . $.Release.Name) }}
+{{- end }}
+{{- if $tls.secretName }}
+{{- /* No certificate can name a caller's address: pod addresses change, and the backup job has no DNS name. */}}
+{{- $settings = mergeOverwrite $settings (dict
+  "sslQuorum" true
+  "ssl.quorum.keyStore.location" (print "/etc/tls/quorum/" $tls.keystoreKey)
+  "ssl.quorum.trustStore.location" (print "/etc/tls/quorum/" $tls.truststoreKey)
+  "ssl.quorum.clientHostnameVerification" false) }}
+{{- end }}
+{{- if $tls.clientSecretName }}
+{{- $settings = mergeOverwrite $settings (dict
+  "secureClientPort" 2281
+  "ssl.keyStore.location" (print "/etc/tls/client/" $tls.keystoreKey)
+  "ssl.trustStore.location" (print "/etc/tls/client/" $tls.truststoreKey)) }}
+{{- else }}
+{{- $_ := set $settings "clientPort" 2181 }}
+{{- end }}
+# Clients must reach the quorate.*.max.bytes limits before the pod reaches its memory limit. Raise them together.
+{{- include "quorate.properties" (mergeOverwrite $settings .Values.settings) }}
+{{- end }}
+
+{{- define "quorate.clientProperties" }}
+{{- $settings := dict "security.protocol" "PLAINTEXT" }}
+{{- if .Values.tls.secretName }}
+{{- $settings = dict
+  "security.protocol" "SSL"
+  "ssl.keystore.location" (print "/etc/tls/quorum/" .Values.tls.keystoreKey)
+  "ssl.truststore.location" (print "/etc/tls/quorum/" .Values.tls.truststoreKey) }}
+{{- end }}
+{{- include "quorate.properties" (mergeOverwrite $settings .Values.clientSettings) }}
+{{- end }}

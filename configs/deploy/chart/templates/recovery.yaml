@@ -1,0 +1,42 @@
+{{- if .Values.recovery }}
+{{- range $index, $id := splitList " " (include "quorate.ids" .) }}
+{{- /* Only one machine can mount the backup claim, so only the first pod does. */}}
+{{- $hasBackups := and $.Values.backup.enabled (eq $index 0) }}
+---
+# An idle pod with the volume and the settings of node {{ $id }}, which must be stopped.
+apiVersion: v1
+kind: Pod
+metadata:
+  name: {{ $.Release.Name }}-recovery-{{ $id }}
+  labels:
+    app.kubernetes.io/name: {{ $.Release.Name }}-recovery
+    apps.kubernetes.io/pod-index: {{ quote $id }}
+spec:
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 1
+  {{- include "quorate.pod" $ | nindent 2 }}
+    - name: data
+      persistentVolumeClaim: {claimName: data-{{ $.Release.Name }}-{{ $id }}}
+    - name: copies
+      emptyDir: {}
+    {{- if $hasBackups }}
+    - name: backups
+      persistentVolumeClaim: {claimName: {{ $.Release.Name }}-backup}
+    {{- end }}
+  {{- if eq $.Values.kind "ensemble" }}
+  initContainers:
+    {{- include "quorate.myidContainer" $ | nindent 4 }}
+  {{- end }}
+  containers:
+    - name: recovery
+      command: [sleep, infinity]
+      workingDir: /copies
+      {{- include "quorate.env" $ | nindent 6 }}
+      {{- include "quorate.backupResources" $ | nindent 6 }}
+      {{- include "quorate.container" $ | nindent 6 }}
+        - {name: copies, mountPath: /copies}
+        {{- if $hasBackups }}
+        - {name: backups, mountPath: /backups, readOnly: true}
+        {{- end }}
+{{- end }}
+{{- end }}
