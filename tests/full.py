@@ -14,6 +14,7 @@
     disasters    drawn clusters of Kafka's brokers lose their controllers, and are recovered in spite of mishaps
     suites       Apache Kafka's own tests on our controllers, and then with killed controllers; Kafka replays the logs
     zookeeper    Apache ZooKeeper's own tests on our members
+    kubernetes   the Helm chart on a real control plane (root; docs/kubernetes.md names the programs)
 
 A failure does not stop the later steps. The exit code is the highest one.
 """
@@ -62,6 +63,7 @@ def matrix(
     kafka_parts: Sequence[str] = KAFKA_PARTS,
     *,
     with_zookeeper_suite: bool = True,
+    with_kubernetes: bool = True,
 ) -> tuple[Run, ...]:
     """The commands, in order."""
     everything = {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
@@ -106,6 +108,7 @@ def matrix(
             for part in kafka_parts
         ],
         *([zookeeper_suite] if with_zookeeper_suite else []),
+        *([Run((sys.executable, "-m", "tests.deploy.kubernetes"))] if with_kubernetes else []),
     )
 
 
@@ -146,6 +149,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--no-zookeeper-suite", action="store_true", help="leave out Apache ZooKeeper's own tests"
     )
+    parser.add_argument("--no-kubernetes", action="store_true", help="leave out the Kubernetes suite")
     parser.add_argument("pytest_options", nargs="*", help="options for pytest, after --")
     return parser
 
@@ -164,6 +168,7 @@ def main(words: Sequence[str] | None = None) -> int:
         arguments.clusters,
         () if arguments.no_kafka_suites else KAFKA_PARTS,
         with_zookeeper_suite=not arguments.no_zookeeper_suite,
+        with_kubernetes=not arguments.no_kubernetes,
     )
     codes = []
     for run in runs:

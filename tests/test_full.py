@@ -7,7 +7,7 @@ import pytest
 from tests import full
 
 ONLY_TWO_STEPS = ("--fuzz-seconds", "0", "--fault-minutes", "0", "--clusters", "0")
-ONLY_TWO_STEPS += ("--no-kafka-suites", "--no-zookeeper-suite")
+ONLY_TWO_STEPS += ("--no-kafka-suites", "--no-zookeeper-suite", "--no-kubernetes")
 
 
 def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_and_the_faults() -> None:
@@ -15,7 +15,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
         first_seed=3, seeds=2_000
     )
     contest, on_apache, one_of_ours, two_of_ours, sweep, own_sweep, *later = with_kafka
-    offline, disasters, *suites, zookeeper = later
+    offline, disasters, *suites, zookeeper, kubernetes = later
 
     assert tests.words == (sys.executable, "-m", "pytest")
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
@@ -39,6 +39,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
         ("tests.e2e.kafka_suites", part) for part in ("whole", "kills")
     ]
     assert zookeeper.words[2:] == ("tests.e2e.zookeeper_suite", "--tries", "3")
+    assert kubernetes.words[2:] == ("tests.deploy.kubernetes",)
 
 
 @pytest.mark.full
