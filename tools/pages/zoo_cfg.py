@@ -38,7 +38,8 @@ The following are **ignored with a warning**, so move their settings into zoo.cf
 
 - other variables, such as `KAFKA_OPTS` or `JAVA_OPTS`, and the files `environment`, `jvm.options` and `jvm.config`
   beside zoo.cfg;
-- the variables of Docker's, Bitnami's and Confluent's images, such as `ZOO_ENABLE_AUTH` or `ZOOKEEPER_SSL_CLIENT_AUTH`;
+- the variables of Docker's, Bitnami's and Confluent's images, such as `ZOO_ENABLE_AUTH` or `ZOOKEEPER_SSL_CLIENT_AUTH`
+  (unless [Quorate's image](containers.md) starts from variables);
 - an `@file` or `-XX:Flags`, the output of a command, and `eval`;
 - properties of Java itself, such as `javax.net.ssl.*` and `java.security.manager`.
 """
