@@ -1,7 +1,8 @@
 """Asks other controllers for their bootstrap reports, over the controller listener and with its security (shell)."""
 
 from collections.abc import Sequence
-from typing import Final
+from functools import partial
+from typing import Final, cast
 
 import attrs
 import trio
@@ -11,9 +12,9 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import parse_cluster_id, split_quorum_name
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
-from quorate.metadata.network.connection import ClientSecurity, Connection, connect
+from quorate.metadata.network.connection import ClientSecurity, Connection, negotiate
 from quorate.metadata.network.failures import CallFailed, ConnectFailed, FailureKind
-from quorate.metadata.network.hosts import MAX_HOSTS
+from quorate.metadata.network.hosts import MAX_HOSTS, dial
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest, DescribeBootstrapResponse
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest
@@ -23,8 +24,8 @@ from quorate.metadata.raft.bootstrap.machine import Answers, Query
 from quorate.metadata.raft.bootstrap.reports import Report, State, parse_voters
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 
-_NO_SERVER: Final = (FailureKind.REFUSED, FailureKind.UNREACHABLE, FailureKind.TIMED_OUT)
-"""After any other failure a server is known to be there, and it may have a log."""
+_SLOW_PEER_FACTOR: Final = 5
+"""A peer that accepts connections gets this many request timeouts: all must respond in the same two rounds."""
 _PRECEDENCE: Final = (State.IN_QUORUM, State.KAFKA, State.VETO, State.EMPTY)
 
 
@@ -34,6 +35,7 @@ class PeerQueries:
 
     _config: ControllerConfig
     _security: ClientSecurity
+    _timeout_factors: dict[Address, int] = attrs.field(factory=dict, init=False)
 
     async def ask_all(self, addresses: Sequence[Address], query: Query) -> Answers:
         request = DescribeBootstrapRequest(node_id=query.node_id, is_confirming=query.is_confirming)
@@ -49,43 +51,59 @@ class PeerQueries:
 
     async def _ask(self, address: Address, request: DescribeBootstrapRequest) -> Report | str:
         """Asks every host behind the name, so that an empty controller does not hide one with a log."""
-        config = self._config
+        timeout_ms = self._config.request_timeout_ms * self._timeout_factors.get(address, 1)
+        accepted: set[str] = set()
         reports: dict[str, Report] = {}
+        failure = "one of the hosts with that name has not completed the handshake"
+        greet = partial(self._greet, address, accepted)
         while len(reports) < MAX_HOSTS:
             try:
-                connection = await connect(
-                    address,
-                    timeout_ms=config.request_timeout_ms,
-                    client_id=f"controller-{config.node_id}",
-                    security=self._security,
-                )
+                connection, route = await dial(address, timeout_ms, greet, Connection.discard, timeout_ms)
             except ConnectFailed as error:
-                if not reports and error.failure.kind in _NO_SERVER:
-                    return error.failure.text
-                return _unknown(error.failure.text)
-            route = connection.route
+                failure = error.failure.text
+                if accepted and error.failure.kind is FailureKind.TIMED_OUT:
+                    self._timeout_factors[address] = _SLOW_PEER_FACTOR
+                break
             if route.host in reports:
                 await connection.discard()
                 break
             async with background_tasks() as tasks:
                 tasks.start_soon(connection.run)
-                reports[route.host] = await self._call(connection, request)
+                reports[route.host] = await _call(
+                    connection, request, _SLOW_PEER_FACTOR * self._config.request_timeout_ms
+                )
             if len(reports) >= route.count:
                 break
             route.try_last()
-        listed_id = next((voter.id for voter in config.bootstrap_voters if voter.address == address), None)
+        candidates = list(reports.values())
+        if len(accepted) > len(reports):  # a server is there, and it may have a log
+            candidates.append(_unknown(failure))
+        if not candidates:
+            return failure
+        listed_id = next(
+            (voter.id for voter in self._config.bootstrap_voters if voter.address == address), None
+        )
         return min(
-            reports.values(),
-            key=lambda report: (_PRECEDENCE.index(report.state), report.node_id != listed_id),
+            candidates, key=lambda report: (_PRECEDENCE.index(report.state), report.node_id != listed_id)
         )
 
-    async def _call(self, connection: Connection, request: DescribeBootstrapRequest) -> Report:
-        if connection.version_of(request.api_key) is None:
-            return report_from_versions(connection.peer)
+    async def _greet(self, address: Address, accepted: set[str], stream: trio.abc.Stream) -> Connection:
+        """Adds the stream's host to `accepted`, and runs the handshake."""
         try:
-            return from_response(await connection.call(request, self._config.request_timeout_ms))
-        except CallFailed as error:
-            return _unknown(error.failure.text)
+            accepted.add(cast(trio.SocketStream, stream).socket.getpeername()[0])
+        except OSError:  # it has already reset the connection
+            accepted.add(address.host)
+        client_id = f"controller-{self._config.node_id}"
+        return await negotiate(stream, address, client_id=client_id, security=self._security)
+
+
+async def _call(connection: Connection, request: DescribeBootstrapRequest, timeout_ms: int) -> Report:
+    if connection.version_of(request.api_key) is None:
+        return report_from_versions(connection.peer)
+    try:
+        return from_response(await connection.call(request, timeout_ms))
+    except CallFailed as error:
+        return _unknown(error.failure.text)
 
 
 def report_from_versions(versions: ApiVersionsResponse) -> Report:
