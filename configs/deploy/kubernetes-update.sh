@@ -45,6 +45,7 @@ pause=$(set_field .spec.minReadySeconds "$@")
 
 waits_since=$(date +%s)
 ready_since=
+any_ready_at=$waits_since
 while :; do
   now=$(date +%s)
   found=$(pods "$@")
@@ -53,11 +54,14 @@ while :; do
   # A pod that is down goes first, which undoes a bad image. That is safe if a majority is ready, or no pod is.
   down=$(echo "$found" | awk -v new="$revision" 'NF && $3 != new && $2 != "True" {print $1}' | tail -n 1)
 
+  # An election can make all pods unready for a moment, which must not count as an outage.
+  [ "$ready" -eq 0 ] || any_ready_at=$now
+  outage=$((now - any_ready_at))
   if [ "$ready" -eq "$replicas" ]; then ready_since=${ready_since:-$now}; else ready_since=; fi
   if [ -n "$ready_since" ] && [ -z "$outdated" ]; then
     echo "All $replicas pods are ready and up to date."
     exit 0
-  elif [ -n "$down" ] && { [ "$ready" -gt $((replicas / 2)) ] || [ "$ready" -eq 0 ]; }; then
+  elif [ -n "$down" ] && { [ "$ready" -gt $((replicas / 2)) ] || [ "$outage" -gt "${pause:-0}" ]; }; then
     kubectl "$@" delete pod "$down" --wait=false
     waits_since=$now
   elif [ -n "$ready_since" ] && [ $((now - ready_since)) -ge "${pause:-0}" ] && evict "$outdated" "$@"; then

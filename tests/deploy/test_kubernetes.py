@@ -167,6 +167,11 @@ def test_an_update_replaces_all_pods_if_all_are_down(plane):
     before = plane.pods()
     plane.set_image("quorate:repaired")
 
+    plane.kubectl("patch", plane.set, "-p", '{"spec": {"minReadySeconds": 3600}}')
+    assert plane.update(within_s=0).wait() == 1
+    assert plane.replaced_since(before) == [], "so far, this may be just an election"
+
+    plane.kubectl("patch", plane.set, "-p", '{"spec": {"minReadySeconds": 1}}')
     plane.update(within_s=180)
 
     wait_for_site(lambda: plane.replaced_since(before) == plane.names)

@@ -4,6 +4,9 @@
 kind: controllers
 # An odd number. Before lowering it, run `quorate quorum remove-controller` for each pod that will go.
 replicas: 3
+# Ensembles only. The running members must list a new member before it starts. To grow, first set this to the new size
+# and replace the pods. Then raise replicas, and set this back to 0.
+plannedReplicas: 0
 # The id of the first node, and the number in its pod's name. No broker may have a controller's id.
 # It cannot be changed later.
 firstNodeId: 0

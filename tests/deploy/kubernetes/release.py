@@ -28,10 +28,13 @@ class Release(abc.ABC):
     manifest: str
     config_file: str
     data_directory: str
+    timeouts: tuple[str, ...]
 
     def __init__(self, namespace: Namespace) -> None:
         self.namespace, self.run = namespace, namespace.run
-        self.values = {"kind": self.kind, "replicas": 3, "firstNodeId": 0}
+        # All nodes share one machine with the control plane, so they get more time.
+        self.settings = dict.fromkeys(self.timeouts, 6000)
+        self.values = {"kind": self.kind, "replicas": 3, "firstNodeId": 0, "settings": self.settings}
         self.values["dnsCacheSeconds"] = namespace.cluster.dns_cache_s
         self.acknowledged: set[str] = set()
         self._notes = ""
@@ -64,6 +67,10 @@ class Release(abc.ABC):
         path = self.namespace.directory / "values.json"
         path.write_text(json.dumps(self.values))
         self._notes = self.run(f"helm upgrade --install {self.name} configs/deploy/chart -f {path} {options}")
+
+    def rejection_of(self, value: str) -> str:
+        command = f"helm upgrade {self.name} configs/deploy/chart --reset-then-reuse-values --set {value}"
+        return self.namespace.attempt(command).stderr
 
     def follow_notes(self, pattern: str) -> str:
         """Runs the commands that Helm has printed and that contain the pattern."""
@@ -132,6 +139,7 @@ class Controllers(Release):
 
     kind, name, manifest = "controllers", "quorate", "kubernetes.yaml"
     config_file, data_directory = "/etc/quorate/controller.toml", "/var/lib/quorate/controller"
+    timeouts = ("controller.quorum.fetch.timeout.ms", "controller.quorum.request.timeout.ms")
 
     def bootstrap(self) -> str:
         return f"{self.name}:9093"
@@ -155,6 +163,7 @@ class Ensemble(Release):
 
     kind, name, manifest = "ensemble", "quorate-ensemble", "kubernetes-ensemble.yaml"
     config_file, data_directory = "/etc/quorate/zoo.cfg", "/var/lib/quorate/zookeeper"
+    timeouts = ("quorate.fetch.timeout.ms",)
     _client: KazooClient | None = None
 
     def bootstrap(self) -> str:

@@ -20,8 +20,7 @@ def install(release: Release) -> None:
     release.follow_notes("kubectl wait")
     if release.kind == "controllers":
         assert release.follow_notes("cluster id").strip() == release.identity(100)["cluster.id"]
-    change = f"helm upgrade {release.name} configs/deploy/chart --reuse-values --set firstNodeId=0"
-    assert "firstNodeId=100" in release.namespace.attempt(change).stderr
+    assert "firstNodeId=100" in release.rejection_of("firstNodeId=0")
 
 
 def upgrade(release: Release) -> None:
@@ -30,7 +29,7 @@ def upgrade(release: Release) -> None:
     down.is_held_down = True
     down.kill()
     wait_for(lambda: not down.is_ready, "the killed pod is still ready")
-    release.helm(settings={"quorate.free.space.floor.bytes": 100_000_000})
+    release.helm(settings=release.settings | {"quorate.free.space.floor.bytes": 100_000_000})
     release.check_serves()
     assert release.pods() == [down, *others], "helm has replaced a pod"
 
@@ -78,7 +77,11 @@ def crash(release: Release) -> None:
 
 def scale(release: Release) -> None:
     """Grows to five, drains a machine with two pods, and shrinks to three."""
-    release.helm(replicas=5)
+    if release.kind == "ensemble":
+        assert "plannedReplicas=5" in release.rejection_of("replicas=5")
+        release.helm(plannedReplicas=5)
+        release.roll()
+    release.helm(replicas=5, plannedReplicas=0)
     release.roll()
     release.check_healthy()
     drain(release)

@@ -10,6 +10,11 @@
 {{- if gt (add .Values.firstNodeId .Values.replicas) 256 }}
 {{- fail "The ids of ensemble members end at 255. Lower firstNodeId." }}
 {{- end }}
+{{- with dig "data" "zoo.cfg" "" (lookup "v1" "ConfigMap" .Release.Namespace .Release.Name) }}
+{{- if lt (len (regexFindAll "(?m)^server\\.[0-9]+=" . -1)) (int $.Values.replicas) }}
+{{- fail (printf "The running members do not list the new ones. First upgrade with plannedReplicas=%d and replace the pods, then raise replicas." (int $.Values.replicas)) }}
+{{- end }}
+{{- end }}
 {{- else if .Values.tls.clientSecretName }}
 {{- fail "tls.clientSecretName is for ensembles. Controllers have one listener, so set tls.secretName." }}
 {{- end }}

@@ -63,8 +63,9 @@ controller.toml: |
   "quorate.tree.max.bytes" 536870912
   "quorate.watches.max.bytes" 268435456
   "quorate.watches.connection.max.bytes" 134217728 }}
-{{- range splitList " " (include "quorate.ids" .) }}
-{{- $_ := set $settings (print "server." .) (printf "%s-%s.%s-peers:2888:3888" $.Release.Name . $.Release.Name) }}
+{{- range until (int (max .Values.replicas .Values.plannedReplicas)) }}
+{{- $id := add $.Values.firstNodeId . }}
+{{- $_ := set $settings (print "server." $id) (printf "%s-%d.%s-peers:2888:3888" $.Release.Name $id $.Release.Name) }}
 {{- end }}
 {{- if $tls.secretName }}
 {{- /* No certificate can name a caller's address: pod addresses change, and the backup job has no DNS name. */}}
