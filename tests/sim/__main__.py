@@ -13,14 +13,16 @@ from collections.abc import Iterable, Sequence
 
 import attrs
 
-from quorate.lab.sim.kinds import KINDS
+from quorate.lab.sim import kinds
 from quorate.lab.sim.options import WITHOUT, WorldOptions, difference, with_value, without
 from quorate.lab.sim.recording import Recording
 from quorate.lab.sim.world import Outcome, World
+from tests.sim.bootstrap.world import BootstrapWorld, draw_bootstrap
 from tests.sim.figures import Figures
 from tests.sim.page import write_page
 from tests.sim.shrink import EVENTS_A_SECOND, SHRINK_EVENTS, shrink
 
+KINDS = {**kinds.KINDS, "bootstrap": draw_bootstrap}
 FEW = 20
 """So many worlds are reported one by one."""
 REPORT_EVERY_S = 60
@@ -75,6 +77,8 @@ def parse(words: Sequence[str] | None = None) -> argparse.Namespace:
         arguments.shrink_events = int(arguments.shrink_s * EVENTS_A_SECOND)
     if arguments.html is not None and (arguments.count > 1 or arguments.forever):
         parser.error("--html shows one world: give one --seed")
+    if arguments.html is not None and arguments.kind == "bootstrap":
+        parser.error("--html cannot show nodes without a log: use --trace")
     return arguments
 
 
@@ -108,11 +112,15 @@ def options_of(seed: int, arguments: argparse.Namespace) -> WorldOptions:
     return options
 
 
-def world_of(seed: int, arguments: argparse.Namespace) -> World:
+def _world_class(kind: str) -> type[World | BootstrapWorld]:
+    return BootstrapWorld if kind == "bootstrap" else World
+
+
+def world_of(seed: int, arguments: argparse.Namespace) -> World | BootstrapWorld:
     options = options_of(seed, arguments)
     if arguments.trace:
         print(options)
-    world = World(seed, options, print if arguments.trace else None)
+    world = _world_class(arguments.kind)(seed, options, print if arguments.trace else None)
     if arguments.hash:
         world.trace.hash_lines()
     return world
@@ -130,7 +138,7 @@ def tell_of_failure(outcome: Outcome, arguments: argparse.Namespace, *, smaller:
     print(f"  replay: {replay_command(outcome, options, arguments.kind)}", flush=True)
     if not smaller:
         return
-    shrunk = shrink(outcome, options, arguments.shrink_events)
+    shrunk = shrink(outcome, options, arguments.shrink_events, _world_class(arguments.kind))
     if (shrunk.options, shrunk.outcome.steps) != (options, outcome.steps):
         print(f"  smaller, after {shrunk.tries} tries: {report(shrunk.outcome)}")
         print(f"  replay: {replay_command(shrunk.outcome, shrunk.options, arguments.kind)}", flush=True)
@@ -138,7 +146,7 @@ def tell_of_failure(outcome: Outcome, arguments: argparse.Namespace, *, smaller:
 
 def run_one(seed: int, arguments: argparse.Namespace) -> Outcome:
     world = world_of(seed, arguments)
-    if arguments.html is None:
+    if arguments.html is None or not isinstance(world, World):
         return world.run(arguments.steps)
     recording = Recording(world)
     outcome = world.run(arguments.steps)

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from quorate.lab.sim.world import Outcome
+from tests.sim.bootstrap.world import MARKS as BOOTSTRAP
 
 FAULTS = (
     "crash",
@@ -73,6 +74,8 @@ class Figures:
         )
         yield f"faults: {self._listed(FAULTS)}"
         yield f"quorum: {self._listed(RAFT)}"
+        if self.marks["quorum created"]:
+            yield f"bootstrap: {self._listed(BOOTSTRAP)}"
         yield f"whole clusters: {self._listed(WHOLE)}"
         yield f"clients: {self._listed(sorted(mark for mark in self.marks if _is_of_clients(mark)))}"
         yield f"brokers: {self._listed(sorted(mark for mark in self.marks if mark.startswith('image published')))}"

@@ -38,9 +38,11 @@ class Shrunk:
     tries: int
 
 
-def shrink(outcome: Outcome, options: WorldOptions, events: int = SHRINK_EVENTS) -> Shrunk:
+def shrink(
+    outcome: Outcome, options: WorldOptions, events: int = SHRINK_EVENTS, world: type[Any] = World
+) -> Shrunk:
     """Shrinks the run that failed with `outcome` under `options`."""
-    return _Shrinker(outcome, options, events).run()
+    return _Shrinker(outcome, options, events, world).run()
 
 
 def law_of(violation: str) -> str:
@@ -50,7 +52,8 @@ def law_of(violation: str) -> str:
 
 
 class _Shrinker:
-    def __init__(self, outcome: Outcome, options: WorldOptions, events: int) -> None:
+    def __init__(self, outcome: Outcome, options: WorldOptions, events: int, world: type[Any]) -> None:
+        self._world = world
         self._options, self._outcome, self._events_left = options, _trimmed(outcome), events
         self._given = outcome.steps
         self._tries = 0
@@ -82,7 +85,7 @@ class _Shrinker:
         if self._events_left <= 0 or (options == self._options and steps >= self._outcome.steps):
             return False
         self._tries += 1
-        outcome = World(self._outcome.seed, options).run(steps)
+        outcome = self._world(self._outcome.seed, options).run(steps)
         self._events_left -= outcome.events
         if outcome.violation is None or law_of(outcome.violation) != law_of(self._outcome.violation or ""):
             return False

@@ -38,7 +38,7 @@ _CONTROLLER_SETTINGS: Final = {
     "controller.quorum.fetch.timeout.ms": "8000",
     "metadata.max.idle.interval.ms": "5000",
 }
-_BROKER_SETTINGS: Final = {
+BROKER_SETTINGS: Final = {
     "auto.create.topics.enable": "false",
     "broker.heartbeat.interval.ms": "1000",
     "broker.session.timeout.ms": "15000",
@@ -76,7 +76,7 @@ def layout_of(drawn: Drawn) -> Layout:
         fetch_timeout_ms=None,
         jvm_options=("-Xms256m",),
         controller_settings=_CONTROLLER_SETTINGS,
-        broker_settings=_BROKER_SETTINGS,
+        broker_settings=BROKER_SETTINGS,
     )
 
 
