@@ -58,12 +58,13 @@ _SECTIONS: Final = {
         _group("migrate", "Migrate a cluster from ZooKeeper, verify it, or roll back."),
         _group("zookeeper", "Run a ZooKeeper server, hold a lock, browse and copy znodes."),
     ),
+    "Get help": (Entry("docs", "Print a page of the manual, or list the pages.", "docs:docs"),),
 }
 """The headings of `quorate --help`, each with the commands below it."""
 GROUPS: Final = tuple(entry for entries in _SECTIONS.values() for entry in entries)
 _WHERE_THE_MANUAL_IS: Final = (
     "Some messages name a page of the manual, such as docs/recovery.md. "
-    "The pages are not installed: read them in Quorate's source repository."
+    "Read it with `quorate docs docs/recovery.md`."
 )
 
 

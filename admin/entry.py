@@ -132,10 +132,11 @@ def _end_with(error: BaseException, *, debug: bool, is_node: bool = False) -> in
 
         traceback.print_exception(error)
     from quorate.admin.cli.explain import translate
+    from quorate.admin.text.manual import with_reading_hints
 
     failure = translate(error)
     if failure.what:
-        sys.stderr.write(f"{failure.text()}\n")
+        sys.stderr.write(f"{with_reading_hints(failure.text())}\n")
     if is_node:
         from quorate.metadata.server.service_manager import configuration_exit_code
 

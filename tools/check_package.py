@@ -23,7 +23,10 @@ SDIST_FILES = {"LICENSE", "MANIFEST.in", "NOTICE", "PKG-INFO", "README.md", "pyp
 
 def files_below(folder: Path) -> list[str]:
     found = (path.relative_to(folder) for path in folder.rglob("*") if path.is_file())
-    return [path.as_posix() for path in found if "__pycache__" not in path.parts]
+    pages = (
+        path.relative_to(folder) for path in folder.glob("docs.d/*.md")
+    )  # rglob does not follow this link
+    return [path.as_posix() for path in {*found, *pages} if "__pycache__" not in path.parts]
 
 
 def source_files() -> dict[str, str]:

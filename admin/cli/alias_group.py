@@ -15,6 +15,7 @@ import attrs
 import typer
 import typer.core
 
+from quorate.admin.cli.help_text import PlainHelp, usage
 from quorate.metadata.explained import ExplainedError, Kind
 
 _SAME_VERBS: Final = (
@@ -78,7 +79,25 @@ _SUBJECTS: Final = {
 _HAVE_CONFIGS: Final = ("topics", "configs")
 """The groups in which --config is a KEY=VALUE."""
 _ALIASES: Final = {"--endpoints": "--bootstrap", "--write-out": "--output", "-w": "--output"}
-_OUTPUT: Final = ("--output", "-o")
+"""etcdctl's global options, which may come before the command."""
+_OPTION_SYNONYMS: Final = {
+    **_ALIASES,
+    "--format": "--output",
+    "--bootstrap-servers": "--bootstrap",
+    "--broker-list": "--bootstrap",
+    "--controller-directory-id": "--directory-id",
+    "--node-id": "--id",
+}
+"""Each applies to the commands that have the second option and lack the first."""
+_ARGUMENT_OPTIONS: Final = {
+    "CONFIG": _CONFIG_OPTIONS,
+    "CONFIG|DIRECTORY": _CONFIG_OPTIONS,
+    "NODE_ID": ("--id", "-i", "--controller-id", "--node-id"),
+}
+"""Options that may supply a command's first argument, by the argument's name."""
+_PATH_OPTIONS: Final = ("--file", "--files", "--path", "--dir", "--directory", "--data-dir")
+_JSON: Final = "--json"
+_OUTPUT: Final = ("--output", "-o", "--write-out", "-w", "--format")
 _YES_OPTIONS: Final = ("--yes", "-y")
 """Accepted by every command; without effect where there is no confirmation."""
 _UNSUPPORTED_OPTIONS: Final = {
@@ -86,6 +105,13 @@ _UNSUPPORTED_OPTIONS: Final = {
     "--authorizer-properties": "use --bootstrap-server HOST:PORT of a broker or controller",
     "--force": "this command has no --force; --yes skips confirmations",
     "--config": "use `quorate configs alter --topic NAME --add-config KEY=VALUE`",
+    **dict.fromkeys((_JSON, "--output"), "this command has only text output"),
+    **dict.fromkeys(
+        ("--cacert", "--cert"),
+        "put the TLS settings in the file of --command-config (docs/security.md)",
+    ),
+    **dict.fromkeys(("--command-timeout", "--dial-timeout"), "use --timeout SECONDS"),
+    "--cluster-metadata-decoder": "omit it: metadata records are always decoded",
     "--admin.config": "use --command-config FILE",
     "--add-config": "use `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
     "--delete-config": "use `quorate configs alter`, `quorate quotas alter` or `quorate users alter`",
@@ -136,7 +162,7 @@ class _Token:
     typed: tuple[str, ...] = ()
 
 
-class AliasGroup(typer.core.TyperGroup):
+class AliasGroup(PlainHelp, typer.core.TyperGroup):
     """A group of commands that accepts other word orders and names."""
 
     def load(self, name: str, command: Any) -> Any:
@@ -160,6 +186,11 @@ class AliasGroup(typer.core.TyperGroup):
             raise Unparsable(error.format_message(), remedy=remedy) from error
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        if not ctx.resilient_parsing and args[0] not in self.commands and not args[0].startswith("-"):
+            from quorate.admin.cli.suggestions import unknown_command_remedy
+
+            remedy = unknown_command_remedy(ctx, [_script_name(args[0]), *_bare_words(args[1:])], _SAME_VERBS)
+            raise Unparsable(f"No such command {args[0]!r}.", remedy=remedy)
         name, command, rest = super().resolve_command(ctx, args)
         if command is not None:
             command = self.load(name or "", command)
@@ -173,7 +204,7 @@ class AliasGroup(typer.core.TyperGroup):
         tokens = list(_tokens(args, {**dict.fromkeys(common, True), **own}))
         own_options = list(itertools.takewhile(lambda token: token.name in own, tokens))
         others = tokens[len(own_options) :]
-        at = next((at for at, token in enumerate(others) if token.name not in common), None)
+        at = next((at for at, token in enumerate(others) if token.name not in (*common, _JSON)), None)
         if at is not None and others[at].name:
             named = [at for at, token in enumerate(others) if self._named(token.words[0].lstrip("-"))]
             at = next(iter(sorted(named, key=lambda at: not others[at].name)), None)
@@ -212,8 +243,16 @@ class AliasGroup(typer.core.TyperGroup):
 
 def wants_json(args: Sequence[str]) -> bool:
     """Whether --output is json, anywhere in a command line that could not be parsed."""
-    found = [token.words for token in _tokens(args, dict.fromkeys(COMMON, True)) if token.name in _OUTPUT]
-    return bool(found) and "".join(found[-1]).endswith("json")
+    tokens = _tokens(args, dict.fromkeys((*COMMON, *_OUTPUT), True))
+    formats = [token.words for token in tokens if token.name in (*_OUTPUT, _JSON)]
+    return bool(formats) and "".join(formats[-1]).endswith("json")
+
+
+def _bare_words(args: Sequence[str]) -> list[str]:
+    """Drops the options, and the values of the common options."""
+    return [
+        token.words[0] for token in _tokens(args, dict.fromkeys((*COMMON, *_ALIASES), True)) if not token.name
+    ]
 
 
 def _removes_throttles(typed: Sequence[str]) -> bool:
@@ -233,17 +272,29 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     """The words after a command, with our option names."""
     known = _takes_value(command)
     _reject_options_of_program(ctx, command, args, known)
-    aliases = {alias: known[name] for alias, name in _ALIASES.items() if name in known and alias not in known}
-    takes_config = any((param.metavar or "").startswith("CONFIG") for param in _arguments(command)[:1])
-    if takes_config:
-        aliases |= {name: True for name in _CONFIG_OPTIONS if name not in known}
+    aliases = {
+        alias: known[name] for alias, name in _OPTION_SYNONYMS.items() if name in known and alias not in known
+    }
+    first_argument = next((param.metavar or "" for param in _arguments(command)), "").strip("[]")
+    argument_options = _ARGUMENT_OPTIONS.get(first_argument, ())
+    aliases |= {name: True for name in argument_options if name not in known}
     tokens: list[_Token] = []
     for token in _tokens(args, {**known, **aliases}):
         if token.name in known or token.name in ("", "--"):
             tokens.append(token)
-        elif takes_config and token.name in _CONFIG_OPTIONS:
+        elif token.words == (_JSON,) and "--output" in known:
+            tokens.append(_Token("--output", ("--output", "json")))
+        elif token.name == _JSON and "--output" in known:
+            raise Unparsable(
+                "The option --json takes no value.", remedy="use --output json or --output table"
+            )
+        elif token.name in _PATH_OPTIONS and first_argument:
+            line = " ".join((ctx.command_path, command.name, *usage(command)))
+            remedy = f"the usage is `{line}`; add --help for the options"
+            raise Unparsable(f"No such option: {token.name}", remedy=remedy)
+        elif token.name in argument_options:
             tokens.insert(0, _Token("", _value(token)))
-        elif token.name == "--override" and command.name == "start" and takes_config:
+        elif token.name == "--override" and command.name == "start" and first_argument == "CONFIG":
             raise Unparsable("No such option: --override", remedy=_start_remedy(args, ctx.info_name))
         elif (
             token.name in _CONFIG_OPTIONS
@@ -252,8 +303,8 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
         ):
             raise Unparsable(f"No such option: {token.name}", remedy="use --command-config FILE")
         elif token.name in aliases:
-            name = _ALIASES[token.name]
-            tokens.append(_Token(name, (name + token.words[0].removeprefix(token.name), *token.words[1:])))
+            name = _OPTION_SYNONYMS[token.name]
+            tokens.append(_Token(name, (name, *_value(token))))
         elif token.name in _YES_OPTIONS or token.name == f"--{command.name}":
             continue
         elif token.name in _UNSUPPORTED_OPTIONS:
@@ -289,8 +340,8 @@ def _arguments(command: Any) -> list[Any]:
 
 def _value(token: _Token) -> tuple[str, ...]:
     """The value of an option: the next word, or the rest of its own. Empty if it is missing."""
-    attached = token.words[0].removeprefix(token.name).removeprefix("=")
-    return (attached,) if attached else token.words[1:]
+    attached = token.words[0].removeprefix(token.name)
+    return (attached.removeprefix("="),) if attached else token.words[1:]
 
 
 def _script_name(word: str) -> str:

@@ -14,6 +14,7 @@ import typer
 import typer.main
 
 from quorate.admin.cli.alias_group import AliasGroup
+from quorate.admin.cli.help_text import App
 
 
 @attrs.frozen
@@ -31,7 +32,7 @@ class Entry:
         module, _, name = self.where.partition(":")
         found = getattr(importlib.import_module(f"quorate.admin.{self.package}.{module}"), name)
         if not isinstance(found, typer.Typer):
-            app = typer.Typer(rich_markup_mode=None, add_completion=False)
+            app = App(rich_markup_mode=None, add_completion=False)
             app.command(self.name)(found)
             found = app
         command = typer.main.get_command(found)
@@ -60,7 +61,7 @@ def lazy_group(
             else:
                 _format_sections(sections, formatter)
 
-    app = typer.Typer(cls=LazyGroup, rich_markup_mode=None, no_args_is_help=True, **settings)
+    app = App(cls=LazyGroup, rich_markup_mode=None, no_args_is_help=True, **settings)
     for entry in entries:
         app.command(entry.name, help=entry.summary)(_placeholder)
     return app

@@ -6,6 +6,7 @@ from typing import Annotated, Final
 import typer
 
 from quorate.admin.cli.alias_group import AliasGroup
+from quorate.admin.cli.help_text import App
 from quorate.admin.cli.output import Form
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
 
@@ -14,9 +15,7 @@ BOOTSTRAP_VARIABLE: Final = "QUORATE_BOOTSTRAP"
 
 def command_group(help: str) -> typer.Typer:
     """The `app` of a group's module."""
-    return typer.Typer(
-        cls=AliasGroup, no_args_is_help=True, rich_markup_mode=None, add_completion=False, help=help
-    )
+    return App(cls=AliasGroup, no_args_is_help=True, rich_markup_mode=None, add_completion=False, help=help)
 
 
 def _check_timeout(seconds: float | None) -> float | None:

@@ -14,7 +14,7 @@ from typing import Final
 from quorate.admin.errors import Refused, TimedOut
 from quorate.library.reporting import Announce, ignore
 
-DEFAULT_VERSION: Final = "4.3.1"
+DEFAULT_VERSION: Final = "4.4.0"
 """The newest release that was tested with every feature of the quorum."""
 
 _POM: Final = """<?xml version="1.0" encoding="UTF-8"?>
@@ -174,7 +174,7 @@ def _run_maven(command: list[str], version: str) -> None:
         raise Refused(
             f"Maven could not download Apache Kafka {version}.",
             why="its output:\n" + "\n".join(output[:8]),
-            remedy="give a release that exists, such as 4.3.1 or 3.9.2, and check Maven's settings (~/.m2)",
+            remedy="give a release that exists, such as 4.4.0 or 3.9.2, and check Maven's settings (~/.m2)",
         )
 
 

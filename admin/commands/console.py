@@ -26,7 +26,10 @@ Directories = Annotated[
         help="Open metadata directories or backups instead of a running cluster.",
     ),
 ]
-MoreDirectories = Annotated[list[pathlib.Path] | None, typer.Argument(metavar="DIRECTORY…", hidden=True)]
+MoreDirectories = Annotated[
+    list[pathlib.Path] | None,
+    typer.Argument(metavar="DIRECTORY…", help="Further directories to read, as with --directory."),
+]
 AllowChanges = Annotated[
     bool, typer.Option("--allow-changes", help="Let the page change topics, configs, leaders and replicas.")
 ]

@@ -12,6 +12,7 @@ from typing import Annotated, Any
 import trio
 import typer
 
+from quorate.admin.cli.help_text import App
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer, announce
 from quorate.admin.clusters import zookeeper_cluster
@@ -33,7 +34,7 @@ from quorate.admin.process import stop_signals
 from quorate.admin.text.wording import plural
 from quorate.metadata.network.background import background_tasks
 
-app = typer.Typer(rich_markup_mode=None, add_completion=False)
+app = App(rich_markup_mode=None, add_completion=False)
 
 
 SecureOption = Annotated[

@@ -8,13 +8,14 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli.alias_group import AliasGroup
+from quorate.admin.cli.help_text import App
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.page_options import NoBrowserOption, PortOption
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
 
-app = typer.Typer(cls=AliasGroup, rich_markup_mode=None, add_completion=False)
+app = App(cls=AliasGroup, rich_markup_mode=None, add_completion=False)
 
 ScenarioOption = Annotated[
     pathlib.Path | None,

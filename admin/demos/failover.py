@@ -12,6 +12,7 @@ from typing import Annotated, Final
 import trio
 import typer
 
+from quorate.admin.cli.help_text import App
 from quorate.admin.clusters.cluster import Cluster, NodeProcess, running
 from quorate.admin.clusters.cluster_files import ClusterFiles, ClusterSpec, lay_out
 from quorate.admin.clusters.readiness import READY_WITHIN_S
@@ -34,7 +35,7 @@ from quorate.admin.text.wording import plural
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.writer import digest
 
-app = typer.Typer(rich_markup_mode=None, add_completion=False)
+app = App(rich_markup_mode=None, add_completion=False)
 
 _TIMEOUT_S: Final = 300.0
 _WRITE_BEFORE_S: Final = 1.5

@@ -33,10 +33,10 @@ _CLIENT: Final = _PARSER | {"idna", "kio", "outcome", "sniffio", "sortedcontaine
     ("words", "code", "packages", "ours"),
     [
         (("--version",), 0, set(), 4),
-        (("--help",), 0, _PARSER, 13),
-        (("storage", "random-uuid"), 0, _PARSER, 21),
-        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 68),
-        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 86),
+        (("--help",), 0, _PARSER, 14),
+        (("storage", "random-uuid"), 0, _PARSER, 22),
+        (("topics", "list", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 70),
+        (("quorum", "status", "--timeout", "0.1", "--bootstrap"), 3, _CLIENT, 88),
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, tuple) else "",
 )

@@ -64,6 +64,7 @@ def start(
         int | None,
         typer.Option(
             "--tick-ms",
+            metavar="MS",
             min=10,
             max=60_000,
             help=f"Without ZOO_CFG: tickTime; {TICK_MS} by default. Session timeouts are 2 to 20 ticks.",

@@ -89,6 +89,18 @@ def parsed(line):
         ("describe topic a", "topics describe --topic a"),
         ("describe broker 101", "brokers describe --id 101"),
         ("--endpoints h:1 member list -w json", "quorum describe --bootstrap h:1 --output json"),
+        # other option names
+        ("topics list --json", "topics list -o json"),
+        ("--json topics describe a", "topics describe --topic a -o json"),
+        ("topics --json --list", "topics list -o json"),
+        ("topics list --format=json --broker-list h:1", "topics list -o json --bootstrap h:1"),
+        ("member list -wjson", "quorum describe -o json"),
+        ("quorum remove-controller --id 9", "quorum remove-controller 9"),
+        ("quorum add-controller --dry-run --id=9", "quorum add-controller 9 --dry-run"),
+        (
+            "kafka-metadata-quorum.sh remove-controller --controller-id 9 --controller-directory-id d",
+            "quorum remove-controller 9 --directory-id d",
+        ),
         # these commands need no confirmation, so --yes is ignored
         ("topics delete --yes --topic a", "topics delete --topic a"),
         ("topics delete a -y", "topics delete --topic a"),
@@ -111,6 +123,7 @@ def _joined(given):
     [
         ("users create --user –yes --password --yes", {"user": ["–yes"], "password": "--yes"}),
         ("users --create --user —x --password –-create", {"user": ["—x"], "password": "–-create"}),
+        ("users create a --password --json", {"user": ["a"], "password": "--json"}),
         ("acls remove --topic --yes --yes", {"topic": ["--yes"], "yes": True}),
         ("topics create --topic get --config list=–1", {"topic": ["get"], "config": ["list=–1"]}),
     ],
@@ -129,6 +142,10 @@ def test_option_values_are_never_rewritten(line, given):
         ("configs alter --user alice --add-config a=1", "`quorate users`"),
         ("kafka-cluster.sh cluster-id --config f", "use --command-config FILE"),
         ("kafka-leader-election.sh --admin.config f", "use --command-config FILE"),
+        ("controller start f --json", "only text output"),
+        ("topics list --json=false", "--output table"),
+        ("kafka-dump-log.sh --files f", "`quorate log dump [OPTIONS] PATH`"),
+        ("quorum remove-controller 1 --id 2", "remove-controller --help"),
         ("kafka-server-stop.sh", "send SIGTERM"),
         ("bin/zookeeper-server-start.sh zoo.properties", "`quorate zookeeper start --directory"),
         ("kafka-server-start.sh", "`quorate controller start CONFIG`\nor, for a broker"),
@@ -160,6 +177,7 @@ def test_unsupported_command_lines_get_a_usage_error_with_a_remedy(line, what_to
         "topics list --nonsense -o json",
         "topics create --partitions many --output=json",
         "-ojson nonsense",
+        "nonsense --json",
         "topics --output json --zookeeper z:1 --list",
     ],
 )

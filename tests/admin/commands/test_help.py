@@ -82,9 +82,15 @@ def test_every_command_and_option_has_a_help_text(group):
         path = context.command_path
         assert command.help, path
         for param in command.params:
-            if isinstance(param, typer.core.TyperOption):
-                assert param.help, f"{path} {param.opts}"
+            assert param.help, f"{path} {param.opts}"
         for name in getattr(command, "commands", {}):
             walk(_child(command, context, name), context, name)
 
     walk(group.load(), _root_context(), group.name)
+
+
+@pytest.mark.parametrize("group", app.GROUPS, ids=lambda group: group.name)
+def test_no_help_shows_python_types_or_the_notation_of_the_parser(group):
+    notation = r"<(?:int|str|float|bool|list|tuple|[Pp]ath)\b|<[\w.-]+\||\{[A-Z\[]|…\.\.\.|\bx[<>]|\bINTEGER\b|\bNone\]"
+    for path, text in _texts(group.name, group.load(), _root_context()):
+        assert re.findall(notation, text) == [], path

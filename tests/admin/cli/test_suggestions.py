@@ -1,0 +1,48 @@
+"""An unknown command is a usage error that names the right command."""
+
+import re
+
+import pytest
+
+from quorate.admin import app
+from quorate.admin.cli import suggestions
+from quorate.admin.entry import main
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("backup", "`quorate snapshot save FILE`"),
+        ("storage backup", "`quorate snapshot save FILE`"),
+        ("snapshot status f", "`quorate snapshot verify FILE`"),
+        ("snapshot restore f", "mean `quorate storage restore`?"),
+        ("restore f", "mean `quorate storage restore`?"),
+        ("brokers start f", "mean `quorate broker start`?"),
+        ("start broker", "mean `quorate broker start`?"),
+        ("broker drain 1", "mean `quorate brokers drain`?"),
+        ("broker rm 1", "mean `quorate brokers unregister`?"),
+        ("brokers decommission 1", "`quorate brokers drain --id ID`"),
+        ("controller stop", "SIGTERM"),
+        ("controllers remove 3", "mean `quorate quorum remove-controller`?"),
+        ("--endpoints h:1 member add 3", "mean `quorate quorum add-controller`?"),
+        ("cluster status", "mean `quorate quorum status`?"),
+        ("topics reassign", "mean `quorate partitions reassign`?"),
+        ("partitions elect", "mean `quorate partitions elect-leaders`?"),
+        ("migrate convert", "mean `quorate migrate offline convert`?"),
+        ("zk ls /", "mean `quorate zookeeper ls`?"),
+        ("topics craete", "mean `quorate topics create`?"),
+        ("TOPICS", "mean `quorate topics`?"),
+        ("bin/kafka-consumer-groups.sh --list", "Kafka's own tool"),
+        ("log delete", "choose one of dump, tail"),
+    ],
+)
+def test_an_unknown_command_names_the_right_one(line, expected, capsys):
+    assert main(line.split()) == 2
+    assert expected in capsys.readouterr().err
+
+
+def test_the_advice_names_only_existing_commands_and_options():
+    commands = dict(suggestions.walk(app.root()))
+    for line in re.findall(r"`quorate (.+?)`", " ".join(suggestions._TASKS.values())):
+        command = commands[tuple(word for word in line.split() if word[0].islower())]
+        assert set(re.findall(r"--[\w-]+", line)) <= {name for param in command.params for name in param.opts}
