@@ -82,12 +82,12 @@ def unknown_command_remedy(ctx: Any, args: Sequence[str], synonyms: Sequence[Col
     matches = (
         _with_noun_and_verb(paths, other, word, synonyms)
         or _with_noun_and_verb(paths, word, other, synonyms)
-        or [(*group, name) for name in misspelt if name == args[0].lower()]
-        or _anywhere(paths, word, synonyms if group else ()) + [(*group, name) for name in misspelt]
+        or _anywhere(paths, word, synonyms if group else ())
+        or [(*group, name) for name in misspelt]
         or [path for path in paths if len(path) == 1 and _singular(path[0]) in _related(word)]
     )
     if 0 < len(matches) <= _MAX_SUGGESTIONS:
-        return f"did you mean {' or '.join('`quorate ' + ' '.join(path) + '`' for path in dict.fromkeys(matches))}?"
+        return f"did you mean {' or '.join('`quorate ' + ' '.join(path) + '`' for path in matches)}?"
     return f"choose one of {', '.join(ctx.command.commands)};\nsee `{ctx.command_path} --help`"
 
 
