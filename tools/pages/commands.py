@@ -23,7 +23,8 @@ This page lists every `quorate` command with its arguments, options and JSON out
 For an introduction and the exit codes, see [Using the command line](command-line.md).
 """
 _MARKUP: Final = re.compile(
-    r"(?P<code>`[^`]+`)|docs/(?P<page>[\w-]+\.md(?:#[\w-]+)?)|(?P<option>(?<![\w-])--[a-z][\w-]*(?: json\b)?)|[*<\[\\]|\b_"
+    r"(?P<code>`[^`]+`)|docs/(?P<page>[\w-]+\.md(?:#[\w-]+)?)"
+    r"|(?P<option>(?<![\w-])--[a-z][\w-]*(?: json\b)?)|[*<\[\\]|\b_"
 )
 
 
