@@ -27,7 +27,7 @@ def why_not_create(
         return "; ".join(objections)
     missing = [voter for voter in sorted(voters) if voter != node_id and voter not in empty]
     if missing:
-        reasons = (f"{noun} {voter}: {failures.get(voter, 'no response')}" for voter in missing)
+        reasons = (f"{noun} {voter}: {failures.get(voter, 'no response').rstrip('.')}" for voter in missing)
         return f"the first start needs every {noun}; " + "; ".join(reasons)
     creator = min(voters, default=node_id)
     return None if creator == node_id else f"{noun} {creator} bootstraps the quorum"

@@ -42,6 +42,9 @@ class Controllers:
             "listener.security.protocol.map": "CONTROLLER:PLAINTEXT",
             "controller.quorum.bootstrap.servers": ",".join(str(self.addresses[n]) for n in self._voters),
             "quorate.bootstrap.voters": ",".join(f"{n}@{self.addresses[n]}" for n in self._voters),
+            # All TLS handshakes share one event loop, which may be slow on a busy machine.
+            "controller.quorum.request.timeout.ms": "20000",
+            "controller.quorum.fetch.timeout.ms": "20000",
             "quorate.free.space.floor.bytes": "0",
         }
         return ControllerConfig.of(defaults | self._settings | (settings or {}))

@@ -56,7 +56,8 @@ def test_a_server_without_the_api_is_joined_only_if_it_is_a_controller_of_a_quor
 async def test_a_server_that_accepts_the_connection_and_hangs_is_a_veto(tmp_path):
     async with controllers(tmp_path) as cluster:
         with socket.create_server(("127.0.0.1", 0)) as paused:
-            report = await ask(cluster.config(1), Address(*paused.getsockname()))
+            config = cluster.config(1, {"controller.quorum.request.timeout.ms": "1000"})
+            report = await ask(config, Address(*paused.getsockname()))
     assert report.state is State.VETO
 
 
