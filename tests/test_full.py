@@ -11,8 +11,8 @@ ONLY_TWO_STEPS += ("--no-kafka-suites", "--no-zookeeper-suite", "--no-kubernetes
 
 
 def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_and_the_faults() -> None:
-    tests, _, _, _, failover, mixed, drift, model, fuzzer, faults, overload, *with_kafka = full.matrix(
-        first_seed=3, seeds=2_000
+    tests, _, _, _, failover, mixed, drift, bootstrap, model, fuzzer, faults, overload, *with_kafka = (
+        full.matrix(first_seed=3, seeds=2_000)
     )
     contest, on_apache, one_of_ours, two_of_ours, sweep, own_sweep, *later = with_kafka
     offline, disasters, *suites, zookeeper, kubernetes = later
@@ -21,6 +21,7 @@ def test_the_matrix_runs_pytest_at_full_size_without_skips_and_then_the_fuzzer_a
     assert tests.environment == {"TESTS_FULL": "1", "TESTS_NO_SKIP": "1"}
     assert mixed.words[2:] == ("tests.sim", "--seed", "3", "--count", "400", "--kind", "mixed")
     assert drift.words == (*mixed.words[:-1], "drift")
+    assert bootstrap.words == (*mixed.words[:-1], "bootstrap")
     assert failover.words == (*mixed.words[:-1], "failover")
     assert model.words[2:] == ("tests.controller.model", "--seed", "3", "--count", "1000")
     assert fuzzer.words == (sys.executable, "-m", "tests.fuzz", "--seconds", "300")
@@ -51,7 +52,7 @@ def test_the_matrix_passes_its_seeds_to_the_simulator(capfd: pytest.CaptureFixtu
     assert code == 0, said
     assert "seed 11:" in said.out
     assert "seed 12:" in said.out
-    assert said.out.count("          ok  ") == 8
+    assert said.out.count("          ok  ") == 9
 
 
 @pytest.mark.slow
@@ -64,7 +65,7 @@ def test_the_matrix_continues_after_a_failure_and_exits_with_the_highest_code(
     assert code == 4  # pytest's "usage"
     assert "exit code 4" in said.out
     assert "seed 11:" in said.out
-    assert said.out.count("          ok  ") == 7
+    assert said.out.count("          ok  ") == 8
 
 
 def test_a_step_that_a_signal_ended_counts_as_a_failure() -> None:

@@ -47,7 +47,10 @@ _ForceOption = Annotated[bool, typer.Option("--force", help="Also for the only v
 class _Kind(enum.Enum):
     """The value says what the node needs once its log is set aside."""
 
-    NODE = "The node does not start until `quorate storage join` or `format` has prepared it."
+    NODE = (
+        "The node does not start until `quorate storage join` or `format` has prepared it. With "
+        "quorate.bootstrap.voters or quorate.auto.format, it instead waits to join an existing quorum."
+    )
     MEMBER = "At its next start the member fetches the tree from the others."
     KAFKA_BROKER = (
         "At its next start the broker fetches the metadata from a quorum of epoch {epoch} or later."
