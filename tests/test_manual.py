@@ -52,7 +52,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> pathlib.Path:
         ("throughput", "benchmarks"),
         ("authentication", "security"),
         ("backup", "operations"),
-        ("split brain", "ensemble"),
+        ("split brain", "concepts"),
     ],
 )
 def test_search_lists_the_right_page_among_the_first_three(

@@ -38,6 +38,14 @@ def _link_guides(app: Sphinx, kind: str, name: str, value: object, options: obje
     lines[:] = [re.sub(r"\b(docs/[\w-]+)\.md", r":doc:`/\1`", line) for line in lines]
 
 
+def _quote_code(app: Sphinx, kind: str, name: str, value: object, options: object, lines: list[str]) -> None:
+    """Marks code with a colon as literal. In an attribute's docstring, napoleon would split it into type and text."""
+    lines[:] = [
+        re.sub("`[^`]+`", lambda code: f"`{code[0]}`" if ":" in code[0] else code[0], line) for line in lines
+    ]
+
+
 def setup(app: Sphinx) -> None:
+    app.connect("autodoc-process-docstring", _quote_code, priority=400)  # before napoleon
     app.connect("autodoc-process-docstring", _link_guides)
     app.connect("source-read", _expand)

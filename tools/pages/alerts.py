@@ -13,7 +13,7 @@ _HEAD: Final = """# Alert runbooks
 
 <!-- Generated from alerts.yml by `python -m tools.pages alerts`. -->
 
-This page gives the cause and the fix for each Prometheus alert in [alerts.yml](../configs/deploy/prometheus/alerts.yml).
+This page gives the cause and fix for each Prometheus alert in [alerts.yml](../configs/deploy/prometheus/alerts.yml).
 The alerts on scrape targets, voters, elections, disks, certificates and backups also apply to ZooKeeper ensembles.
 To set up monitoring, see the [deployment guide](deploy.md).
 """
