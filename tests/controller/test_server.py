@@ -485,6 +485,8 @@ def test_only_the_active_controller_denies_a_broker_and_raft_keeps_its_codes(
 
     if api.request in raft.RAFT_REQUESTS:
         assert codes[0] == codes[1] != ErrorCode.not_controller
+    elif api.name == "DescribeBootstrap":  # every controller serves it
+        assert codes == [ErrorCode.cluster_authorization_failed] * 2
     else:
         assert codes == [ErrorCode.cluster_authorization_failed, ErrorCode.not_controller]
 
