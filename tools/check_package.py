@@ -23,9 +23,8 @@ SDIST_FILES = {"LICENSE", "MANIFEST.in", "NOTICE", "PKG-INFO", "README.md", "pyp
 
 def files_below(folder: Path) -> list[str]:
     found = (path.relative_to(folder) for path in folder.rglob("*") if path.is_file())
-    pages = (
-        path.relative_to(folder) for path in folder.glob("docs.d/*.md")
-    )  # rglob does not follow this link
+    # docs.d is a link, which rglob does not follow.
+    pages = (path.relative_to(folder) for path in folder.glob("docs.d/*.md"))
     return [path.as_posix() for path in {*found, *pages} if "__pycache__" not in path.parts]
 
 

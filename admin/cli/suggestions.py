@@ -77,14 +77,16 @@ def unknown_command_remedy(ctx: Any, args: Sequence[str], synonyms: Sequence[Col
     other = _singular(group[0] if group else "".join(args[1:2]))
     if advice := _task_advice(f"{other} {word}", f"{word} {other}", word):
         return advice
-    paths = [path for path, _ in walk(ctx.find_root().command)]
-    misspelt = difflib.get_close_matches(args[0].lower(), list(ctx.command.commands), cutoff=0.7)
+    root = ctx.find_root().command
     matches = (
-        _with_noun_and_verb(paths, other, word, synonyms)
-        or _with_noun_and_verb(paths, word, other, synonyms)
-        or _anywhere(paths, word, synonyms if group else ())
-        or [(*group, name) for name in misspelt]
-        or [path for path in paths if len(path) == 1 and _singular(path[0]) in _related(word)]
+        _with_noun_and_verb(root, other, word, synonyms)
+        or _with_noun_and_verb(root, word, other, synonyms)
+        or [
+            (*group, name)
+            for name in difflib.get_close_matches(args[0].lower(), ctx.command.commands, cutoff=0.75)
+        ]
+        or _anywhere(root, word, synonyms if group else ())
+        or [(name,) for name in root.commands if _singular(name) in _related(word)]
     )
     if 0 < len(matches) <= _MAX_SUGGESTIONS:
         return f"did you mean {' or '.join('`quorate ' + ' '.join(path) + '`' for path in matches)}?"
@@ -96,24 +98,28 @@ def _task_advice(*phrases: str) -> str | None:
     return next((advice[phrase] for phrase in phrases if phrase in advice), None)
 
 
-def _with_noun_and_verb(
-    paths: Sequence[_Path], noun: str, verb: str, synonyms: Sequence[Collection[str]]
-) -> list[_Path]:
+def _with_noun_and_verb(root: Any, noun: str, verb: str, synonyms: Sequence[Collection[str]]) -> list[_Path]:
     """Searches the noun's own groups before related ones, and for the verb itself before its synonyms."""
     for verbs in ({verb}, {_singular(name) for row in synonyms if verb in row for name in row}):
         for nouns in ({noun}, _related(noun)):
-            matches = [
-                path for path in paths if path[1:] and _singular(path[0]) in nouns and verbs & _names(path)
-            ]
+            matches = [path for path in _commands_of(root, nouns) if verbs & _names(path)]
             if matches:
                 return matches
     return []
 
 
-def _anywhere(paths: Sequence[_Path], word: str, general_verbs: Sequence[Collection[str]]) -> list[_Path]:
+def _commands_of(root: Any, nouns: Collection[str]) -> Iterator[_Path]:
+    """Yields the commands of these groups. Unlike `walk`, it imports no other group."""
+    for group, placeholder in root.commands.items():
+        if _singular(group) in nouns:
+            yield from ((group, name) for name in getattr(root.load(group, placeholder), "commands", ()))
+
+
+def _anywhere(root: Any, word: str, general_verbs: Sequence[Collection[str]]) -> list[_Path]:
     """Searches all groups, except for a general verb: `log delete` must not suggest `topics delete`."""
     if any(word in row for row in general_verbs):
         return []
+    paths = [path for path, _ in walk(root)]
     exact = [path for path in paths if _singular(path[-1]) == word]
     return exact or [path for path in paths if word in _names(path)]
 
@@ -128,4 +134,4 @@ def _related(noun: str) -> set[str]:
 
 
 def _singular(word: str) -> str:
-    return word.lower().removesuffix("s")
+    return word if word == "ls" else word.lower().removesuffix("s")

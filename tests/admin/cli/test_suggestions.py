@@ -20,6 +20,7 @@ from quorate.admin.entry import main
         ("brokers start f", "mean `quorate broker start`?"),
         ("start broker", "mean `quorate broker start`?"),
         ("broker drain 1", "mean `quorate brokers drain`?"),
+        ("broker ls", "mean `quorate brokers list`?"),
         ("broker rm 1", "mean `quorate brokers unregister`?"),
         ("brokers decommission 1", "`quorate brokers drain --id ID`"),
         ("controller stop", "SIGTERM"),
