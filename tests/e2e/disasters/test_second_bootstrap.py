@@ -1,0 +1,203 @@
+"""All controllers lose their disks and bootstrap again, beside real Kafka brokers (docs/bootstrap.md).
+
+The bootstrap settings stay on throughout, also during the recovery.
+"""
+
+import re
+import shutil
+
+import pytest
+import trio
+
+from quorate.metadata.protocol import quotas
+from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
+from tests.e2e.conftest import needs
+from tests.e2e.disasters.servers import BROKER_SETTINGS, METADATA_LOG
+from tests.e2e.kafka.cluster import KafkaCluster
+from tests.e2e.kafka.messages import everything, produce
+from tests.rigs.cluster import Layout
+from tests.rigs.nodes import Kind
+
+pytestmark = [pytest.mark.e2e, pytest.mark.slow, pytest.mark.full]
+
+TOPIC, PARTITIONS = "orders", 3
+REJECTED = re.compile(r"(?:fetches of broker|Broker) ([\d, ]+) (?:of cluster|gets no metadata)")
+
+
+class BootstrappedCluster(KafkaCluster):
+    """No controller is ever formatted by hand."""
+
+    within_s = 600.0
+
+    def __init__(self, directory, *, size, has_configured_id):
+        layout = Layout(
+            controller_kind=Kind.QUORATE,
+            controllers=size,
+            brokers=size,
+            first_broker_id=201,
+            has_acls=False,
+            controller_settings={
+                "metadata.max.idle.interval.ms": "5000",
+                "broker.session.timeout.ms": "30000",
+            },
+            broker_settings={**BROKER_SETTINGS, "controller.quorum.retry.backoff.ms": "500"},
+        )
+        super().__init__(directory, layout)
+        self.has_configured_id = has_configured_id
+        self.acknowledged = []
+        self.reach = ("--bootstrap", self.bootstrap_controllers, "--timeout", "120")
+
+    def settings(self, node):
+        settings = super().settings(node)
+        if node.kind is Kind.QUORATE:
+            voters = (f"{id}@{place.advertised}" for id, place in self.places.items())
+            settings["quorate.bootstrap.voters"] = ",".join(voters)
+            if self.has_configured_id:
+                settings["quorate.bootstrap.cluster.id"] = self.cluster_id
+        return settings
+
+    async def start_controllers_on_new_disks(self):
+        """Returns the id of the cluster that they bootstrap."""
+        for id in self.places.keys() & self.nodes.keys():
+            await self.nodes[id].crash()
+        for id, place in self.places.items():
+            self.nodes[id] = self.new_node(Kind.QUORATE, place)
+            await self.nodes[id].start()
+        return (await self.quorate("cluster", "id", *self.reach)).strip()
+
+    async def start_with_messages(self):
+        self.cluster_id = await self.start_controllers_on_new_disks()
+        for id in self.layout.broker_ids:
+            await (await self.add_broker(id)).start()
+        await self.ready()
+        size = ("--partitions", PARTITIONS, "--replication-factor", len(self.brokers))
+        await self.quorate("topics", "create", TOPIC, *size, *self.reach)
+        await self.produce()
+
+    async def produce(self, settings=None):
+        values = [f"<value-{len(self.acknowledged) + number}>" for number in range(200)]
+        await trio.to_thread.run_sync(produce, self.bootstrap, TOPIC, values, settings)
+        self.acknowledged += values
+
+    async def grow_log_past(self, offset):
+        rate = quotas.OpData(key="producer_byte_rate", value=1e6, remove=False)
+        users = [quotas.EntityData(entity_type="user", entity_name=f"user-{n}") for n in range(offset + 100)]
+        entries = tuple(quotas.AlteredEntry(entity=(user,), ops=(rate,)) for user in users)
+
+        async def has_grown():
+            await self.ask(await self.leader(), quotas.AlterClientQuotasRequest(entries=entries))
+            return (await self.report()).high_watermark > offset + 100
+
+        await self.until(has_grown, "the new log is longer")
+
+    async def until_rejected(self, *brokers):
+        async def are_reported():
+            responses = [await self.ask(voter, DESCRIBE_QUORUM, 10.0) for voter in self.voters]
+            text = "\n".join(response.remarks + response.warnings for response in responses if response)
+            return all(str(broker.id) in str(REJECTED.findall(text)) for broker in brokers)
+
+        await self.until(are_reported, f"the controllers report {brokers}")
+
+    async def set_quorum_aside(self):
+        """Then a service manager starts all controllers too early, which must not bootstrap a third quorum."""
+        for voter in self.voters:
+            await voter.crash()
+        for voter in self.voters:
+            await self.quorate("storage", "set-aside", voter.files.config)
+        for voter in self.voters:
+            await voter.start()
+        first, *others = self.voters
+        vetoes = [f"{voter.place.advertised} has .set-aside-1" for voter in others]
+        await self.until(lambda: all(map(first.has_logged, vetoes)), "the controllers veto a bootstrap")
+        for voter in self.voters:
+            await voter.crash()
+            assert not (voter.files.data / "meta.properties").exists()
+
+    async def recover_while_brokers_serve(self):
+        copies = [self.directory / f"copy-of-{broker}" for broker in self.brokers]
+        for broker, copy in zip(self.brokers, copies, strict=True):
+            shutil.copytree(broker.files.data / METADATA_LOG, copy / METADATA_LOG)
+            shutil.copy(broker.files.data / "meta.properties", copy)
+        first, *others = self.voters
+        await self.quorate(
+            "storage", "recover", *copies, "--config", first.files.config, "--brokers-running", "--yes"
+        )
+        await first.start()
+        await self.leader()
+        for broker in self.brokers:
+            await broker.start()
+        for voter in others:
+            await self.quorate("storage", "join", voter.files.config)
+            await voter.start()
+        await self.ready()
+        await self.until(self._passes_check, "check-recovery passes")
+
+    async def _passes_check(self):
+        check = await self.try_quorate("quorum", "check-recovery", *self.reach)
+        if "partitions recover" in check.output:
+            await self.try_quorate("partitions", "recover", "--yes", *self.reach)
+        return check.code == 0
+
+    def strays(self):
+        return [path for broker in self.brokers for path in broker.files.data.glob("*-stray")]
+
+
+@pytest.mark.parametrize("has_configured_id", [False, True], ids=["generated", "configured"])
+async def test_no_acknowledged_message_is_lost_after_a_second_bootstrap(tmp_path, has_configured_id):
+    needs("java")
+    async with BootstrappedCluster(tmp_path, size=3, has_configured_id=has_configured_id) as cluster:
+        await cluster.start_with_messages()
+        running, restarted, late = cluster.brokers
+        first_pid = running.pid
+        await late.stop(cluster.within_s)
+        await cluster.produce()
+        old_end = (await cluster.report()).high_watermark
+
+        new_id = await cluster.start_controllers_on_new_disks()
+        assert (new_id == cluster.cluster_id) == has_configured_id
+        await cluster.until_rejected(running, restarted)
+        # A broker can get a block of producer ids only from its own quorum.
+        await cluster.produce({"enable.idempotence": False, "retries": 0})
+        await restarted.crash()
+        earlier_lines = len(restarted.lines())
+        await restarted.start()
+        await cluster.grow_log_past(old_end)
+        await late.start()
+        await cluster.until_rejected(late)
+        error = "BROKER_NOT_AVAILABLE" if has_configured_id else "INCONSISTENT_CLUSTER_ID"
+        await cluster.until(
+            lambda: error in str(restarted.lines()[earlier_lines:]), f"{restarted} is rejected"
+        )
+        status = await cluster.try_quorate("quorum", "status", *cluster.reach)
+        assert ("configured cluster id" if has_configured_id else "bootstrapped again") in status.err
+
+        await restarted.crash()
+        await late.crash()
+        await cluster.set_quorum_aside()
+        await cluster.recover_while_brokers_serve()
+
+        await cluster.produce()
+        stored = await trio.to_thread.run_sync(everything, cluster.bootstrap, TOPIC, PARTITIONS)
+        assert sorted(stored) == sorted(cluster.acknowledged)
+        assert (running.pid, cluster.strays()) == (first_pid, [])
+        assert len((await cluster.report()).current_voters) == 3
+
+
+async def test_a_configured_id_does_not_protect_brokers_that_all_return_late(tmp_path):
+    """This is the limit that the manual and the status warn of."""
+    needs("java")
+    async with BootstrappedCluster(tmp_path, size=1, has_configured_id=True) as cluster:
+        await cluster.start_with_messages()
+        (broker,) = cluster.brokers
+        await broker.crash()
+        old_end = (await cluster.report()).high_watermark
+        await cluster.start_controllers_on_new_disks()
+        await cluster.grow_log_past(old_end)
+        await broker.start()
+
+        def has_both_histories():
+            log = b"".join(path.read_bytes() for path in (broker.files.data / METADATA_LOG).glob("*.log"))
+            return TOPIC.encode() in log and b"producer_byte_rate" in log
+
+        await cluster.until(has_both_histories, "the broker appends the new quorum's records to its old log")
+        assert await cluster.partitions(TOPIC) == []
