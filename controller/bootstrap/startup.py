@@ -72,14 +72,12 @@ async def bootstrap_directory(
         own = attrs.evolve(own, state=State.VETO, reason=veto)
     bootstrap = Bootstrap(own, rng, config.bootstrap_servers)
     service = WaitingService(config, bootstrap)
-    decision = None
+    peers = PeerQueries(config, certificates.login())
     with DirectoryLock.held(directory.files, directory.path):
         async with _serving(config, certificates, service, bound, metrics, stop), background_tasks() as tasks:
             tasks.start_soon(_cancel_on, stop, tasks.cancel_scope)
-            decision = await _decide(
-                config, bootstrap, service, PeerQueries(config, certificates.login()), meta
-            )
-    if decision is None:
+            decision = await _decide(config, bootstrap, service, peers, meta)
+    if stop.is_set():
         return False
     features = {
         name: level
