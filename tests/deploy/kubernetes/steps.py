@@ -154,8 +154,11 @@ def from_manifests(release: Release) -> None:
 
 def configured_id(release: Release) -> None:
     """Bootstraps controllers with a given cluster id, turns bootstrapping off, and loses a volume."""
-    release.helm(clusterId=_CLUSTER_ID, bootstrapWithClusterId=True)
-    release.wait_until_ready()
+    release.helm(clusterId=_CLUSTER_ID)  # The operator forgets to allow bootstrapping.
+    release.run(f"kubectl wait pod/{release.name}-0 --for=create")
+    release.run(f"kubectl wait pod --all --for=jsonpath={{.status.phase}}=Running --timeout={WITHIN_S}s")
+    release.helm(bootstrapWithClusterId=True)
+    assert release.roll().count("deleted") == 3
     release.check_serves()
     release.helm(bootstrapWithClusterId=False)
     release.roll()
