@@ -27,4 +27,5 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: azure/setup-helm@v4
       - run: .ci/run
