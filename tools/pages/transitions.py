@@ -24,12 +24,16 @@ def page() -> str:
         "    [*] --> Resigned",
     ]
     everywhere = {Why.HIGHER_EPOCH, Why.LEADER_FOUND}
-    lines += [
-        f"    {_name(role)} --> {_name(target)}: {why.value}"
+    shown = [
+        (_name(role), _name(target), why.value)
         for (role, why), target in TRANSITIONS.items()
         if why not in everywhere
     ]
-    return _HEAD + "\n".join([*lines, "```"]) + "\n"
+    # The reasons are in a table, because they would overlap as labels.
+    lines += dict.fromkeys(f"    {role} --> {target}" for role, target, _ in shown)
+    lines += ["```", "", "| from | to | reason |", "|---|---|---|"]
+    lines += [f"| {role} | {target} | {reason} |" for role, target, reason in sorted(shown)]
+    return _HEAD + "\n".join(lines) + "\n"
 
 
 def _name(role: RoleName) -> str:
