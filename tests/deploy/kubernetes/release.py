@@ -139,7 +139,7 @@ class Controllers(Release):
 
     kind, name, manifest = "controllers", "quorate", "kubernetes.yaml"
     config_file, data_directory = "/etc/quorate/controller.toml", "/var/lib/quorate/controller"
-    timeouts = ("controller.quorum.fetch.timeout.ms", "controller.quorum.request.timeout.ms")
+    timeouts = tuple(f"controller.quorum.{name}.timeout.ms" for name in ("fetch", "request", "election"))
 
     def bootstrap(self) -> str:
         return f"{self.name}:9093"
