@@ -118,7 +118,9 @@ def restore(release: Release) -> None:
         )
     in_first_pod = f"kubectl exec {name}-recovery-{first} --"
     (backup,) = re.findall(r"\S+\.backup", release.run(f"{in_first_pod} ls /backups"))
-    release.run(f"{in_first_pod} quorate storage restore /backups/{backup} {release.config_file} --yes")
+    # There are no Kafka brokers, and so no inventories.
+    options = "--yes --accept-message-loss" if release.kind == "controllers" else "--yes"
+    release.run(f"{in_first_pod} quorate storage restore /backups/{backup} {release.config_file} {options}")
     release.helm(recovery=False)
     release.wait_until_ready()
     release.quorate("quorum check-recovery --wait")
