@@ -80,12 +80,15 @@ class BootstrappedCluster(KafkaCluster):
         self.acknowledged += values
 
     async def grow_log_past(self, offset):
+        """Writes one record per batch, as an idle quorum does. A fetch from the middle of a batch would fail anyway."""
         rate = quotas.OpData(key="producer_byte_rate", value=1e6, remove=False)
         users = [quotas.EntityData(entity_type="user", entity_name=f"user-{n}") for n in range(offset + 100)]
         entries = tuple(quotas.AlteredEntry(entity=(user,), ops=(rate,)) for user in users)
 
         async def has_grown():
-            await self.ask(await self.leader(), quotas.AlterClientQuotasRequest(entries=entries))
+            leader = await self.leader()
+            for entry in entries:
+                await self.ask(leader, quotas.AlterClientQuotasRequest(entries=(entry,)))
             return (await self.report()).high_watermark > offset + 100
 
         await self.until(has_grown, "the new log is longer")
@@ -164,7 +167,8 @@ async def test_no_acknowledged_message_is_lost_after_a_second_bootstrap(tmp_path
         await cluster.grow_log_past(old_end)
         await late.start()
         await cluster.until_rejected(late)
-        error = "BROKER_NOT_AVAILABLE" if has_configured_id else "INCONSISTENT_CLUSTER_ID"
+        # Kafka retries after BROKER_NOT_AVAILABLE without logging it.
+        error = "still don't know the high water mark" if has_configured_id else "INCONSISTENT_CLUSTER_ID"
         await cluster.until(
             lambda: error in str(restarted.lines()[earlier_lines:]), f"{restarted} is rejected"
         )
