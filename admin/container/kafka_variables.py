@@ -23,7 +23,14 @@ from quorate.metadata.server.config.settings import InvalidSettings, Problem, Ra
 
 SECRETS: Final = "/etc/kafka/secrets"
 DIRECTORY_KEYS: Final = ("metadata.log.dir", "log.dirs", "log.dir")
-_INPUTS: Final = ("node.id", "controller.listener.names", "quorate.bootstrap.voters", *DIRECTORY_KEYS)
+_AUTHORIZER: Final = "authorizer.class.name"
+_INPUTS: Final = (
+    "node.id",
+    "controller.listener.names",
+    "quorate.bootstrap.voters",
+    _AUTHORIZER,
+    *DIRECTORY_KEYS,
+)
 """Other settings are derived from these keys, so their QUORATE_* overrides are applied first."""
 _PREFIX: Final = "KAFKA_"
 _FOR_THE_JVM: Final = re.compile(r"KAFKA_(VERSION|HOME|(\w+_)?OPTS|JMX_\w+|(TOOLS_)?LOG4J_\w+)")
@@ -78,8 +85,7 @@ def controller_settings(
         elif value and name in _STORE_FILES:
             from_files[_STORE_FILES[name]] = Text(f"{SECRETS}/{value}", text.origin)
         elif value:
-            password = read_secret(f"{SECRETS}/{value}").rstrip("\r\n")
-            from_files[_PASSWORD_FILES[name]] = Text(password, text.origin)
+            from_files[_PASSWORD_FILES[name]] = Text(_password(name, value, read_secret), text.origin)
     texts |= from_files
     texts = dict(overlay(RawSettings(file=ENVIRONMENT, texts=texts), environment, _INPUTS).texts)
     if problems := list(_unsupported(environment, texts)):
@@ -100,6 +106,14 @@ def controller_settings(
     if _may_bootstrap(environment) and cluster_id and _value(texts, "quorate.bootstrap.voters"):
         texts.setdefault("quorate.bootstrap.cluster.id", texts["cluster.id"])
     return RawSettings(file=ENVIRONMENT, texts=texts)
+
+
+def _password(name: str, file_name: str, read_secret: Callable[[str], str]) -> str:
+    try:
+        return read_secret(f"{SECRETS}/{file_name}").rstrip("\r\n")
+    except InvalidSettings as error:  # its text has the file name, which may be the password by mistake
+        why = f"It must name a password file in {SECRETS}. {error.problems[0].why}"
+        raise InvalidSettings([rejected(name, why)]) from None
 
 
 def _may_bootstrap(environment: Mapping[str, str]) -> bool:
@@ -150,6 +164,8 @@ def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> I
             yield rejected(
                 name, f"Only Bitnami's image reads it. Rename it to {name.replace('_CFG', '', 1)}."
             )
+        elif key.startswith("authorizer") and not _value(texts, _AUTHORIZER):
+            yield rejected(name, "No ACL would be enforced. Set KAFKA_AUTHORIZER_CLASS_NAME, or unset it.")
         elif _ABOUT_SECURITY.search(name) and not key.startswith(("config.providers.", "authorizer.")):
             yield rejected(name, f"There is no security setting {key}. See docs/security.md, and unset it.")
     for flag in unused_jvm_flags(environment, remedy=""):

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from quorate.admin.cli.output import warn
 from quorate.admin.container import zookeeper_variables as zookeeper
 from quorate.admin.container.kafka_variables import DIRECTORY_KEYS, controller_settings, kafka_variables
 from quorate.admin.container.variables import rejected
@@ -25,6 +26,10 @@ MEMBER_FILE: Final = "etc/quorate/zoo.cfg"
 _KAFKA_FILE: Final = "mnt/shared/config/server.properties"
 _CONTROLLER_START: Final = ["controller", "start"]
 _MEMBER_START: Final = ["zookeeper", "start"]
+_ONLY_LOOPBACK: Final = (
+    "this server listens only on the container's loopback address, which a published port does not reach. "
+    "To accept other clients, add --listen 0.0.0.0:2181"
+)
 
 
 def prepare_command(arguments: Sequence[str], root: Path = Path("/")) -> list[str]:
@@ -39,7 +44,7 @@ def prepare_command(arguments: Sequence[str], root: Path = Path("/")) -> list[st
         return args
     if args == [*_CONTROLLER_START, str(controller_file)] and not os.path.lexists(controller_file):
         args = _default_command(root)
-    if args == _MEMBER_START:
+    if _is_member_start_without_a_source(args):
         return [*args, str(_configure_member(root, is_start=True))]
     if args == _CONTROLLER_START:
         args = [*args, str(controller_file)]
@@ -50,8 +55,20 @@ def prepare_command(arguments: Sequence[str], root: Path = Path("/")) -> list[st
     elif args[:2] == _MEMBER_START and any(arg.startswith(("--directory", "-d")) for arg in args):
         zookeeper.check_standalone(os.environ)
         if not any(arg.startswith("--listen") for arg in args):
-            args.append("--listen=0.0.0.0:2181")  # a published port does not reach the container's loopback
+            warn([_ONLY_LOOPBACK])  # not opened for the user: such a server has no authentication
     return args
+
+
+def _is_member_start_without_a_source(args: Sequence[str]) -> bool:
+    """Tells whether `zookeeper start` has only the options that go with a zoo.cfg, but no such file."""
+    options = iter(args[2:])
+    for option in options:
+        if option in ("--log-format", "-D"):
+            if next(options, None) is None:
+                return False
+        elif not option.startswith(("--log-format=", "-D", "--json", "--debug", "--stop-at-eof")):
+            return False
+    return args[:2] == _MEMBER_START
 
 
 def _default_command(root: Path) -> list[str]:

@@ -31,6 +31,8 @@ ABOUT_SECURITY: Final = re.compile(
     r"auth|ssl|tls|sasl|secur|acl|super|jaas|kerberos|passw|_users?(_|$)|JVMFLAGS_FILE", re.IGNORECASE
 )
 _ABOUT_PEERS_OR_DATA: Final = re.compile(r"_(SERVERS|SERVER_ID|PEER_TYPE|DATA_(LOG_)?DIR|DYNAMIC_CONFIG)")
+_PEER_PORTS: Final = re.compile(r":\d{4,5}:\d{4,5}\b(?![:\w]*\])")
+"""Matches the two ports of a server line, but not a part of an IPv6 address."""
 
 
 def zookeeper_variables(environment: Mapping[str, str]) -> dict[str, str]:
@@ -51,7 +53,9 @@ def member_settings(environment: Mapping[str, str], default_directories: Mapping
     for name, form in ((_SERVERS, "server.ID=HOST:2888:3888;2181"), (_EXTRA, "KEY=VALUE")):
         for number, entry in enumerate(variables.get(name, "").split(), 1):
             key, equals, value = entry.partition("=")
-            if not equals or not re.fullmatch(r"[\w.-]+", key):
+            # A member would ignore `server1=...` as an unknown key, and start as a standalone server.
+            is_misspelled = name == _SERVERS and ":" in value and not key.startswith(("server.", "group."))
+            if not equals or is_misspelled or not re.fullmatch(r"[\w.-]+", key):
                 problems.append(
                     rejected(name, f"Entry {number} must be {form}. Spaces separate the entries.")
                 )
@@ -75,6 +79,8 @@ def unsupported_variables(environment: Mapping[str, str]) -> Iterator[Problem]:
             yield rejected(name, f"{why}; docs/zoo-cfg.md lists them.")
         elif _ABOUT_PEERS_OR_DATA.search(name):
             yield rejected(name, f"It belongs to another image. Use {MY_ID}, {_SERVERS} and ZOO_DATA_DIR.")
+        elif _PEER_PORTS.search(environment.get(name, "")):
+            yield rejected(name, f"It lists members, but only {_SERVERS} is read. Rename it, or unset it.")
 
 
 def id_to_store(environment: Mapping[str, str], texts: Mapping[str, Text], stored: str | None) -> int | None:

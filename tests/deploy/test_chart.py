@@ -114,6 +114,13 @@ def test_the_service_monitor_and_the_backup_have_the_names_that_the_alerts_expec
     assert items["CronJob"]["metadata"]["name"] == f"{job}-backup"
 
 
+@pytest.mark.parametrize("name", ["kafka.prod", "123", "no"])
+def test_a_release_name_that_cannot_name_a_service_is_rejected(name: str) -> None:
+    needs("helm")
+    with pytest.raises(ChartError, match="names a Service"):
+        render(name, {})
+
+
 def test_all_replicas_are_initial_voters() -> None:
     stateful_set = objects(replicas=5, firstNodeId=3_000_000)["StatefulSet"]
 
@@ -148,6 +155,8 @@ def test_settings_reach_the_file_and_its_checksum() -> None:
     [
         ({"replicas": 4}, "replicas"),
         ({"kind": "broker"}, "kind"),
+        ({"image": {"repository": "team/quorate:7"}}, "to image.tag"),
+        ({"kind": "ensemble", "tls": {"secretName": "a", "clientSecretName": "a"}}, "separate authorities"),
         ({"tls": {"secret": "tls"}}, "secret"),
         ({"clusterId": "short"}, "clusterId"),
         ({"settings": {"num": {"partitions": 3}}}, "settings"),

@@ -120,6 +120,8 @@ def test_variables_override_server_properties_and_name_secret_files(container) -
         (KAFKA, "KAFKA_OPTS", "-Djava.security.auth.login.config=/hunter2"),
         (KAFKA, "KAFKA_CONTROLLER_PASSWORD", "hunter2"),
         (KAFKA, "KAFKA_SSL_KEY_PASSWORD", "hunter2\\u"),
+        (KAFKA, "KAFKA_SSL_KEY_CREDENTIALS", "hunter2"),
+        (KAFKA, "KAFKA_AUTHORIZER_CLASS", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         (KAFKA, "KAFKA_CFG_LOG_DIRS", "/elsewhere"),
         (KAFKA, "KAFKA_CONTROLLER_QUORUM_VOTERS", "a:9093"),
         (KAFKA, "BOOTSTRAP_QUORUM", "no"),
@@ -130,6 +132,8 @@ def test_variables_override_server_properties_and_name_secret_files(container) -
         (ZOO, "ZOO_SERVERS", "a:2888:3888,b:2888:3888"),
         (ZOO, "ZOO_CFG_EXTRA", "server.2=d:2888:3888"),
         (ZOO, "ZOO_CFG_EXTRA", "hunter2"),
+        (ZOO, "ZOO_SERVERS", "server1=a:2888:3888 server2=b:2888:3888"),
+        ({"ZOO_MY_ID": "2"}, "ZOO_SERVER", ZOO["ZOO_SERVERS"]),
         (ZOO, "ZOO_ENABLE_AUTH", "yes"),
         (ZOO, "ZOO_SERVER_PASSWORDS", "hunter2"),
         (ZOO, "JVMFLAGS", "-Dzookeeper.authProvider.1=org.example.Provider"),
@@ -209,11 +213,20 @@ def test_a_later_mount_does_not_move_a_member_away_from_its_data(container) -> N
     assert container.load(ZOO).directory == directory
 
 
-def test_a_standalone_server_listens_on_every_interface_unless_peers_are_named(container) -> None:
+@pytest.mark.parametrize("options", [["--log-format=json"], ["--log-format", "json", "-D", "tickTime=500"]])
+def test_a_member_reads_the_variables_when_its_command_has_options(container, options) -> None:
+    args = ["zookeeper", "start", *options]
+
+    assert container.command(ZOO, *args) == [*args, str(container.root / MEMBER_FILE)]
+    assert container.command(ZOO, *args, "own.cfg") == [*args, "own.cfg"]
+
+
+def test_a_server_with_a_directory_stays_on_loopback_and_rejects_peers(container, capsys) -> None:
     args = ["zookeeper", "start", "--directory", "tree"]
 
     assert container.load({}, *args[:2]).client_address.host == ""
-    assert container.command({}, *args) == [*args, "--listen=0.0.0.0:2181"]
+    assert container.command({}, *args) == args
+    assert "add --listen 0.0.0.0:2181" in capsys.readouterr().err
     assert container.command({}, *args, "--listen", "a:1") == [*args, "--listen", "a:1"]
     with pytest.raises(ExplainedError, match="ZOO_SERVERS"):
         container.command(ZOO, *args)

@@ -1,5 +1,14 @@
 {{/* Rules that the schema cannot express or explain. */}}
 {{- define "quorate.checks" }}
+{{- if not (and (regexMatch "^[a-z][a-z0-9-]*$" .Release.Name) (kindIs "string" (print "name: " .Release.Name | fromYaml).name)) }}
+{{- fail "The release name also names a Service. Start it with a letter, and avoid dots and YAML keywords such as no." }}
+{{- end }}
+{{- if and (regexMatch ":[^/]*$" .Values.image.repository) (not (hasSuffix "@sha256" .Values.image.repository)) }}
+{{- fail "image.repository includes a tag or a digest. Move the part after the last colon to image.tag." }}
+{{- end }}
+{{- if and (eq .Values.kind "ensemble") .Values.tls.secretName (eq .Values.tls.secretName .Values.tls.clientSecretName) }}
+{{- fail "tls.secretName and tls.clientSecretName are the same, so a client could bypass the ACLs on the quorum port. Use two Secrets with separate authorities." }}
+{{- end }}
 {{- if gt (len (include "quorate.job" .)) 45 }}
 {{- fail "The release name is too long for the names of its objects. Use at most 28 characters." }}
 {{- end }}
