@@ -35,7 +35,7 @@ from quorate.metadata.ids import QUORATE_TOPIC_ID, ZERO_UUID, uuid_to_text
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import CONTROLLERS, NoResponse
 from quorate.metadata.network.connection import Failure, FailureKind
-from quorate.metadata.protocol.api_names import api_name
+from quorate.metadata.protocol.api_names import OWN_NAMES
 from quorate.metadata.protocol.cluster import (
     ApiVersionsResponse,
     DescribeClusterRequest,
@@ -219,7 +219,7 @@ def with_identity(
         return voter
     process, directory = f"the process at {voter.address}", versions.replica_directory_id
     if versions.replica_id < 0:
-        if any(api_name(api.api_key) == "DescribeBootstrap" for api in versions.api_keys):
+        if any(OWN_NAMES.get(api.api_key) == "DescribeBootstrap" for api in versions.api_keys):
             return attrs.evolve(voter, no_vote=f"{process} has no log, and is waiting for its peers")
         if not has_members([versions]):
             return voter
