@@ -4,10 +4,13 @@ Typer's own descriptions differ between its releases, and recent ones show Pytho
 """
 
 import re
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
 
 import typer
 import typer.core
+
+_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 _RANGES: Final = (
     (r"([-\d.]+)<=x<=([-\d.]+)", r"\1 to \2"),
@@ -39,7 +42,7 @@ class _Command(PlainHelp, typer.core.TyperCommand):
 class App(typer.Typer):
     """A typer application whose commands have plain help."""
 
-    def command(self, *args: Any, **settings: Any) -> Any:
+    def command(self, *args: Any, **settings: Any) -> Callable[[_Function], _Function]:
         return super().command(*args, cls=_Command, **settings)
 
 
