@@ -47,6 +47,9 @@ data:
     "metadata.log.dir" = "/var/lib/quorate/controller"
     "process.roles" = "controller"
     "quorate.log.format" = "json"
+  format.sh: |
+    # Only a pod of release 0.5.0 runs this script, if its machine reboots before the upgrade has replaced it.
+    test -e /var/lib/quorate/controller/meta.properties
 metadata:
   name: quorate
   labels:
@@ -107,7 +110,7 @@ spec:
       labels:
         app.kubernetes.io/name: quorate
       annotations:
-        checksum/config: "658f5e2fa95d53e76fe050bd1ff23866e6b0043ab609a7ea40a4982150313fc6"
+        checksum/config: "6abe5871c928d05f8fa35dc0eed1f1146a2eff5b36fdd6cac13df041a49957b2"
     spec:
       # Long enough for a leader to hand over and shut down.
       terminationGracePeriodSeconds: 45
