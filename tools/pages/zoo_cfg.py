@@ -192,7 +192,7 @@ SECTIONS: Final[Mapping[str, tuple[Row, ...]]] = {
         ),
         Row("ssl.quorum.allowReverseDnsLookup", "the reverse DNS name of that address counts too", "`true`"),
     ),
-    "Logins and ACLs": (
+    "Authentication and ACLs": (
         Row(
             "java.security.auth.login.config",
             'a JAAS file; `user_NAME="PASSWORD"` defines a DIGEST-MD5 user, and `Krb5LoginModule` sets up '
