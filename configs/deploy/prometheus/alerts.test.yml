@@ -87,11 +87,12 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, instance: a, severity: warning}
             exp_annotations:
-              summary: This voter declines leadership because of configuration drift.
-              cause: The voter could do harm as the active controller, for example because its security settings differ from those
-                of the other voters.
-              fix: Run `quorate quorum status` for the reason. Correct the configuration and restart the voter, or finish the
-                rolling change on the other voters.
+              summary: This voter declines leadership.
+              cause: The voter has configuration drift, such as security settings that differ from the other voters', or the
+                brokers could not reach it while it was the leader.
+              fix: Run `quorate quorum status` for the reason. For drift, correct the configuration and restart the voter,
+                or finish the rolling change. If brokers could not reach the voter, check its firewall, TLS, SASL and
+                `super.users` settings, and then restart it.
               guide: docs/unfit-voters.md
               runbook_url: docs/alerts.md#quoratevoterunfit
 
@@ -248,8 +249,8 @@ tests:
             exp_annotations:
               summary: The quorum has elected more than three leaders in ten minutes.
               cause: Voters are restarting, or a slow disk, CPU starvation or packet loss makes fetches time out.
-              fix: The voters' logs give the reason for each election. Correct that fault. If the network is always slow, raise
-                `controller.quorum.fetch.timeout.ms`.
+              fix: The voters' logs give the reason for each election. Correct that fault. If the network is always slow,
+                raise `controller.quorum.fetch.timeout.ms`, or `quorate.fetch.timeout.ms` in an ensemble.
               guide: docs/limits.md
               runbook_url: docs/alerts.md#quoratefrequentelections
 
@@ -269,9 +270,10 @@ tests:
           - exp_labels: {job: quorate, severity: critical}
             exp_annotations: &OfflinePartitions
               summary: Partitions have no leader.
-              cause: Every replica that is eligible to lead is on a fenced broker or a failed disk.
-              fix: Run `quorate brokers list`, and start the fenced brokers. If they cannot return, elect the replica with the
-                longest log, which may lose messages.
+              cause: Every replica that is eligible to lead is on a fenced broker or a failed disk, or crashes have left no
+                eligible replica.
+              fix: Run `quorate brokers list`, and start the fenced brokers. If they cannot return, or a partition stays
+                offline, elect the replica with the longest log, which may lose messages.
               guide: docs/leaders.md#elect-the-longest-log
               runbook_url: docs/alerts.md#quorateofflinepartitions
 
@@ -326,8 +328,10 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical, instance: a}
             exp_annotations:
-              summary: The node is low on disk space, and rejects writes.
-              cause: Free space is below `quorate.free.space.floor.bytes`.
+              summary: The node is low on disk space.
+              cause: Free space is below `quorate.free.space.floor.bytes`, or a write failed for lack of space. A leader
+                that cannot hand over rejects administrative writes. A follower keeps replicating until only its reserve is
+                left.
               fix: Free some space or enlarge the volume, and the node resumes automatically. Never delete log segments or the
                 newest snapshot.
               guide: docs/operations.md#full-disk
@@ -669,8 +673,10 @@ tests:
           - exp_labels: {backup: quorate, severity: warning}
             exp_annotations:
               summary: Recent backups may lack acknowledged writes.
-              cause: The backup command could not confirm that a majority of the voters still followed the leader that it copied.
-              fix: Make sure that the backup job can reach the leader and a majority of the voters.
+              cause: The backup was read from a data directory, for example through `--fallback-directory`, or no majority
+                of the voters confirmed the leader that it was copied from.
+              fix: Give the backup job `--bootstrap`, and make sure that it can reach and authenticate to the leader and a
+                majority of the voters.
               guide: docs/operations.md#backup
               runbook_url: docs/alerts.md#quoratebackupnotconfirmed
 
@@ -693,7 +699,8 @@ tests:
           - exp_labels: {job: quorate, severity: critical}
             exp_annotations: &UnderMinIsrPartitions
               summary: Partitions reject writes with acks=all.
-              cause: Fewer replicas are in sync than `min.insync.replicas` requires, because brokers are down or lagging.
+              cause: Partitions have no leader, or fewer in-sync replicas than `min.insync.replicas` requires, because
+                brokers are down or lagging.
               fix: Pause any rolling restart. Start the brokers that hold the missing replicas, or find out why they lag.
               guide: docs/operations.md#rolling-restart
               runbook_url: docs/alerts.md#quorateunderminisrpartitions
@@ -774,8 +781,8 @@ tests:
           - exp_labels: {job: quorate, severity: warning, instance: a}
             exp_annotations:
               summary: The audit log has a gap.
-              cause: The audit log's disk is full or too slow, or a former leader could not tell whether its last requests were
-                committed.
+              cause: The audit log's disk is full or too slow, changes arrived faster than they could be logged, or a former
+                leader could not tell whether its last requests were committed.
               fix: Free space on that disk, or move the audit log to a faster one. A line with a `dropped` field marks the gap.
               guide: docs/audit-log.md#a-slow-or-full-disk
               runbook_url: docs/alerts.md#quorateauditlinesdropped
