@@ -441,7 +441,7 @@ class ControllerServer:
             log_age_ms=self._node.wall_ms() - self._node.election.log_began_ms,
             has_brokers=bool(self._machine.image.cluster.brokers),
         )
-        findings = [*self._findings(), *of_bootstrap]
+        findings = [*self._findings(), *of_bootstrap, *self._bootstrap.outdated_list(self._node.voters.last)]
         problems = [*response.remarks.splitlines(), *(one.text for one in findings if one.is_outage)]
         warnings = [one.text for one in findings if not one.is_outage]
         return attrs.evolve(response, remarks="\n".join(problems), warnings="\n".join(warnings))

@@ -40,6 +40,7 @@ _OF_A_NODE: Final = (
     layout.JOINS,
     layout.REFUSED_LOGS,
     layout.RESERVE,
+    layout.RESERVED_ID,
     layout.STAGED_META,
     layout.SUCCESSOR,
 )

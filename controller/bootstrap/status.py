@@ -12,7 +12,10 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.findings import Finding
 from quorate.controller.wording import listed
 from quorate.metadata.ids import is_quorum_of, split_quorum_name
+from quorate.metadata.network.addresses import Address
 from quorate.metadata.raft.bootstrap.reports import CLUSTER_ID_KEY, VOTERS_KEY
+from quorate.metadata.raft.core.voters import VoterSet
+from quorate.metadata.raft.log.initial_voters import normalized
 
 NEW_QUORUM_MS: Final = 24 * 3_600_000
 """A quorum counts as new for this long, and also for as long as it has no brokers."""
@@ -44,6 +47,29 @@ class BootstrapWarnings:
         self._last_fetch_ms[key] = now_ms
         if len(self._last_fetch_ms) > MAX_BROKERS:
             del self._last_fetch_ms[next(iter(self._last_fetch_ms))]
+
+    def outdated_list(self, voters: VoterSet) -> Iterator[Finding]:
+        """Warns if this controller, on an empty disk, could create a quorum without asking a majority of `voters`."""
+        config = self._config
+        listed_ids = {voter.id for voter in config.bootstrap_voters}
+        only_joins = config.cluster_id and not config.bootstrap_cluster_id
+        if config.node_id not in listed_ids or only_joins:
+            return
+        servers = set(map(normalized, config.bootstrap_servers))
+        unasked = [
+            voter_id
+            for voter_id in voters.ids
+            if voter_id not in listed_ids
+            and (endpoint := voters.endpoint(voter_id, config.controller_listener_names[0]))
+            and normalized(Address(endpoint.host, endpoint.port)) not in servers
+        ]
+        if unasked and len(voters) - len(unasked) < voters.majority:
+            yield Finding(
+                "outdated bootstrap voters",
+                f"{VOTERS_KEY} of controller {config.node_id} lacks voter {listed(unasked)}. If the listed "
+                "controllers lose their disks, they create a second cluster beside this one. List all voters or "
+                "remove the setting, and restart the controller (docs/bootstrap.md).",
+            )
 
     def findings(self, now_ms: int, *, log_age_ms: int, has_brokers: bool) -> Iterator[Finding]:
         if self._config.bootstrap_voters and self._config.bootstrap_cluster_id:

@@ -49,7 +49,8 @@ class _Kind(enum.Enum):
 
     NODE = (
         "The node does not start until `quorate storage join` or `format` has prepared it. With "
-        "quorate.bootstrap.voters or quorate.auto.format, it instead waits to join an existing quorum."
+        "quorate.bootstrap.voters or quorate.auto.format, a node whose files were set aside instead waits to join "
+        "an existing quorum."
     )
     MEMBER = "At its next start the member fetches the tree from the others."
     KAFKA_BROKER = (

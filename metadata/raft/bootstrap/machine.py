@@ -31,6 +31,7 @@ from quorate.metadata.raft.log.initial_voters import InitialVoter
 
 Answers = Mapping[Address, Report | str]
 """The report from each address, or the reason why there is none. A missing address has not responded either."""
+_SAME_ID: Final = "is another process with this controller's node.id"
 
 
 @attrs.frozen(kw_only=True)
@@ -113,6 +114,9 @@ class Bootstrap:
         name = names[0] if len(names) == 1 else majority_quorum(self._listed.values(), by_node)
         if name is None:
             return Wait(f"its peers belong to different quorums, {' and '.join(names)}: stop the wrong ones")
+        for address, report in reports.items():
+            if report in members and (report.quorum_name, report.node_id) == (name, self._own.node_id):
+                return Wait(f"controller {report.node_id} of cluster {name} at {address} {_SAME_ID}")
         own_key = (self._own.node_id, self._own.directory_id)
         for report in members:
             keys = [(voter.id, voter.directory_id) for voter in report.initial_voters]
@@ -141,7 +145,8 @@ class Bootstrap:
             objections=objections,
             noun="controller",
         )
-        if why is not None:
+        why = why or "; ".join(self._silent_addresses(answers))
+        if why:
             return Wait(why)
         voters = tuple(voter.with_directory(empty[voter.id]) for voter in self._own.listed_voters)
         if voters != previous:
@@ -149,6 +154,24 @@ class Bootstrap:
             return ASK_AGAIN
         cluster_id = self._own.quorum_name or uuid_to_text(random_uuid(self._rng))
         return Format(quorum_name=cluster_id, initial_voters=voters, creates_quorum=True)
+
+    def _silent_addresses(self, answers: Answers) -> Iterator[str]:
+        """Once the other listed voters have responded, says which remaining addresses might hide a log.
+
+        A bootstrap server may be a voter that was added later. If this controller's own address is silent, it may
+        belong to another host, whose configuration this one has copied.
+        """
+        for address in self.addresses:
+            answer = answers.get(address, "no response")
+            if isinstance(answer, Report):
+                continue
+            if address in self._listed:
+                yield f"it cannot reach itself at {address} ({answer}): check node.id and {VOTERS_KEY}"
+            else:
+                yield (
+                    f"the bootstrap server {address} might have a log ({answer}): start it, or, if the cluster "
+                    "is new, remove it from controller.quorum.bootstrap.servers"
+                )
 
     def _is_expected(self, address: Address, report: Report) -> bool:
         return self._listed.get(address, report.node_id) == report.node_id
@@ -175,7 +198,7 @@ class Bootstrap:
                 f"has a log of cluster {report.quorum_name}, but this controller requires {own.quorum_name}"
             )
         if report.node_id == own.node_id and report.directory_id != own.directory_id:
-            return "is another process with this controller's node.id"
+            return _SAME_ID
         if report.listed_voters != own.listed_voters:
             return _difference(VOTERS_KEY, _joined(report.listed_voters), _joined(own.listed_voters))
         if report.quorum_name != own.quorum_name and own.state is State.EMPTY:

@@ -41,7 +41,7 @@ from quorate.metadata.raft.log.identity import DirectoryLock, MetaProperties, ch
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.records.declare import DataRecord
 
-_RECOVERY_MARKERS: Final = (layout.SUCCESSOR, layout.JOINS, layout.REFUSED_LOGS)
+_RECOVERY_MARKERS: Final = (layout.SUCCESSOR, layout.JOINS, layout.REFUSED_LOGS, layout.STAGED_META)
 _KAFKA_LOG: Final = "__cluster_metadata-0"
 
 

@@ -90,7 +90,7 @@ class FormatPlan:
     recovery_id: uuid.UUID | None = None
     """The recovery of the quorum that the node is to join."""
     directory_id: uuid.UUID | None = None
-    """The id for a directory without initial voters. By default it is generated."""
+    """The id that a bootstrapping controller has reserved."""
 
 
 @attrs.frozen(kw_only=True)
@@ -127,6 +127,8 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
             known = _existing_meta(files, plan)
             if known is not None:  # a concurrent `storage format` was faster
                 return _already_formatted(plan, known)
+            if plan.directory_id is None:  # a bootstrap must not take over an interrupted `storage format`
+                _remove_reserved_id(files, plan.directory)
             _remove_leftovers(files, plan.directory)
             if plan.is_controller:
                 bootstrap = first_snapshot(None, plan.first_records)

@@ -4,18 +4,21 @@ import pytest
 
 from quorate.controller.bootstrap.status import FORGET_AFTER_MS, NEW_QUORUM_MS, BootstrapWarnings
 from quorate.controller.config import ControllerConfig
+from quorate.metadata.ids import ReplicaKey
+from quorate.metadata.raft.core.voters import VoterSet, voter_entry
+from quorate.metadata.records.control import Endpoint
 
 RECOVERY_ID = "abcdefghijklmnopqrstuA"
 
 
-def tracker(*, voters="1@localhost:9093", cluster_id="", is_recovered=False):
+def tracker(*, voters="1@localhost:9093", cluster_id="", is_recovered=False, servers="localhost:9093"):
     settings = {
         "process.roles": "controller",
         "node.id": "1",
         "metadata.log.dir": "unused",
         "listeners": "CONTROLLER://localhost:9093",
         "controller.listener.names": "CONTROLLER",
-        "controller.quorum.bootstrap.servers": "localhost:9093",
+        "controller.quorum.bootstrap.servers": servers,
         "quorate.bootstrap.voters": voters,
         "quorate.bootstrap.cluster.id": cluster_id,
     }
@@ -67,3 +70,23 @@ def test_many_long_cluster_ids_give_a_few_short_lines():
         warnings.on_rejected_fetch(number, f"{number}\n\x1b" + "x" * 1_000, 0)
 
     assert [text.isprintable() and len(text) < 600 for text in texts(warnings)] == [True] * 3
+
+
+@pytest.mark.parametrize(
+    ("options", "size", "warns"),
+    [
+        ({}, 0, False),
+        ({}, 1, False),
+        ({}, 3, True),
+        ({"voters": ""}, 3, False),
+        ({"servers": "c2:9093,c3:9093"}, 3, False),
+        ({"voters": "1@c1:9093,2@c2:9093,3@c3:9093"}, 5, False),
+    ],
+)
+def test_a_list_is_outdated_if_a_bootstrap_would_ask_no_majority(options, size, warns):
+    voters = VoterSet.of(
+        voter_entry(ReplicaKey(node_id, None), (Endpoint("CONTROLLER", f"c{node_id}", 9093),), (0, 1))
+        for node_id in range(1, size + 1)
+    )
+
+    assert any(tracker(**options).outdated_list(voters)) == warns

@@ -24,7 +24,7 @@ def empty(node_id, **changes):
 
 
 INITIAL = tuple(voter.with_directory(empty(voter.id).directory_id) for voter in VOTERS)
-ALL_EMPTY = {A: empty(1), B: empty(2), C: empty(3)}
+ALL_EMPTY = {A: empty(1), B: empty(2), C: empty(3), SERVICE: empty(2)}
 
 
 def member(node_id, name="old"):
@@ -55,6 +55,9 @@ def test_no_other_controller_creates_it(node_id):
     ("answers", "why"),
     [
         ({C: "timed out"}, "controller 3: timed out"),
+        ({SERVICE: "refused"}, "service:9093 might have a log (refused)"),
+        ({A: "refused"}, "cannot reach itself at a:9093 (refused)"),
+        ({SERVICE: member(1)}, "controller 1 of cluster old at service:9093 is another process"),
         ({C: empty(2)}, "is listed as controller 3"),
         ({C: member(7)}, "is listed as controller 3"),
         ({C: empty(3, listed_voters=VOTERS[1:])}, "quorate.bootstrap.voters='2@b:9093,3@c:9093'"),

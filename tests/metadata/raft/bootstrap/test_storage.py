@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate.admin.directories.new_directory import creating_directory
 from quorate.admin.directories.set_aside import set_aside
 from quorate.metadata.ids import quorum_name, random_uuid
 from quorate.metadata.raft.bootstrap.machine import Format
@@ -15,9 +16,10 @@ from quorate.metadata.raft.bootstrap.storage import BootstrapDirectory
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.voters import VoterHistory
 from quorate.metadata.raft.log import layout
-from quorate.metadata.raft.log.directory import open_directory
-from quorate.metadata.raft.log.errors import StorageRefused
+from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory, open_directory
+from quorate.metadata.raft.log.errors import HalfFormatted, StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
+from quorate.metadata.raft.log.identity import MetaProperties
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile
 from quorate.metadata.records.features import format_records
 from tests.metadata.raft.log.faulty_files import FaultyFiles, ProcessEnds
@@ -109,3 +111,30 @@ def test_a_formatted_directory_is_empty_only_with_its_id_configured_and_before_a
     assert directory_at(tmp_path).prepare(rng) is None
     QuorumStateFile(RealFiles(), tmp_path).write(ElectionState(1))
     assert configured.prepare(rng) is None
+
+
+def test_a_waiting_directory_that_was_set_aside_is_a_veto(tmp_path, rng):
+    directory_at(tmp_path).prepare(rng)
+    set_aside(RealFiles(), tmp_path)
+
+    assert directory_at(tmp_path).prepare(rng).state is State.VETO
+
+
+def test_an_interrupted_recovery_is_a_veto(tmp_path, rng):
+    meta = MetaProperties(cluster_id="cluster", node_id=1, directory_id=random_uuid(rng))
+    with pytest.raises(ProcessEnds), creating_directory(RealFiles(), tmp_path, meta):
+        raise ProcessEnds
+
+    assert directory_at(tmp_path).prepare(rng).state is State.VETO
+
+
+def test_an_interrupted_storage_format_of_a_waiting_directory_stops_the_start(tmp_path, rng):
+    directory_at(tmp_path).prepare(rng)
+    plan = FormatPlan(
+        directory=tmp_path, cluster_id="old", node_id=1, listener="C", is_controller=True, quorum=Quorum.NONE
+    )
+    format_directory(plan, rng)
+    (tmp_path / layout.META_PROPERTIES).unlink()  # it is written last
+
+    with pytest.raises(HalfFormatted):
+        directory_at(tmp_path).prepare(rng)
