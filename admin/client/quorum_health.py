@@ -39,6 +39,11 @@ _RECOVER: Final = (
     "`quorate storage recover DIRECTORY` on an intact one; {then} (docs/recovery.md). "
     "Writes that only the lost directories had are lost"
 )
+_NO_LOG_REMEDY: Final = (
+    "if the voters' directories still exist, start the voters on them. The controllers that responded have empty "
+    "logs, so otherwise recover from another node's log or a backup (docs/recovery.md). Only if the cluster was "
+    "never used: stop all controllers, delete their directories, and repeat the first start (docs/bootstrap.md)"
+)
 _NO_VOTERS: Final = (
     "the controllers that responded know no voters: they were formatted without initial voters, and have not found "
     "a quorum to join"
@@ -148,8 +153,12 @@ class QuorumView:
     """What they report that does not make the quorum unhealthy."""
     is_ensemble: bool = False
     """Its nodes are members of a ZooKeeper ensemble."""
-    has_no_voters: bool = False
-    """Every node that has described the quorum is a formatted controller that has never heard of a voter."""
+    is_unused: bool = False
+    """Every node that has described the quorum is a formatted controller that has seen no election."""
+
+    @property
+    def has_no_voters(self) -> bool:
+        return self.is_unused and not self.voters
 
     @property
     def voters(self) -> list[Replica]:
@@ -221,6 +230,8 @@ class QuorumView:
             return None
         if self.has_no_voters:
             return _NO_VOTERS_REMEDY.format(cluster_id=self.cluster_id)
+        if self._has_lost_majority and self.is_unused:
+            return _NO_LOG_REMEDY
         if self._has_lost_majority and self.is_ensemble:
             then = "then run `quorate storage set-aside` for the others, and start all members"
             return _RECOVER.format(nodes="members", then=then)

@@ -397,7 +397,7 @@ async def _leaderless(session: Session) -> QuorumView:
         remarks=remarks(responses.values()),
         is_ensemble=has_members(responses.values()),
         warnings=warnings(responses.values()),
-        has_no_voters=not voters and _are_all_unused(session.servers, responses),
+        is_unused=_are_all_unused([*session.servers, *(address for _, address in voters)], responses),
     )
 
 

@@ -1,8 +1,12 @@
 """A bootstrapped quorum grows or loses a disk, with the bootstrap settings left on."""
 
+import random
+
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.session import open_session
 from quorate.library.reporting import CollectedWarnings
+from quorate.metadata.ids import random_uuid
+from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from tests.controller.bootstrap.controllers import controllers
 from tests.rigs.waiting import until
 
@@ -15,7 +19,7 @@ async def until_status_says(address, text):
     async def has_text():
         async with open_session([address], reporter=CollectedWarnings(), timeout_ms=1_000) as session:
             view = await quorum_view(session)
-        lines[:] = [*view.problems(), *view.warnings]
+        lines[:] = [*view.problems(), *view.warnings, view.remedy or ""]
         return any(text in line for line in lines)
 
     await until(has_text, lambda: "\n".join(lines), every_s=0.1)
@@ -52,3 +56,22 @@ async def test_the_status_says_that_a_voter_is_waiting_and_why(tmp_path):
             "but this controller requires mistyped",
         ):
             await until_status_says(cluster.addresses[1], text)
+
+
+async def test_the_status_says_how_to_start_again_after_a_loss_before_the_first_election(tmp_path):
+    rng = random.Random(1)
+    async with controllers(tmp_path, voters=(1, 2)) as cluster:
+        listed = cluster.config(1).bootstrap_voters
+        plan = FormatPlan(
+            directory=cluster.directory(1),
+            cluster_id="cluster",
+            node_id=1,
+            listener="CONTROLLER",
+            is_controller=True,
+            quorum=Quorum.INITIAL_CONTROLLERS,
+            initial=tuple(voter.with_directory(random_uuid(rng)) for voter in listed),
+        )
+        format_directory(plan, rng)
+        cluster.start(1, 2)
+
+        await until_status_says(cluster.addresses[1], "repeat the first start")
