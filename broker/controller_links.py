@@ -28,10 +28,10 @@ from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.table import reports_not_controller
 
 CONNECT_MS: Final = 2_000
-"""Timeout for connecting to a controller, ApiVersions included."""
+"""How long a request waits for a connection to a controller, ApiVersions included."""
 
-Open = Callable[[Address], Awaitable[Connection]]
-"""Makes a connection, or raises ConnectFailed."""
+Open = Callable[[Address, int], Awaitable[Connection]]
+"""Makes a connection within a timeout in ms, or raises ConnectFailed."""
 
 
 class Sender(Protocol):
@@ -45,8 +45,8 @@ class Sender(Protocol):
 def opener(client_id: str, security: ClientSecurity | None = None) -> Open:
     """Connects over TCP."""
 
-    async def open_connection(address: Address) -> Connection:
-        return await connect(address, timeout_ms=CONNECT_MS, client_id=client_id, security=security)
+    async def open_connection(address: Address, timeout_ms: int) -> Connection:
+        return await connect(address, timeout_ms=timeout_ms, client_id=client_id, security=security)
 
     return open_connection
 
@@ -62,7 +62,12 @@ class ControllerLinks:
     """All links of one purpose. `run` owns their tasks; `send` needs it to have started."""
 
     def __init__(self, open_connection: Open) -> None:
-        self._pool = LinkPool(open_connection, self._put, lambda unsent, failure: unsent.on_response(failure))
+        self._pool = LinkPool(
+            open_connection,
+            self._put,
+            lambda unsent, failure: unsent.on_response(failure),
+            timeout_ms=CONNECT_MS,
+        )
         self.run = self._pool.run
 
     def send(self, endpoint: Endpoint, request: Any, on_response: OnResponse, *, timeout_ms: int) -> None:

@@ -116,7 +116,7 @@ class ForwardLinks:
         self._lanes: dict[_Kind, _Lane] = {}
         self._lanes_lead_to: tuple[int, Endpoint] | None = None
         """`_lanes` belong to the leader of this epoch, at this address."""
-        self.pool: Final = LinkPool(self._connect, self._send_on, _fail)
+        self.pool: Final = LinkPool(self._connect, self._send_on, _fail, timeout_ms=self._timeout_ms)
 
     def send(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
         """Sends a Forward to the leader. `on_result` is called once, and at once if the leader has no address."""
@@ -182,12 +182,10 @@ class ForwardLinks:
         pending.lane.unanswered += 1
         self.pool.send(pending.lane.destination, pending)
 
-    async def _connect(self, destination: _Destination) -> Connection:
+    async def _connect(self, destination: _Destination, timeout_ms: int) -> Connection:
         address = Address(destination.endpoint.host, destination.endpoint.port)
         client_id = f"member-{self._config.member_id}"
-        return await connect(
-            address, timeout_ms=self._timeout_ms, client_id=client_id, security=self._security
-        )
+        return await connect(address, timeout_ms=timeout_ms, client_id=client_id, security=self._security)
 
     def _send_on(self, connection: Connection, pending: _Forwarding | _Probe) -> None:
         if isinstance(pending, _Probe):

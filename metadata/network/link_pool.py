@@ -1,6 +1,10 @@
 """Links to other nodes, one for each destination, connected on demand (shell).
 
 Requests wait while their link connects. A link never retries: the sender decides whether and when to do so.
+
+An attempt to connect has a short timeout, so that requests fail on time and a link recovers soon after an outage. On an
+overloaded machine, TLS and SASL may never finish in that time. After a timeout, a link therefore also keeps one long
+attempt running beside the short ones, and uses the first connection that opens.
 """
 
 from collections import deque
@@ -14,6 +18,10 @@ from quorate.metadata.network.supervision import survive, surviving
 
 _IDLE_S: Final = 60.0
 """An unconnected link without requests is removed after this time: nodes change addresses."""
+_LONG_ATTEMPT_MS: Final = 30_000
+"""Kafka's default `socket.connection.setup.timeout.max.ms`."""
+_REJECTIONS: Final = (FailureKind.AUTHENTICATION_FAILED, FailureKind.WRONG_REPLICA)
+"""The failures of a long attempt that senders are told. Others may be out of date, such as a reset after an outage."""
 
 D = TypeVar("D")
 R = TypeVar("R")
@@ -25,6 +33,16 @@ class _Link(Generic[R]):
         """The last one; it may be closed."""
         self.waiting: deque[R] = deque()
         self.wanted = trio.Event()
+        self.has_long_attempt = False
+
+    async def wait_for_request(self) -> bool:
+        """Returns False if there is none for `_IDLE_S`."""
+        await trio.lowlevel.checkpoint()
+        if not self.waiting:
+            self.wanted = trio.Event()
+            with trio.move_on_after(_IDLE_S):
+                await self.wanted.wait()
+        return bool(self.waiting)
 
 
 class LinkPool(Generic[D, R]):
@@ -32,11 +50,17 @@ class LinkPool(Generic[D, R]):
 
     def __init__(
         self,
-        connect: Callable[[D], Awaitable[Connection]],
+        connect: Callable[[D, int], Awaitable[Connection]],
         put: Callable[[Connection, R], None],
         fail: Callable[[R, Failure], None],
+        *,
+        timeout_ms: int,
     ) -> None:
-        """`put` writes a request to an open connection. `fail` gets it instead if `connect` raises."""
+        """`put` writes a request to an open connection. `fail` gets it instead if `connect` raises.
+
+        `connect` gets the timeout of its attempt, which is `timeout_ms` for a short one.
+        """
+        self._timeout_ms = timeout_ms
         self._connect = connect
         self._put = put
         self._fail = fail
@@ -69,27 +93,53 @@ class LinkPool(Generic[D, R]):
 
     async def _serve(self, destination: D, link: _Link[R], nursery: trio.Nursery) -> None:
         while True:
-            with trio.move_on_after(_IDLE_S):
-                await link.wanted.wait()
-            if not link.waiting:
+            async with trio.open_nursery() as attempts:
+                await self._connect_on_demand(destination, link, nursery, attempts)
+            if link.connection is not None and link.connection.is_open:
+                await link.connection.out_of_use.wait()
+            elif not link.waiting:
                 del self._links[destination]
                 return
-            link.wanted = trio.Event()
+
+    async def _connect_on_demand(
+        self, destination: D, link: _Link[R], nursery: trio.Nursery, attempts: trio.Nursery
+    ) -> None:
+        """Makes attempts while requests wait. Returns if the link is idle, and cancels `attempts` once it connects."""
+
+        async def attempt(timeout_ms: int) -> Failure | None:
             try:
-                link.connection = await self._connect(destination)
+                connection = await self._connect(destination, timeout_ms)
             except Exception as error:  # noqa: BLE001  `_failure_of` decides
-                failure = _failure_of(error, destination)
-                # A sender may retry at once: that request waits for the next attempt.
-                for _ in range(len(link.waiting)):
-                    self._fail(link.waiting.popleft(), failure)
-                continue
-            nursery.start_soon(_run, link.connection, destination)
+                return _failure_of(error, destination)
+            if attempts.cancel_scope.cancel_called:  # the other attempt has just connected
+                await connection.discard()
+                return None
+            attempts.cancel_scope.cancel()
+            link.connection = connection
+            nursery.start_soon(_run, connection, destination)
             while link.waiting:
                 with surviving(f"a request to {destination}"):
-                    self._put(link.connection, link.waiting.popleft())
-            await link.connection.out_of_use.wait()
-            if link.waiting:
-                link.wanted.set()
+                    self._put(connection, link.waiting.popleft())
+            return None
+
+        async def long_attempt() -> None:
+            failure = await attempt(_LONG_ATTEMPT_MS)
+            link.has_long_attempt = False
+            if failure is not None and failure.kind in _REJECTIONS:
+                self._fail_waiting(link, failure)
+
+        link.has_long_attempt = False
+        while await link.wait_for_request() and (failure := await attempt(self._timeout_ms)) is not None:
+            if failure.kind is FailureKind.TIMED_OUT and not link.has_long_attempt:
+                link.has_long_attempt = True
+                attempts.start_soon(long_attempt)
+            self._fail_waiting(link, failure)
+        attempts.cancel_scope.cancel()
+
+    def _fail_waiting(self, link: _Link[R], failure: Failure) -> None:
+        # A sender may retry at once: that request waits for the next attempt.
+        for _ in range(len(link.waiting)):
+            self._fail(link.waiting.popleft(), failure)
 
 
 async def _run(connection: Connection, destination: object) -> None:

@@ -119,7 +119,7 @@ class PeerLinks:
         self._fetches = FetchCodec(cluster_id=cluster_id, client_id=self._client_id, listener=listener)
         self._timeout_ms = request_timeout_ms
         self._security = security
-        self._pool = LinkPool(self._find, self._put, self.fail)
+        self._pool = LinkPool(self._find, self._put, self.fail, timeout_ms=request_timeout_ms)
         self._warned: dict[tuple[str, int], str] = {}
         self._outcomes: dict[tuple[str, int], LeaderAndEpoch | str] = {}
         self._submit: Submit | None = None
@@ -156,16 +156,16 @@ class PeerLinks:
         named = self._named_by_kafka
         return named is not None and named == LeaderAndEpoch(epoch, peer.id, peer.endpoint)
 
-    async def open(self, endpoint: Endpoint, check: Check) -> Connection:
+    async def open(self, endpoint: Endpoint, check: Check, timeout_ms: int) -> Connection:
         return await connect(
             Address(endpoint.host, endpoint.port),
-            timeout_ms=self._timeout_ms,
+            timeout_ms=timeout_ms,
             client_id=self._client_id,
             security=self._security,
             check=check,
         )
 
-    async def _find(self, destination: tuple[str, int, ReplicaKey | None]) -> Connection:
+    async def _find(self, destination: tuple[str, int, ReplicaKey | None], timeout_ms: int) -> Connection:
         """A connection to that replica, at any of the addresses to which the name resolves.
 
         Raises:
@@ -180,7 +180,7 @@ class PeerLinks:
                 return None
             return _wrong_replica(endpoint, replica, found, self._remedies)
 
-        return await self.open(endpoint, check)
+        return await self.open(endpoint, check, timeout_ms)
 
     def _is_another_log(self, connection: Connection) -> bool:
         """A quorum that was recovered without this node, or another cluster: it rejects requests by quorum name."""

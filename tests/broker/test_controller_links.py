@@ -35,7 +35,7 @@ class FakeControllers:
         self.arrived: list[tuple[str, int]] = []
         self._nursery: trio.Nursery | None = None
 
-    async def open(self, address: Address) -> Connection:
+    async def open(self, address: Address, timeout_ms: int) -> Connection:
         await trio.sleep(self.takes_s)
         if self.refuses:
             raise ConnectFailed(FailureKind.REFUSED, f"nothing listens at {address}")

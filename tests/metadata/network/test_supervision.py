@@ -143,7 +143,7 @@ async def test_link_connects_again_after_a_bug(nursery, unexpected_errors):
 
     attempts, results = [], []
 
-    async def open_connection(destination):
+    async def open_connection(destination, timeout_ms):
         await trio.lowlevel.checkpoint()
         attempts.append(destination)
         if len(attempts) == 1:
@@ -151,7 +151,10 @@ async def test_link_connects_again_after_a_bug(nursery, unexpected_errors):
         return Connection()
 
     pool = LinkPool(
-        open_connection, lambda _, sent: results.append(sent), lambda _, failure: results.append(failure.kind)
+        open_connection,
+        lambda _, sent: results.append(sent),
+        lambda _, failure: results.append(failure.kind),
+        timeout_ms=2000,
     )
     await nursery.start(pool.run)
     for number in range(3):

@@ -120,7 +120,7 @@ class MemoryLinks(PeerLinks):
         self.events: list[Event] = []
         self.attempts = 0
 
-    async def open(self, endpoint: Endpoint, check: Check) -> Connection:
+    async def open(self, endpoint: Endpoint, check: Check, timeout_ms: int) -> Connection:
         self.attempts += 1
         await trio.lowlevel.checkpoint()
         if self.refuses is not None:
@@ -201,7 +201,8 @@ async def test_a_failed_connection_attempt_fails_all_waiting_requests_without_a_
         await trio.testing.wait_all_tasks_blocked()
 
         assert links.events == failed(1, 2, why=told)
-        assert links.attempts == 1
+        long_attempts = 1 if kind is FailureKind.TIMED_OUT else 0
+        assert links.attempts == 1 + long_attempts
 
 
 async def test_after_a_refusal_the_next_request_tries_again() -> None:
@@ -415,10 +416,10 @@ async def test_one_peer_that_cannot_be_reached_does_not_hold_up_another(mock_clo
     """Its attempt goes on and on."""
 
     class Stuck(MemoryLinks):
-        async def open(self, endpoint: Endpoint, check: Check) -> Connection:
+        async def open(self, endpoint: Endpoint, check: Check, timeout_ms: int) -> Connection:
             if endpoint.host == "stuck.example":
                 await trio.sleep_forever()
-            return await super().open(endpoint, check)
+            return await super().open(endpoint, check, timeout_ms)
 
     links = Stuck()
     async with trio.open_nursery() as nursery:
