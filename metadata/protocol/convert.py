@@ -167,13 +167,13 @@ def message_plan(value_class: type, version: int, *, is_request: bool) -> Struct
 @cache
 def without_own_tags(plan: StructPlan) -> StructPlan:
     """The plan with Kafka's fields only, at every depth; the same object if it has no others."""
-    known = attrs.fields_dict(plan.value_class)
+    attributes = attrs.fields_dict(plan.value_class)
 
     def kafkas(fields: tuple[WireField, ...]) -> tuple[WireField, ...]:
         return tuple(
             field if field.nested is None else attrs.evolve(field, nested=without_own_tags(field.nested))
             for field in fields
-            if OWN_TAG not in known[field.name].metadata
+            if OWN_TAG not in attributes[field.name].metadata
         )
 
     fields, tagged = kafkas(plan.fields), kafkas(plan.tagged)
@@ -189,8 +189,8 @@ def data_plan(value_class: type, schema: Any) -> StructPlan:
 
 def _struct_plan(value_class: type, schema: Any, version: int, *, strict: bool) -> StructPlan:
     annotations = typing.get_type_hints(value_class)
-    known = {field.name: field for field in attrs.fields(value_class)}
-    said = set()
+    attributes = {field.name: field for field in attrs.fields(value_class)}
+    encoded_names = set()
     fields = []
     for wire in dataclasses.fields(schema):
         wire_name = _value_name(wire)
@@ -198,17 +198,21 @@ def _struct_plan(value_class: type, schema: Any, version: int, *, strict: bool) 
         if old_form is not None and version > old_form.last:
             old_form = None
         name = wire_name if old_form is None else old_form.field
-        check(name in known, f"{value_class.__name__} has no field for {wire_name!r} of version {version}")
-        said.add(name)
-        fields.append(_wire_field(wire, known[name], old_form, annotations[name], version, strict=strict))
-    own = {name: field for name, field in known.items() if OWN_TAG in field.metadata}
+        check(
+            name in attributes, f"{value_class.__name__} has no field for {wire_name!r} of version {version}"
+        )
+        encoded_names.add(name)
+        fields.append(
+            _wire_field(wire, attributes[name], old_form, annotations[name], version, strict=strict)
+        )
+    own = {name: field for name, field in attributes.items() if OWN_TAG in field.metadata}
     if schema.__flexible__:
         fields += [_own_field(name, field) for name, field in own.items()]
-    said.update(own)
+    encoded_names.update(own)
     dropped = [
         (name, field.default)
-        for name, field in known.items()
-        if strict and name not in said and (value_class.__name__, name) not in IGNORABLE
+        for name, field in attributes.items()
+        if strict and name not in encoded_names and (value_class.__name__, name) not in IGNORABLE
     ]
     return StructPlan(
         value_class=value_class,
@@ -221,7 +225,7 @@ def _struct_plan(value_class: type, schema: Any, version: int, *, strict: bool) 
 
 def _wire_field(
     wire: Any,
-    ours: "attrs.Attribute[Any]",
+    attribute: "attrs.Attribute[Any]",
     old_form: OldForm | None,
     annotation: Any,
     version: int,
@@ -237,12 +241,14 @@ def _wire_field(
         kind = "error_code"  # kio takes CreateTopics' topic_config_error_code for a mere int16
     default = _default(wire, kind, nested, is_array=is_array)
     return WireField(
-        name=ours.name,
+        name=attribute.name,
         kind=kind,
         is_array=is_array,
         nullable=nullable and (is_array or kind != "uuid"),
         tag=wire.metadata.get("tag"),
-        default=ours.default if ours.default == default else default,  # the writer first asks for identity
+        default=attribute.default
+        if attribute.default == default
+        else default,  # the writer first asks for identity
         nested=nested,
         old_form=None
         if old_form is None
@@ -307,8 +313,8 @@ def _default(wire: Any, kind: str, nested: StructPlan | None, *, is_array: bool)
     if is_array:
         return ()
     if nested is not None:
-        said = {field.name: field.default for field in (*nested.fields, *nested.tagged)}
-        return nested.value_class(**said)
+        defaults = {field.name: field.default for field in (*nested.fields, *nested.tagged)}
+        return nested.value_class(**defaults)
     if stated is dataclasses.MISSING or stated is None:
         return _IMPLICIT.get(kind, 0)
     if isinstance(stated, datetime.timedelta):
@@ -330,7 +336,7 @@ class Source:
     def add(self, *lines: str) -> None:
         self.lines.extend("    " + line for line in lines)
 
-    def bind(self, prefix: str, thing: object) -> str:
+    def bind(self, prefix: str, referent: object) -> str:
         name = f"{prefix}{len(self.names)}"
-        self.names[name] = thing
+        self.names[name] = referent
         return name

@@ -133,8 +133,10 @@ def _list_offsets(request: offsets.ListOffsetsRequest, code: ErrorCode, message:
             offsets.ListOffsetsTopicResponse(
                 name=topic.name,
                 partitions=tuple(
-                    offsets.ListOffsetsPartitionResponse(partition_index=one.partition_index, error_code=code)
-                    for one in topic.partitions
+                    offsets.ListOffsetsPartitionResponse(
+                        partition_index=partition.partition_index, error_code=code
+                    )
+                    for partition in topic.partitions
                 ),
             )
             for topic in request.topics
@@ -292,7 +294,9 @@ def _describe_quotas(
 def _alter_credentials(
     request: credentials.AlterUserScramCredentialsRequest, code: ErrorCode, message: str | None
 ) -> Any:
-    users = dict.fromkeys([one.name for one in request.deletions] + [one.name for one in request.upsertions])
+    users = dict.fromkeys(
+        [change.name for change in request.deletions] + [change.name for change in request.upsertions]
+    )
     return credentials.AlterUserScramCredentialsResponse(
         results=tuple(
             credentials.AlterUserScramCredentialsResult(user=user, error_code=code, error_message=message)

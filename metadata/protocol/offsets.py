@@ -66,14 +66,14 @@ class ListOffsetsResponse:
     topics: tuple[ListOffsetsTopicResponse, ...] = ()
 
 
-def offsets_request(partitions: Sequence[tuple[str, int]], which: int) -> ListOffsetsRequest:
+def offsets_request(partitions: Sequence[tuple[str, int]], timestamp: int) -> ListOffsetsRequest:
     """The high watermark lags until the followers are back, so it asks for the log's end."""
     topics: defaultdict[str, list[ListOffsetsPartition]] = defaultdict(list)
     for name, index in partitions:
-        topics[name].append(ListOffsetsPartition(partition_index=index, timestamp=which))
+        topics[name].append(ListOffsetsPartition(partition_index=index, timestamp=timestamp))
     return ListOffsetsRequest(
         replica_id=DEBUGGING_REPLICA,
         topics=tuple(
-            ListOffsetsTopic(name=name, partitions=tuple(wanted)) for name, wanted in topics.items()
+            ListOffsetsTopic(name=name, partitions=tuple(queries)) for name, queries in topics.items()
         ),
     )

@@ -35,10 +35,10 @@ def decode_principal(data: bytes) -> tuple[str, bool]:
     (version,) = _VERSION.unpack_from(data)
     if version != 0:
         raise RemoteProtocolError(f"the principal has version {version}; only 0 is supported")
-    found: DefaultPrincipalData = read_data(
+    principal: DefaultPrincipalData = read_data(
         _plan(), data, _VERSION.size, ElementCount(MAX_ELEMENTS_OF_SMALL_API)
     )
-    return f"{found.type}:{found.name}", found.token_authenticated
+    return f"{principal.type}:{principal.name}", principal.token_authenticated
 
 
 @cache
