@@ -1,1 +1,1 @@
-"""Kafka's requests and responses as values, and their bytes (pure)."""
+"""Kafka's requests and responses as value classes, with their encoding and decoding (pure)."""

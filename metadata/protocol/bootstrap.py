@@ -1,4 +1,7 @@
-"""The request with which a controller without a log asks what its peers have. Kafka lacks it (`own_schemas`)."""
+"""DescribeBootstrap, with which a controller that has no log queries the state of its peers.
+
+Kafka has no such API; its schema is in `own_schemas`.
+"""
 
 import uuid
 from typing import ClassVar

@@ -1,4 +1,5 @@
-"""ApiVersions, Metadata and DescribeCluster: what every client asks first, so every command loads this module.
+"""The ApiVersions, Metadata and DescribeCluster messages. Clients send them first, so every command loads this
+module.
 
 Plain values, the same for every version of an API. Names and meaning are those of Kafka's message
 definitions.
@@ -30,7 +31,7 @@ class ApiVersionsRequest:
 
     @property
     def is_from_quorate(self) -> bool:
-        """Whether a node or a command of any release sent it. Only they get Quorate's own tagged fields."""
+        """Whether a Quorate node or command sent the request. Only they get Quorate's own tagged fields."""
         return self.client_software_name == SOFTWARE_NAME
 
 
@@ -76,13 +77,13 @@ class ApiVersionsResponse:
     log_began_ms: int = own_tag(10_004, "int64", default=-1)
     """The age of its log (`ElectionState.log_began_ms`)."""
     denies_voters: bool = own_tag(10_005, "bool", default=False)
-    """It denies the requests of Kafka's voters. It says so here, because it may deny its operator's requests too."""
+    """Whether the node denies the requests of Kafka voters. Reported here, because it may deny admin requests too."""
     quorum_epoch: int = own_tag(10_010, "int32", default=-1)
     """The newest epoch of its quorum that it knows."""
 
     @property
     def is_from_kafkas_controller(self) -> bool:
-        """Apache Kafka's controllers are the only nodes that neither name a quorum nor offer Metadata."""
+        """Whether a Kafka controller responded. No other node lacks both a quorum name and the Metadata API."""
         return not self.quorum_name and all(api.api_key != MetadataRequest.api_key for api in self.api_keys)
 
 

@@ -43,7 +43,7 @@ class OldForm:
     last: int
     field: str
     read: Callable[..., Any]
-    """In `OLD_FORMS` the class of what the field holds comes first; a plan knows it, and gives the old value alone."""
+    """Converts the old value. In `OLD_FORMS` it takes the field's element class first; a plan binds that argument."""
     write: Callable[[Any], Any]
 
 
@@ -280,7 +280,7 @@ def _value_name(wire: Any) -> str:
 
 
 def _unwrap(annotation: Any) -> tuple[Any, bool, bool]:
-    """(element type, whether None is allowed, whether it is an array)."""
+    """Splits an annotation into its element type, whether it is nullable, and whether it is an array."""
     nullable = is_array = False
     while True:
         origin = typing.get_origin(annotation)

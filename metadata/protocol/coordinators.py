@@ -15,7 +15,7 @@ SHARE: Final = 2
 
 @attrs.frozen(kw_only=True)
 class FindCoordinatorRequest:
-    """`key` below v4, `coordinator_keys` since."""
+    """Looks up coordinators: for one `key` before v4, and for `coordinator_keys` since."""
 
     api_key: ClassVar[int] = 10
 
@@ -36,7 +36,7 @@ class Coordinator:
 
 @attrs.frozen(kw_only=True)
 class FindCoordinatorResponse:
-    """Since v4 the results are in `coordinators`. Older versions have one result in the top-level fields."""
+    """The coordinators that were found: in `coordinators` since v4, and in the top-level fields before."""
 
     api_key: ClassVar[int] = 10
 

@@ -9,7 +9,7 @@ from quorate.metadata.errors import ErrorCode
 
 @attrs.frozen(kw_only=True)
 class ForwardRequest:
-    """Writes, handshakes or touches of a member's clients, for the leader."""
+    """Forwards the writes, handshakes or session heartbeats of a member's clients to the leader."""
 
     api_key: ClassVar[int] = 20_001
 
@@ -24,19 +24,19 @@ class ForwardResponse:
     api_key: ClassVar[int] = 20_001
 
     error_code: ErrorCode = ErrorCode.none
-    """With an error the leader has taken nothing."""
+    """An error means that the leader has accepted nothing from the request."""
     error_message: str | None = None
     data: bytes = attrs.field(default=b"", repr=False)
 
 
 @attrs.frozen(kw_only=True)
 class DescribeMemberRequest:
-    """A member answers it even before it has a log."""
+    """Queries the identity and configuration of an ensemble member, which responds even before it has a log."""
 
     api_key: ClassVar[int] = 20_002
 
     member_id: int = -1
-    """The sender's."""
+    """The sender's member id."""
 
 
 @attrs.frozen(kw_only=True)
@@ -52,7 +52,7 @@ class DescribeMemberResponse:
     """The server lines of its configuration."""
     oldest_format: int = 1
     newest_format: int = 1
-    """It reads those from the oldest to the newest; see `ensemble.records`. Release 0.2 sends neither."""
+    """The newest record format that the member reads (`ensemble.records`). Release 0.2 sends neither format field."""
     successor_id: str = ""
     """The cluster id of a successor that this member has met itself. Release 0.3 lacks the fields from here on."""
     stands_down: bool = False

@@ -1,4 +1,4 @@
-"""A client's request inside a broker's (KIP-590): the envelope, and the principal that it carries.
+"""The Envelope messages, in which a broker forwards a client's request and principal to a controller (KIP-590).
 
 The inner request and response are whole frames (header and body) in the client's own version.
 """

@@ -1,4 +1,4 @@
-"""The error response of each API, and the codes that its clients survive.
+"""Builds the error response of each API, and chooses error codes that its clients can recover from.
 
 Kafka has no common error response: most responses carry one code at the top, the older ones one for each item that
 was asked for. A client looks only where its API keeps it, so the error must be there (Kafka: `getErrorResponse`
@@ -59,16 +59,17 @@ def retriable_code(request: object) -> ErrorCode:
 
 
 def code_for_kafkas_raft(code: ErrorCode) -> ErrorCode:
-    """What a Raft request of a Kafka node gets in place of this code, at the top or for its partition.
+    """Returns the error code to send to a Kafka node's Raft client in place of `code`, at any level of the
+    response.
 
-    Two codes end that node's process, so one wrong `super.users` here would stop all of Kafka's controllers and
-    brokers. With UNKNOWN_SERVER_ERROR they log an error and ask again. The real reason is in this node's log.
+    Two codes make that node exit, so one wrong `super.users` here would stop all Kafka controllers and brokers.
+    With UNKNOWN_SERVER_ERROR they log an error and retry. The real reason is in this node's log.
     """
     return ErrorCode.unknown_server_error if code in _FATAL_TO_KAFKAS_RAFT else code
 
 
 def is_from_kafkas_raft(request: object, *, is_from_quorate: bool) -> bool:
-    """Tells whether the Raft client of one of Kafka's nodes may have sent the request."""
+    """Whether the Raft client of a Kafka node may have sent the request."""
     if isinstance(request, _BETWEEN_VOTERS):
         return not is_from_quorate
     return raft.is_in_kafkas_form(request)
@@ -107,7 +108,7 @@ def _builder_of(request: type) -> Builder:
 
 
 def _top_level(response: type) -> Builder:
-    """The response has one code, and perhaps a message beside it."""
+    """Returns the builder for a response that has one top-level error code, and perhaps a message."""
     if any(field.name == "error_message" for field in attrs.fields(response)):
         return lambda request, code, message: response(error_code=code, error_message=message)
     return lambda request, code, message: response(error_code=code)

@@ -1,4 +1,4 @@
-"""UpdateFeatures."""
+"""The UpdateFeatures request and response, which change the cluster's finalized feature levels."""
 
 import struct
 from collections.abc import Mapping
@@ -29,7 +29,7 @@ class UpdateFeaturesRequest:
     feature_updates: tuple[FeatureUpdateKey, ...] = ()
     validate_only: bool = False
     brokers_min_isr: bytes = own_tag(10_000, "bytes", default=b"")
-    """The brokers' own min.insync.replicas: a controller does not know their files."""
+    """Each broker's static min.insync.replicas, because a controller cannot see broker configuration files."""
 
 
 def pack_min_isr(by_broker: Mapping[int, int]) -> bytes:

@@ -1,4 +1,4 @@
-"""Frames: four bytes of length, then a request or a response, on every Kafka connection.
+"""Splits a Kafka connection's byte stream into frames: a four-byte length, then a request or a response.
 
 `FrameBuffer` is fed what the socket gave, in whatever pieces, and hands out whole frames. It knows nothing of
 sockets. An invalid length is an error of the peer, found before anything is allocated for it.

@@ -1,4 +1,4 @@
-"""The group requests that brokers without groups must serve (KIP-518, KIP-848)."""
+"""The ListGroups messages, which a broker must serve even if it hosts no groups (KIP-518, KIP-848)."""
 
 from typing import ClassVar
 

@@ -1,4 +1,4 @@
-"""DescribeLogDirs (KIP-113, KIP-827)."""
+"""The DescribeLogDirs request and response (KIP-113, KIP-827)."""
 
 from typing import ClassVar
 
@@ -41,7 +41,7 @@ class DescribeLogDirsResult:
     log_dir: str
     topics: tuple[DescribeLogDirsTopic, ...] = ()
     total_bytes: int = -1
-    """Of the volume."""
+    """The size of the volume that holds the directory."""
     usable_bytes: int = -1
     is_cordoned: bool = False
 

@@ -1,4 +1,4 @@
-"""ListOffsets, which only Kafka's brokers serve. Commands send it to check or compare logs.
+"""The ListOffsets messages, which only Kafka brokers serve. Commands use them to check or compare logs.
 
 Lightweight brokers must not offer it. Its absence is what gives Java's and librdkafka's consumers an error: with an
 offset, they go on to Fetch, and retry that for ever.
@@ -67,7 +67,10 @@ class ListOffsetsResponse:
 
 
 def offsets_request(partitions: Sequence[tuple[str, int]], timestamp: int) -> ListOffsetsRequest:
-    """The high watermark lags until the followers are back, so it asks for the log's end."""
+    """Builds a ListOffsets request in which LATEST means the log end offset.
+
+    The high watermark would not do, because it lags until the followers are back.
+    """
     topics: defaultdict[str, list[ListOffsetsPartition]] = defaultdict(list)
     for name, index in partitions:
         topics[name].append(ListOffsetsPartition(partition_index=index, timestamp=timestamp))

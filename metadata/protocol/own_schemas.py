@@ -1,7 +1,6 @@
-"""Schemas that kio lacks, in kio's format: messages of Kafka 4.4, and our own.
+"""Schemas that kio lacks, in kio's format: messages of Kafka 4.4, and Quorate's own.
 
-The keys of ours lie far above Kafka's, and they are advertised only where they work: clients skip keys that they do not
-know.
+Quorate's API keys lie far above Kafka's, and are advertised only where they work. Clients skip unknown keys.
 """
 
 import dataclasses

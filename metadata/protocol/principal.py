@@ -25,7 +25,7 @@ def encode_principal(principal: str, *, by_token: bool = False) -> bytes:
 
 
 def decode_principal(data: bytes) -> tuple[str, bool]:
-    """The text form of a principal, `User:alice`, and whether it logged in by a delegation token.
+    """Returns the principal as text, such as `User:alice`, and whether it authenticated with a delegation token.
 
     Raises:
         RemoteProtocolError: another version, or the bytes are not a principal.
