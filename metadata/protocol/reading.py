@@ -135,7 +135,7 @@ def skip_tags(buffer: bytes, position: int, elements: ElementCount | None = None
 def _read_tags(
     buffer: bytes, position: int, elements: ElementCount, readers: dict[int, Read]
 ) -> tuple[dict[int, Any], int]:
-    found = {}
+    values_by_tag = {}
     count, position = read_varint(buffer, position)
     elements.add(min(count, len(buffer) - position))
     for _ in range(count):
@@ -145,11 +145,11 @@ def _read_tags(
         if end > len(buffer):
             raise Malformed(f"tagged field {tag} runs past the end")
         if tag in readers:
-            found[tag], position = readers[tag](buffer, position, elements)
+            values_by_tag[tag], position = readers[tag](buffer, position, elements)
             if position != end:
                 raise Malformed(f"tagged field {tag} declares {size} bytes but has another size")
         position = end
-    return found, position
+    return values_by_tag, position
 
 
 def _uuid_of(raw: bytes) -> uuid.UUID:
@@ -263,9 +263,9 @@ def _add_text(source: _Source, field: WireField, local: str, *, nullable: bool) 
 
 
 def _add_array(source: _Source, field: WireField, local: str) -> None:
-    least = _least_size(field, source.flexible)
+    min_size = _least_size(field, source.flexible)
     _add_length(source, field, nullable=field.nullable, wide=True, local=local)
-    source.add(f"elif n * {least} > len(buf) - pos:", f"    raise too_long({field.name!r}, n)", "else:")
+    source.add(f"elif n * {min_size} > len(buf) - pos:", f"    raise too_long({field.name!r}, n)", "else:")
     are_numbers = field.kind in FIXED_FORMATS and field.kind != "uuid"
     source.add(  # `ElementCount.add`, without the cost of a call for each list
         f"    elements.count += {f'n // {NUMBERS_PER_ELEMENT}' if are_numbers else 'n'}",
@@ -280,7 +280,9 @@ def _add_array(source: _Source, field: WireField, local: str) -> None:
                 "    pos += n * 16",
             )
         else:
-            source.add(f"    {local} = unpack_from(f'>{{n}}{letter}', buf, pos)", f"    pos += n * {least}")
+            source.add(
+                f"    {local} = unpack_from(f'>{{n}}{letter}', buf, pos)", f"    pos += n * {min_size}"
+            )
         return
     read = source.bind("read", _element_reader(field, source.flexible))
     source.add("    items = []", "    for _ in range(n):", f"        item, pos = {read}(buf, pos, elements)")

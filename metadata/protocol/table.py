@@ -78,10 +78,10 @@ class Api:
         return self._class("Response")
 
     def _class(self, ending: str) -> type:
-        found: type = getattr(
+        message_class: type = getattr(
             importlib.import_module(f"quorate.metadata.protocol.{self.family}"), self.name + ending
         )
-        return found
+        return message_class
 
     def versions(self) -> cluster.ApiVersion:
         return cluster.ApiVersion(api_key=self.key, min_version=self.first, max_version=self.last)
@@ -214,8 +214,12 @@ class UnsupportedRequest(RemoteProtocolError):
 
     def __init__(self, header: RequestHeader) -> None:
         api = APIS.get(header.api_key)
-        what = api_name(header.api_key) if api is None else f"{api.name} version {header.api_version}"
-        super().__init__(f"{what} is not supported; ApiVersions lists the supported APIs and versions")
+        api_description = (
+            api_name(header.api_key) if api is None else f"{api.name} version {header.api_version}"
+        )
+        super().__init__(
+            f"{api_description} is not supported; ApiVersions lists the supported APIs and versions"
+        )
         self.header = header
 
 
@@ -239,9 +243,9 @@ def _read_header(frame: bytes) -> tuple[int, int, int, str | None, int]:
     try:
         key, version, correlation_id, size = _HEADER.unpack_from(frame)
     except struct.error:
-        what = "an empty frame" if not frame else f"a frame of {len(frame)} bytes"
+        frame_description = "an empty frame" if not frame else f"a frame of {len(frame)} bytes"
         raise RemoteProtocolError(
-            f"{what} is too short for a request: the header alone has {_HEADER.size} bytes"
+            f"{frame_description} is too short for a request: the header alone has {_HEADER.size} bytes"
         ) from None
     end = _HEADER.size + max(size, 0)
     try:
@@ -270,10 +274,10 @@ def decode_request(frame: bytes | memoryview, max_elements: int | None = None) -
     """
     data = bytes(frame)
     key, version, correlation_id, client_id, position = _read_header(data)
-    found = _request_reader(key, version)
-    if found is None:
+    reader = _request_reader(key, version)
+    if reader is None:
         raise UnsupportedRequest(decode_header(data)[0])
-    request_class, is_flexible, read = found
+    request_class, is_flexible, read = reader
     elements = sizes.ElementCount(max_elements or sizes.max_elements(len(data)))
     if is_flexible:
         position = skip_tags(data, position, elements)
@@ -323,8 +327,8 @@ def timeout_of(request: Any) -> int | None:
     Clients send 0 or less for "do not wait", which means that Kafka in ZooKeeper mode responds early, never that it
     drops the write. So such a write is executed like one without a timeout, and the response has its outcome.
     """
-    asked: int = getattr(request, "timeout_ms", 0)
-    return asked if asked > 0 else None
+    timeout_ms: int = getattr(request, "timeout_ms", 0)
+    return timeout_ms if timeout_ms > 0 else None
 
 
 def encode_request(value: Any, version: int, correlation_id: int, client_id: str | None) -> bytes:
@@ -395,8 +399,8 @@ def correlation_id_of(frame: bytes) -> int:
     """
     if len(frame) < _SIZE.size:
         raise RemoteProtocolError(f"a frame of {len(frame)} bytes is too short for a response")
-    (found,) = _SIZE.unpack_from(frame)
-    return int(found)
+    (correlation_id,) = _SIZE.unpack_from(frame)
+    return int(correlation_id)
 
 
 THROTTLED: Final = frozenset(
@@ -410,8 +414,8 @@ def throttle_ms_of(api_key: int, version: int, frame: bytes) -> int:
     position = _SIZE_AND_ID.size
     if _is_flexible(APIS[api_key].response, version, is_request=False):
         position = skip_tags(frame, position)
-    (found,) = _SIZE.unpack_from(frame, position)
-    return int(found)
+    (throttle_ms,) = _SIZE.unpack_from(frame, position)
+    return int(throttle_ms)
 
 
 def decode_response(api_key: int, version: int, frame: bytes) -> Any:

@@ -32,9 +32,9 @@ class Repeated(tuple[_T, ...]):
         return {}
 
     def write(self, out: bytearray, write_item: Write, max_bytes: int) -> None:
-        known = self._encoded.get(write_item)
-        if known is not None and len(out) + len(known) <= max_bytes:
-            out += known
+        encoded = self._encoded.get(write_item)
+        if encoded is not None and len(out) + len(encoded) <= max_bytes:
+            out += encoded
             return
         start = len(out)
         for item in self:

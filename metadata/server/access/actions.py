@@ -74,10 +74,10 @@ class Inquiry:
         return [name for name in names if self.verdicts.allows(operation, Resource.TOPIC, name)]
 
 
-def _names(image: MetadataImage, wanted: Iterable[Any]) -> list[str]:
+def _names(image: MetadataImage, requested: Iterable[Any]) -> list[str]:
     """Of topics that a request gives by name or by id."""
-    found = ((image.topics.by_id(one.topic_id) or one).name for one in wanted)
-    return [name for name in found if name is not None]
+    names = ((image.topics.by_id(topic.topic_id) or topic).name for topic in requested)
+    return [name for name in names if name is not None]
 
 
 def _all_operations(inquiry: Inquiry, resource: Resource, names: Iterable[str]) -> None:
@@ -85,13 +85,15 @@ def _all_operations(inquiry: Inquiry, resource: Resource, names: Iterable[str]) 
 
 
 def _metadata(inquiry: Inquiry, request: cluster.MetadataRequest) -> None:
-    known = inquiry.image.topics
+    existing = inquiry.image.topics
     names = (
-        [topic.name for topic in known] if request.topics is None else _names(inquiry.image, request.topics)
+        [topic.name for topic in existing]
+        if request.topics is None
+        else _names(inquiry.image, request.topics)
     )
     visible = inquiry.on_topics(Operation.DESCRIBE, names)
     if request.allow_auto_topic_creation:
-        missing = [name for name in visible if known.by_name(name) is None]
+        missing = [name for name in visible if existing.by_name(name) is None]
         if missing and not inquiry.on_cluster(Operation.CREATE):
             inquiry.ask([Operation.CREATE], Resource.TOPIC, missing)
     if request.include_topic_authorized_operations:
@@ -112,17 +114,19 @@ def _describe_topic_partitions(inquiry: Inquiry, request: topics.DescribeTopicPa
     else:
         names = inquiry.image.topics.names_from("" if request.cursor is None else request.cursor.topic_name)
         # Each topic of a page has a partition in it, except perhaps that of the cursor.
-        most = max(request.response_partition_limit, 1) + 1
-        visible = inquiry.on_topics(Operation.DESCRIBE, [*names])[:most]
+        max_topics = max(request.response_partition_limit, 1) + 1
+        visible = inquiry.on_topics(Operation.DESCRIBE, [*names])[:max_topics]
     _all_operations(inquiry, Resource.TOPIC, visible)
 
 
 def _configs(inquiry: Inquiry, operation: Operation, resources: Sequence[Any]) -> None:
     for kind, resource in _CONFIGS_BY_NAME.items():
         inquiry.ask(
-            [operation], resource, (one.resource_name for one in resources if one.resource_type == kind)
+            [operation],
+            resource,
+            (target.resource_name for target in resources if target.resource_type == kind),
         )
-    if any(one.resource_type not in _CONFIGS_BY_NAME for one in resources):
+    if any(target.resource_type not in _CONFIGS_BY_NAME for target in resources):
         inquiry.on_cluster(operation)
 
 
@@ -134,7 +138,7 @@ def _alter_configs(
     inquiry: Inquiry, request: configs.AlterConfigsRequest | configs.IncrementalAlterConfigsRequest
 ) -> None:
     _configs(inquiry, Operation.ALTER_CONFIGS, request.resources)
-    if any(one.resource_type == ResourceType.BROKER_LOGGER for one in request.resources):
+    if any(target.resource_type == ResourceType.BROKER_LOGGER for target in request.resources):
         inquiry.on_cluster(Operation.CLUSTER_ACTION)
 
 

@@ -68,8 +68,8 @@ def parse_super_users(text: str) -> frozenset[str]:
     Raises:
         ValueError: a part is not a principal.
     """
-    found = [part.strip() for part in text.split(";") if part.strip()]
-    for principal in found:
+    principals = [part.strip() for part in text.split(";") if part.strip()]
+    for principal in principals:
         kind, colon, name = principal.partition(":")
         if not (kind and colon and name):
             raise ValueError(f"{principal!r} is not a principal; write type:name, as in User:alice;User:bob")
@@ -82,7 +82,7 @@ def parse_super_users(text: str) -> frozenset[str]:
             raise ValueError(
                 f"{principal!r} is not a principal; the type is case-sensitive, so write {USER}:{name}"
             )
-    return frozenset(found)
+    return frozenset(principals)
 
 
 def is_python_class(name: str) -> bool:
