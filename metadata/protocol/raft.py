@@ -1,4 +1,4 @@
-"""The quorum's own requests: votes, epochs, fetching the log and its snapshots, changing voters.
+"""The Raft messages: votes, epochs, fetches of the log and its snapshots, and voter changes.
 
 Plain values, the same for every version of an API. Names and meaning are those of Kafka's message
 definitions (KIP-595, KIP-630, KIP-853); `convert` knows how each version encodes them. The topic of all of them is
@@ -153,7 +153,7 @@ class BeginQuorumEpochResponse:
     short_of_space: bool = own_tag(10_003, "bool", default=False)
     """The voter's disk is below its free-space floor."""
     unfit: bool = own_tag(10_004, "bool", default=False)
-    """The voter would not serve as the active controller."""
+    """The voter declines leadership, because it could not serve as the active controller."""
 
 
 @attrs.frozen(kw_only=True)
@@ -185,7 +185,9 @@ class EndQuorumEpochRequest:
     leader_endpoints: tuple[Listener, ...] = ()
     history_id: int = own_tag(10_002, "int64", default=-1)
     successor_epoch: int = own_tag(10_010, "int32", default=-1)
-    """If it is given, the request announces that the sender's quorum, which began with it, replaces the receiver's."""
+    """If set, announces that the sender's quorum replaces the receiver's. It is the first epoch of the sender's
+    quorum.
+    """
 
 
 @attrs.frozen(kw_only=True)
@@ -248,7 +250,7 @@ class FetchRequest:
     last_append_ms: int = own_tag(10_004, "int64", default=-1)
     objects: bool = own_tag(10_005, "bool", default=False)
     read_round: int = own_tag(10_006, "int64", default=0)
-    """It repeats that of the last response, and so confirms the leader (`raft.core.read_index`)."""
+    """Echoes the read round of the last response, which confirms the leadership (`raft.core.read_index`)."""
 
 
 @attrs.frozen(kw_only=True)
@@ -427,7 +429,7 @@ class DescribeQuorumResponse:
     remarks: str = own_tag(10_000, "string", default="")
     """Problems that the node reports to the operator, one per line."""
     warnings: str = own_tag(10_001, "string", default="")
-    """The same for what needs attention, although the quorum is healthy."""
+    """Conditions that need attention although the quorum is healthy, one per line."""
 
 
 @attrs.frozen(kw_only=True)

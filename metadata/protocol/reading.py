@@ -1,4 +1,4 @@
-"""Bytes to values: a reader for each message and version, compiled once from its plan.
+"""Decodes Kafka messages, with a reader for each message and version that is compiled once from its plan.
 
 A reader is Python source made field by field, as attrs makes its constructors: neighbouring fields of fixed size
 become one `struct` call, and nothing is looked up by name while reading. It trusts no length: an array must have
@@ -93,7 +93,7 @@ def read_whole(
     *,
     lenient: bool = False,
 ) -> Any:
-    """As `read_message`, for a caller that has kept the reader. `lenient`: bytes may be left over."""
+    """Decodes a message with a reader that the caller has cached. `lenient` allows trailing bytes."""
     try:
         value, end = read(buffer, position, elements)
     except (Malformed, VarintTooLong, IndexError, UnicodeDecodeError, struct.error) as error:
@@ -241,7 +241,7 @@ def _add_field(source: _Source, field: WireField, local: str) -> None:
 
 
 def _add_length(source: _Source, field: WireField, *, nullable: bool, wide: bool, local: str) -> None:
-    """Leaves the length in `n`; after it an `if n >= 0:` block must follow where null is allowed."""
+    """Emits code that reads a length into `n` and handles null. The caller must emit the `else:` branch."""
     if source.flexible:
         source.add("n = buf[pos] - 1", "pos += 1", "if n > 126:")
         source.add("    n, pos = read_varint(buf, pos - 1)", "    n -= 1")

@@ -1,4 +1,4 @@
-"""The limits of one request and one response (pure).
+"""Size limits for requests and responses (pure).
 
 The limit of a frame does not bound the work: 8 MiB hold four million elements of two bytes, and each becomes an object.
 So the decoder counts elements, and stops before it creates too many. An element is a structure or a string in a list,
@@ -16,22 +16,22 @@ LARGE_RESPONSE_BYTES: Final = 128 * 1024
 MAX_RESPONSE_BYTES: Final = 512 * 1024 * 1024
 
 MAX_ELEMENTS: Final = 2**20
-"""Of any request in a frame of the default limit."""
+"""The element limit for any request whose frame is within the default size limit."""
 MAX_ELEMENTS_OF_WRITE: Final = 100_000
-"""Ten times the records that one write may cause."""
+"""The element limit for a write: ten times the records that one write may produce."""
 MAX_ELEMENTS_OF_SMALL_API: Final = 5_000
-"""Of requests that list no topics, such as those of Raft, heartbeats and registrations."""
+"""The element limit for requests that list no topics, such as Raft requests, heartbeats and registrations."""
 NUMBERS_PER_ELEMENT: Final = 4
 _BYTES_PER_ELEMENT: Final = 8
 
 
 def max_elements(frame_bytes: int) -> int:
-    """The limit for a request. It grows with frames above the default limit, which an operator has to allow."""
+    """Returns a request's element limit. It grows for frames above the default size, which an operator must allow."""
     return max(MAX_ELEMENTS, frame_bytes // _BYTES_PER_ELEMENT)
 
 
 class ElementCount:
-    """The elements of one message so far."""
+    """Counts the elements of a message while it is decoded, and enforces their limit."""
 
     __slots__ = ("count", "limit")
 

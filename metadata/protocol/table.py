@@ -266,7 +266,7 @@ def prepare_codecs(*api_keys: int) -> None:
 
 
 def decode_request(frame: bytes | memoryview, max_elements: int | None = None) -> RequestFrame:
-    """A whole request, without its length. `max_elements`: a lower limit than the usual one.
+    """Decodes a request frame that has no length prefix. `max_elements` replaces the usual limit with a lower one.
 
     Raises:
         UnsupportedRequest: an API or a version that is not in the table.
@@ -296,7 +296,7 @@ def _request_reader(key: int, version: int) -> tuple[type, bool, Read] | None:
 
 
 _UNSPLITTABLE: Final = frozenset({"AlterPartition", "AssignReplicasToDirs"})
-"""A broker sends all that it has, and would repeat a rejected request for ever."""
+"""APIs exempt from the small element limit: a broker cannot split them, and would retry a rejected request forever."""
 _RAFT_FAMILY: Final = "raft"
 
 
@@ -332,7 +332,7 @@ def timeout_of(request: Any) -> int | None:
 
 
 def encode_request(value: Any, version: int, correlation_id: int, client_id: str | None) -> bytes:
-    """A whole request with its length in front.
+    """Encodes a request as a frame, including its length prefix.
 
     Raises:
         UnencodableValue: this version cannot express it; a newer one might.
@@ -357,7 +357,7 @@ def encode_response(
     max_bytes: int = sizes.MAX_RESPONSE_BYTES,
     own_tags: bool = True,
 ) -> bytes:
-    """A whole response with its length in front. `own_tags`: whether its receiver gets Quorate's own tagged fields.
+    """Encodes a response as a frame, including its length prefix. `own_tags` includes Quorate's own tagged fields.
 
     Raises:
         UnencodableValue: a value of the wrong shape. A field that the version lacks is left out.
@@ -419,7 +419,7 @@ def throttle_ms_of(api_key: int, version: int, frame: bytes) -> int:
 
 
 def decode_response(api_key: int, version: int, frame: bytes) -> Any:
-    """The value of a whole response, without its length. Its correlation id is `correlation_id_of(frame)`.
+    """Decodes a response frame that has no length prefix. For its correlation id, see `correlation_id_of`.
 
     Raises:
         RemoteProtocolError: the bytes are not such a response.
@@ -438,7 +438,7 @@ def _is_flexible(value_class: type, version: int, *, is_request: bool) -> bool:
 
 
 def _readable_by(version: int, response: cluster.ApiVersionsResponse) -> cluster.ApiVersionsResponse:
-    """Clients of v3 fail on a supported feature whose minimum is 0 (KIP-584; fixed in v4)."""
+    """Omits supported features with a minimum of 0 before v4, because v3 clients fail on them (KIP-584)."""
     if version > 3 or all(feature.min_version > 0 for feature in response.supported_features):
         return response
     shown = tuple(feature for feature in response.supported_features if feature.min_version > 0)

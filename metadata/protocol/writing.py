@@ -1,4 +1,4 @@
-"""Values to bytes: a writer for each message and version, compiled once from its plan.
+"""Encodes Kafka messages, with a writer for each message and version that is compiled once from its plan.
 
 The counterpart of `reading`. kio's own writer makes an object and a call for each field; for a response with ten
 thousand partitions that takes a tenth of a second. Even with a plain loop over the fields, such a response takes 1.3 to
@@ -45,7 +45,7 @@ class Repeated(tuple[_T, ...]):
 
 
 class Encoded:
-    """A list of structures that brings its own bytes. Only a writer takes it in place of a tuple.
+    """A list of structures that supplies its own encoding. Only a writer accepts it in place of a tuple.
 
     The bytes are made piece by piece while they are written, so `max_bytes` also bounds the work and the memory.
     """
@@ -87,7 +87,7 @@ def write_data(out: bytearray, plan: StructPlan, value: Any) -> None:
 
 
 def write_whole(write: Write, out: bytearray, version: int, value: Any, max_bytes: int) -> None:
-    """As `write_message`, for a caller that has kept the writer."""
+    """Appends a message with a writer that the caller has cached. See `write_message`."""
     try:
         write(out, value, max_bytes)
     except (struct.error, TypeError, AttributeError, UnicodeEncodeError) as error:
@@ -177,7 +177,7 @@ def _add_run(source: _Source, run: list[WireField]) -> None:
 
 
 def _add_field(source: _Source, field: WireField) -> None:
-    """Writes `x`."""
+    """Emits the code that writes the variable `x` as this field."""
     if field.is_array:
         _add_array(source, field)
     elif field.nested is not None:
@@ -196,7 +196,7 @@ def _add_field(source: _Source, field: WireField) -> None:
 
 
 def _add_null(source: _Source, field: WireField, *, nullable: bool, wide: bool) -> None:
-    """Ends with `else:`. The code for a non-null `x` follows, indented."""
+    """Emits the null check of `x`, ending with `else:`. The caller emits the indented code for other values."""
     null = "\\0" if source.flexible else "\\xff" * (4 if wide else 2)
     source.add("if x is None:")
     source.add(f"    out += b'{null}'" if nullable else f"    raise null({field.name!r})")
@@ -204,7 +204,7 @@ def _add_null(source: _Source, field: WireField, *, nullable: bool, wide: bool) 
 
 
 def _add_length(source: _Source, *, wide: bool) -> None:
-    """Writes `n`, one level in."""
+    """Emits the code that writes the length `n`, indented by one level."""
     if source.flexible:
         source.add(
             "    if n < 127:", "        out.append(n + 1)", "    else:", "        put_varint(out, n + 1)"

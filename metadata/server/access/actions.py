@@ -1,7 +1,7 @@
-"""The actions that the handler of each request may check (pure).
+"""Lists the authorization checks that the handler of each request may make (pure).
 
-Handlers cannot wait, so an operator's authorizer decides these before the handler runs. An action that is missing here
-is denied: a handler that checks a new one needs it here too.
+Handlers cannot block, so a custom authorizer decides these actions before the handler runs. An action that is
+missing here is denied, so add any new check of a handler here too.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -24,7 +24,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import cluster, configs, coordinators, tokens, topics
 
 MAX_ACTIONS: Final = 1_000
-"""In one call of the authorizer."""
+"""The most actions that one call of the authorizer gets."""
 
 _CONFIGS_BY_NAME: Final = {ResourceType.TOPIC: Resource.TOPIC, ResourceType.GROUP: Resource.GROUP}
 _COORDINATED: Final = {
@@ -51,7 +51,7 @@ def image_to_read(verdicts: Verdicts | None, latest: MetadataImage) -> MetadataI
 
 @attrs.frozen
 class Inquiry:
-    """Collects the verdicts for one request."""
+    """Collects a custom authorizer's decisions for one request."""
 
     decide: Callable[[Sequence[Action]], Sequence[bool]]
     image: MetadataImage
@@ -64,18 +64,18 @@ class Inquiry:
                 self.verdicts.allow(*action)
 
     def on_cluster(self, operation: Operation) -> bool:
-        """Asks, and returns whether it is allowed."""
+        """Asks the authorizer about an operation on the cluster, and returns whether it is allowed."""
         self.ask([operation], Resource.CLUSTER, [CLUSTER_NAME])
         return self.verdicts.allows(operation, Resource.CLUSTER, CLUSTER_NAME)
 
     def on_topics(self, operation: Operation, names: Sequence[str]) -> list[str]:
-        """Asks, and returns the topics on which it is allowed."""
+        """Asks the authorizer about an operation on topics, and returns those on which it is allowed."""
         self.ask([operation], Resource.TOPIC, names)
         return [name for name in names if self.verdicts.allows(operation, Resource.TOPIC, name)]
 
 
 def _names(image: MetadataImage, requested: Iterable[Any]) -> list[str]:
-    """Of topics that a request gives by name or by id."""
+    """Returns the names of the topics that a request identifies by name or by id."""
     names = ((image.topics.by_id(topic.topic_id) or topic).name for topic in requested)
     return [name for name in names if name is not None]
 
@@ -170,7 +170,10 @@ def _find_coordinator(inquiry: Inquiry, request: coordinators.FindCoordinatorReq
 
 
 def _init_producer_id(inquiry: Inquiry, _request: coordinators.InitProducerIdRequest) -> None:
-    """WRITE on any topic suffices (KIP-679). The handler would look for that topic in the ACLs."""
+    """Authorizes an idempotent producer, for which WRITE on any topic suffices (KIP-679).
+
+    The search for such a topic happens here, because the handler would search only the ACLs.
+    """
     if inquiry.on_cluster(Operation.IDEMPOTENT_WRITE):
         return
     # The wildcard stands for a topic that the producer is about to create.
@@ -208,4 +211,4 @@ INQUIRIES: Final[Mapping[type, Callable[[Inquiry, Any], None]]] = {
     tokens.CreateDelegationTokenRequest: _create_token,
     tokens.DescribeDelegationTokenRequest: _describe_tokens,
 }
-"""For each request that is authorized by resource."""
+"""The function that collects the decisions, for each request type that is authorized by resource."""

@@ -32,7 +32,7 @@ DENIAL_CODES: Final[Mapping[Resource, ErrorCode]] = {
 
 @attrs.frozen(kw_only=True)
 class Authorizer:
-    """Decides by one node's settings and the ACLs of an image."""
+    """The built-in authorizer, which decides from the node's settings and the ACLs in a metadata image."""
 
     super_users: frozenset[str] = frozenset()
     """Exact principals, as `User:alice`."""
@@ -51,7 +51,7 @@ class Authorizer:
         resource: Resource,
         name: str,
     ) -> Decision:
-        """`image`: None before the metadata is loaded."""
+        """Decides whether the principal may perform the operation. `image` is None until the metadata is loaded."""
         if self.is_super_user(principal):
             return ALLOWED
         if image is None:
