@@ -39,9 +39,9 @@ def _mapping(source: type, target: type) -> tuple[list[str], Callable[[object], 
     return _field_names(target), attrgetter(*_field_names(source))
 
 
-def _field_names(of: type) -> list[str]:
-    fields = attrs.fields_dict(of)
+def _field_names(acl_class: type) -> list[str]:
+    fields = attrs.fields_dict(acl_class)
     names = [name for spellings in _SPELLINGS for name in spellings if name in fields]
     if len(names) != len(_SPELLINGS):
-        raise TypeError(f"{of.__name__} does not have the seven fields of an ACL")
+        raise TypeError(f"{acl_class.__name__} does not have the seven fields of an ACL")
     return names

@@ -78,14 +78,14 @@ class AclFilter:
         return self.resource_name.startswith(acl.resource_name)
 
 
-def check_filter(wanted: AclFilter) -> None:
+def check_filter(acl_filter: AclFilter) -> None:
     """Raises:
     RequestRejected: INVALID_REQUEST, for a number that Kafka does not have.
     """
-    _check_number("resourceType", wanted.resource_type, Resource, or_any=True)
-    _check_number("patternType", wanted.pattern_type, Pattern, or_any=True)
-    _check_number("operation", wanted.operation, Operation, or_any=True)
-    _check_number("permissionType", wanted.permission_type, Permission, or_any=True)
+    _check_number("resourceType", acl_filter.resource_type, Resource, or_any=True)
+    _check_number("patternType", acl_filter.pattern_type, Pattern, or_any=True)
+    _check_number("operation", acl_filter.operation, Operation, or_any=True)
+    _check_number("permissionType", acl_filter.permission_type, Permission, or_any=True)
 
 
 def check_new_acl(acl: Acl) -> None:
@@ -135,11 +135,13 @@ def check_new_host(acl: Acl, *, networks: bool) -> None:
         )
 
 
-def _check_number(what: str, number: int, kind: type[enum.IntEnum], *, or_any: bool = False) -> None:
-    if number in {one.value for one in kind} or (or_any and number == ANY):
+def _check_number(field_name: str, number: int, kind: type[enum.IntEnum], *, or_any: bool = False) -> None:
+    if number in {member.value for member in kind} or (or_any and number == ANY):
         return
-    known = ", ".join(f"{one.value} {one.name}" for one in kind)
-    _reject(f"Invalid {what} {number}: the valid values are {known}{f', {ANY} ANY' if or_any else ''}.")
+    valid_values = ", ".join(f"{member.value} {member.name}" for member in kind)
+    _reject(
+        f"Invalid {field_name} {number}: the valid values are {valid_values}{f', {ANY} ANY' if or_any else ''}."
+    )
 
 
 def _reject(text: str) -> None:

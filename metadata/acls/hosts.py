@@ -47,12 +47,12 @@ def unmatched_host_warnings(acls: Iterable[Acl], at_most: int = 10) -> Iterator[
     hosts: dict[int, set[str]] = {Permission.DENY: set(), Permission.ALLOW: set()}
     for acl in acls:
         hosts.get(acl.permission_type, set()).add(acl.host)
-    for permission, what in ((Permission.DENY, "deny"), (Permission.ALLOW, "allow")):
+    for permission, verb in ((Permission.DENY, "deny"), (Permission.ALLOW, "allow")):
         bad = sorted(host for host in hosts[permission] if not can_match_a_client(host))
         if bad:
             more = f" and {len(bad) - at_most} more" if len(bad) > at_most else ""
             yield (
-                f"ACLs {what} nothing for the host {', '.join(map(repr, bad[:at_most]))}{more}: no client "
+                f"ACLs {verb} nothing for the host {', '.join(map(repr, bad[:at_most]))}{more}: no client "
                 f"has such an address. Remove them, and add them for an address, a network or {WILDCARD}"
             )
 
@@ -69,11 +69,11 @@ class HostIndex:
     def changed(self, removed: Iterable[Acl], added: Iterable[Acl]) -> "HostIndex":
         """The hosts after a change; the same object if nothing has changed."""
         hosts = self._hosts
-        for acls, more in ((removed, -1), (added, 1)):
+        for acls, increment in ((removed, -1), (added, 1)):
             for acl in acls:
                 parsed = parse_host(acl.host) if "/" in acl.host or ":" in acl.host else None
                 if parsed is not None:
-                    hosts = _counted(hosts, parsed, acl.host, more)
+                    hosts = _counted(hosts, parsed, acl.host, increment)
         return self if hosts is self._hosts else HostIndex(hosts)
 
     def matching(self, client: str) -> tuple[str, ...]:
@@ -81,10 +81,10 @@ class HostIndex:
         address = _address(client)
         if address is None:
             return (client,)
-        found = [client, str(address)]
+        matching_hosts = [client, str(address)]
         for parsed in _enclosing_networks(address) if self._hosts else ():
-            found += sorted(self._hosts.get(parsed, ()))
-        return tuple(dict.fromkeys(found))
+            matching_hosts += sorted(self._hosts.get(parsed, ()))
+        return tuple(dict.fromkeys(matching_hosts))
 
 
 HostIndex.EMPTY = HostIndex(Map())
@@ -98,12 +98,12 @@ def _enclosing_networks(address: IPv4Address | IPv6Address) -> Iterator[ParsedHo
 
 
 def _counted(
-    hosts: Map[ParsedHost, Map[str, int]], parsed: ParsedHost, host: str, more: int
+    hosts: Map[ParsedHost, Map[str, int]], parsed: ParsedHost, host: str, increment: int
 ) -> Map[ParsedHost, Map[str, int]]:
-    here = hosts.get(parsed, Map())
-    count = here.get(host, 0) + more
-    here = here.set(host, count) if count else here.delete(host)
-    return hosts.set(parsed, here) if here else hosts.delete(parsed)
+    counts = hosts.get(parsed, Map())
+    count = counts.get(host, 0) + increment
+    counts = counts.set(host, count) if count else counts.delete(host)
+    return hosts.set(parsed, counts) if counts else hosts.delete(parsed)
 
 
 def _address(text: str) -> IPv4Address | IPv6Address | None:

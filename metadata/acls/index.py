@@ -48,9 +48,9 @@ def _bits(*operations: Operation) -> int:
     return sum(1 << operation for operation in operations)
 
 
-_DENIED_BY: Final = {one: _bits(one, Operation.ALL) for one in Operation if one is not Operation.ALL} | {
-    Operation.ALL: _bits(Operation.ALL)
-}
+_DENIED_BY: Final = {
+    operation: _bits(operation, Operation.ALL) for operation in Operation if operation is not Operation.ALL
+} | {Operation.ALL: _bits(Operation.ALL)}
 """A DENY implies no other operation."""
 _ALLOWED_BY: Final = _DENIED_BY | {
     Operation.DESCRIBE: _bits(
@@ -135,8 +135,8 @@ class AclIndex:
         """The caller for `decide`. `host`: the address as text."""
         if isinstance(principal, RespelledPrincipal):
             granting, keys = (
-                tuple(key for one in some for key in self._callers[one, host].rule_keys)
-                for some in (spellings(principal), all_spellings(principal))
+                tuple(key for spelling in principals for key in self._callers[spelling, host].rule_keys)
+                for principals in (spellings(principal), all_spellings(principal))
             )
             return Caller(principal, host, keys, tuple(key for key in keys if key not in granting))
         return self._callers[principal, host]
@@ -166,8 +166,8 @@ class AclIndex:
         return len(self._patterns(resource_type, pattern).get(name, _NO_RULES))
 
     def _patterns(self, resource_type: int, pattern: Pattern) -> Map[str, _Rules]:
-        of_type = self.types.get(resource_type, _NO_TYPE_RULES)
-        return of_type.prefixes if pattern is Pattern.PREFIXED else of_type.literals
+        type_rules = self.types.get(resource_type, _NO_TYPE_RULES)
+        return type_rules.prefixes if pattern is Pattern.PREFIXED else type_rules.literals
 
     def changed(self, removed: Iterable[Acl], added: Iterable[Acl]) -> "AclIndex":
         """The index after a change. `removed` must be in this index, and `added` must not."""
@@ -175,11 +175,11 @@ class AclIndex:
         changes: dict[int, _Changes] = {}
         for acls, present in ((removed, False), (added, True)):
             for acl in acls:
-                of_type = changes.get(acl.resource_type)
-                if of_type is None:
+                type_rules = changes.get(acl.resource_type)
+                if type_rules is None:
                     before = self.types.get(acl.resource_type, _NO_TYPE_RULES)
-                    of_type = changes[acl.resource_type] = _Changes(before)
-                of_type.put(acl, present)
+                    type_rules = changes[acl.resource_type] = _Changes(before)
+                type_rules.put(acl, present)
         types = self.types
         for resource_type, change in changes.items():
             types = types.set(resource_type, change.done())
@@ -194,56 +194,58 @@ class AclIndex:
         is_allowed = is_known = False
         for rules in _matching_rules(self.types.get(resource, _NO_TYPE_RULES), name):
             is_known = True
-            for who in caller.rule_keys:
-                found = rules.get(who)
-                if found is None:
+            for client in caller.rule_keys:
+                operation_bits = rules.get(client)
+                if operation_bits is None:
                     continue
-                denied, allowed = found
+                denied, allowed = operation_bits
                 if denied & denied_by:
-                    return self._denial(who, operation, resource, name)
-                if allowed & allowed_by and who not in caller.only_denied:
+                    return self._denial(client, operation, resource, name)
+                if allowed & allowed_by and client not in caller.only_denied:
                     is_allowed = True
         return ALLOWED if is_allowed or (if_no_acl and not is_known) else NOT_ALLOWED
 
     def has_acl_for(self, principal: str, host: str, resource: Resource, name: str) -> bool:
         """Whether an ACL of the resource names this principal itself, for this host and any operation."""
-        keys = [who for who in self._callers[principal, host].rule_keys if who[0] == principal]
+        keys = [client for client in self._callers[principal, host].rule_keys if client[0] == principal]
         matching = _matching_rules(self.types.get(resource, _NO_TYPE_RULES), name)
-        return any(who in rules for rules in matching for who in keys)
+        return any(client in rules for rules in matching for client in keys)
 
-    def _denial(self, who: _Client, operation: Operation, resource: Resource, name: str) -> Decision:
+    def _denial(self, client: _Client, operation: Operation, resource: Resource, name: str) -> Decision:
         """Finds the DENY ACL that matched. This is a second lookup, because few requests need it."""
-        of_type = self.types.get(resource, _NO_TYPE_RULES)
+        type_rules = self.types.get(resource, _NO_TYPE_RULES)
         patterns = [(Pattern.LITERAL, name), (Pattern.LITERAL, WILDCARD)]
-        patterns += [(Pattern.PREFIXED, name[:length]) for length in of_type.ascending]
+        patterns += [(Pattern.PREFIXED, name[:length]) for length in type_rules.ascending]
         for kind, text in patterns:
-            rules = (of_type.literals if kind is Pattern.LITERAL else of_type.prefixes).get(text, _NO_RULES)
-            denied, _ = rules.get(who, _NO_OPERATIONS)
+            rules = (type_rules.literals if kind is Pattern.LITERAL else type_rules.prefixes).get(
+                text, _NO_RULES
+            )
+            denied, _ = rules.get(client, _NO_OPERATIONS)
             if denied & _DENIED_BY[operation]:
-                return Decision(False, _denying(kind, text, resource, who, operation, denied))
+                return Decision(False, _denying(kind, text, resource, client, operation, denied))
         return NOT_ALLOWED
 
 
 AclIndex.EMPTY = AclIndex(Map(), HostIndex.EMPTY, _caller_cache(HostIndex.EMPTY))
 
 
-def _matching_rules(of_type: _TypeRules, name: str) -> Iterator[_Rules]:
+def _matching_rules(type_rules: _TypeRules, name: str) -> Iterator[_Rules]:
     """The rules of each pattern that matches a name."""
-    literals = of_type.literals
-    found = literals.get(name)
-    if found is not None:
-        yield found
+    literals = type_rules.literals
+    rules = literals.get(name)
+    if rules is not None:
+        yield rules
     if name != WILDCARD:
-        found = literals.get(WILDCARD)
-        if found is not None:
-            yield found
-    prefixes = of_type.prefixes
-    for length in of_type.ascending:
+        rules = literals.get(WILDCARD)
+        if rules is not None:
+            yield rules
+    prefixes = type_rules.prefixes
+    for length in type_rules.ascending:
         if length > len(name):
             break
-        found = prefixes.get(name[:length])
-        if found is not None:
-            yield found
+        rules = prefixes.get(name[:length])
+        if rules is not None:
+            yield rules
 
 
 class _Changes:
@@ -257,14 +259,14 @@ class _Changes:
     def put(self, acl: Acl, present: bool) -> None:
         is_prefix = acl.pattern_type == Pattern.PREFIXED
         patterns = self._prefixes if is_prefix else self._literals
-        name, who, bit = acl.resource_name, (acl.principal, acl.host), 1 << acl.operation
+        name, client, bit = acl.resource_name, (acl.principal, acl.host), 1 << acl.operation
         rules = patterns.get(name, _NO_RULES)
-        denied, allowed = rules.get(who, _NO_OPERATIONS)
+        denied, allowed = rules.get(client, _NO_OPERATIONS)
         if acl.permission_type == Permission.DENY:
             denied = denied | bit if present else denied & ~bit
         else:
             allowed = allowed | bit if present else allowed & ~bit
-        after = rules.set(who, (denied, allowed)) if denied or allowed else rules.delete(who)
+        after = rules.set(client, (denied, allowed)) if denied or allowed else rules.delete(client)
         if after:
             patterns[name] = after
         else:
@@ -272,8 +274,8 @@ class _Changes:
         if is_prefix and bool(rules) != bool(after):
             self._count(len(name), 1 if after else -1)
 
-    def _count(self, length: int, more: int) -> None:
-        count = self._lengths.get(length, 0) + more
+    def _count(self, length: int, increment: int) -> None:
+        count = self._lengths.get(length, 0) + increment
         if count:
             self._lengths[length] = count
         else:
@@ -285,9 +287,9 @@ class _Changes:
 
 
 def _denying(
-    kind: Pattern, name: str, resource: Resource, who: _Client, operation: Operation, denied: int
+    kind: Pattern, name: str, resource: Resource, client: _Client, operation: Operation, denied: int
 ) -> Acl:
-    principal, host = who
+    principal, host = client
     return Acl(
         resource_type=int(resource),
         resource_name=name,

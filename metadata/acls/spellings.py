@@ -16,9 +16,9 @@ class RespelledPrincipal(str):
     former_grants: bool
 
     def __new__(cls, principal: str, former: str, former_grants: bool = False) -> Self:
-        made = super().__new__(cls, principal)
-        made.former, made.former_grants = former, former_grants
-        return made
+        instance = super().__new__(cls, principal)
+        instance.former, instance.former_grants = former, former_grants
+        return instance
 
 
 def spellings(principal: str) -> tuple[str, ...]:

@@ -131,10 +131,10 @@ def effective_broker_configs(
     `own_keys`: keys of this program that Kafka does not have.
     """
     set_names = {name for _, level in node.levels() for name in level}
-    known: dict[str, ConfigKey] = {**node.release.broker_keys.by_name, **(own_keys or {})}
-    listed = {name for name, key in known.items() if not key.hidden} | set_names
+    keys: dict[str, ConfigKey] = {**node.release.broker_keys.by_name, **(own_keys or {})}
+    listed = {name for name, key in keys.items() if not key.hidden} | set_names
     return [
-        _broker_config(name, known.get(name) or node.release.key_for(ResourceType.BROKER, name), node)
+        _broker_config(name, keys.get(name) or node.release.key_for(ResourceType.BROKER, name), node)
         for name in sorted(listed)
         if not names or name in names
     ]

@@ -49,11 +49,11 @@ def check_pattern(pattern: str) -> str | None:
     return "that so long a pattern fits Java's stack" if len(pattern) > _SURE_LENGTH else reader.doubt
 
 
-def _unquoted(found: re.Match[str]) -> str:
+def _unquoted(match: re.Match[str]) -> str:
     """Java removes quotes before it parses, so a quoted letter can complete the escape before it."""
-    if found[1] is None:
-        return found[0]
-    text = "".join(char if char.isalnum() or not char.isascii() else "\\" + char for char in found[1])
+    if match[1] is None:
+        return match[0]
+    text = "".join(char if char.isalnum() or not char.isascii() else "\\" + char for char in match[1])
     return "\\x3" + text if "0" <= text[:1] <= "9" else text
 
 
@@ -72,9 +72,9 @@ class _Reader:
         return self._text[self._at : self._at + 1]
 
     def _take(self, syntax: re.Pattern[str]) -> re.Match[str] | None:
-        if found := syntax.match(self._text, self._at):
-            self._at = found.end()
-        return found
+        if match := syntax.match(self._text, self._at):
+            self._at = match.end()
+        return match
 
     def _skip(self, chars: str) -> bool:
         char = self.peek()
@@ -96,24 +96,24 @@ class _Reader:
             self._quantifier()
 
     def _atom(self) -> None:
-        if found := self._take(_OUTSIDE_CLASSES):
-            if found[1] and found[1] not in self._names:
-                raise ValueError(f"no group before {found[0]} has that name")
-            if self._looks_behind and found[0][1] in "k123456789":
+        if match := self._take(_OUTSIDE_CLASSES):
+            if match[1] and match[1] not in self._names:
+                raise ValueError(f"no group before {match[0]} has that name")
+            if self._looks_behind and match[0][1] in "k123456789":
                 raise ValueError("a lookbehind cannot refer to a group")
-            if found[0][1] == "X":
+            if match[0][1] == "X":
                 self._varies_in_length()
         elif not self._take(_LITERALS):
             self._member()
 
     def _quantifier(self) -> None:
         if self.peek() == "{":
-            found = self._take(_COUNT)
-            if found is None:
+            match = self._take(_COUNT)
+            if match is None:
                 raise ValueError(r"a { begins no count; write \{ for the character")
-            least, most = whole_number(found[1]), whole_number(found[2]) if found[2] else MAX_INT
+            least, most = whole_number(match[1]), whole_number(match[2]) if match[2] else MAX_INT
             if least is None or most is None or least > most:
-                raise ValueError(f"the count {found[0]} is out of range")
+                raise ValueError(f"the count {match[0]} is out of range")
         elif not self._skip("*+?"):
             return
         self._skip("+?")
@@ -128,17 +128,17 @@ class _Reader:
         _check_depth(depth)
         outer = self._flags, self._looks_behind
         if self._skip("?"):
-            found = self._take(_OPENING)
-            if found is None:
+            match = self._take(_OPENING)
+            if match is None:
                 raise ValueError("(? begins no group that Java has; a named one is (?<name>...)")
-            if found[1] in self._names:
-                raise ValueError(f"two groups are named {found[1]}")
-            if found[1]:
-                self._names.add(found[1])
-            self._flags = self._flags.union(found[2] or "").difference(found[3] or "")
-            if found[0].endswith(("=", "!")):
-                self._looks_behind = found[0].startswith("<")
-            if found[0].endswith(")"):
+            if match[1] in self._names:
+                raise ValueError(f"two groups are named {match[1]}")
+            if match[1]:
+                self._names.add(match[1])
+            self._flags = self._flags.union(match[2] or "").difference(match[3] or "")
+            if match[0].endswith(("=", "!")):
+                self._looks_behind = match[0].startswith("<")
+            if match[0].endswith(")"):
                 return False
         self.sequence(depth)
         if not self._skip(")"):
@@ -182,13 +182,13 @@ class _Reader:
         """A character's code point, or None for a class such as `\\d`."""
         if not self._skip("\\"):
             return self._next()
-        if found := self._take(_CHARACTER):
-            return _code_point(found)
-        if found := self._take(_NAMED_CHARACTER):
-            self.doubt = f"the name in \\{found[0]}"
+        if match := self._take(_CHARACTER):
+            return _code_point(match)
+        if match := self._take(_NAMED_CHARACTER):
+            self.doubt = f"the name in \\{match[0]}"
             return 0
-        if found := self._take(_PROPERTY):
-            self._property(found[1] or found[2] or "")
+        if match := self._take(_PROPERTY):
+            self._property(match[1] or match[2] or "")
             return None
         letter = chr(self._next())
         if letter == "c":
@@ -216,12 +216,12 @@ def _check_depth(depth: int) -> None:
         raise ValueError(f"it is nested more than {_MAX_DEPTH} levels deep")
 
 
-def _code_point(found: re.Match[str]) -> int:
-    if found["plain"]:
-        return ord(_CONTROLS.get(found["plain"], found["plain"]))
-    if found["high"]:
-        return ord(bytes.fromhex(found["high"] + found["low"]).decode("utf-16-be"))
-    code = int(found["octal"], 8) if found["octal"] else int(found["hex"].strip("xu{}"), 16)
+def _code_point(match: re.Match[str]) -> int:
+    if match["plain"]:
+        return ord(_CONTROLS.get(match["plain"], match["plain"]))
+    if match["high"]:
+        return ord(bytes.fromhex(match["high"] + match["low"]).decode("utf-16-be"))
+    code = int(match["octal"], 8) if match["octal"] else int(match["hex"].strip("xu{}"), 16)
     if code > 0x10FFFF:
-        raise ValueError(f"\\{found[0]} is beyond Unicode")
+        raise ValueError(f"\\{match[0]} is beyond Unicode")
     return code

@@ -31,11 +31,11 @@ def whole_number(text: str, highest: int = MAX_INT) -> int | None:
 
 def is_duration(text: str) -> bool:
     """As `Duration.parse`, without signs: the seconds must fit a long."""
-    found = _DURATION.fullmatch(text)
-    if found is None:
+    match = _DURATION.fullmatch(text)
+    if match is None:
         return False
     seconds = 0
-    for digits, unit in zip(found.groups(""), (86_400, 3_600, 60, 1), strict=True):
+    for digits, unit in zip(match.groups(""), (86_400, 3_600, 60, 1), strict=True):
         count = whole_number(digits.lstrip("0") or "0", MAX_LONG)
         if count is None:
             return False

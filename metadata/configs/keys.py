@@ -76,10 +76,10 @@ class ConfigKey:
     @property
     def allowed(self) -> str:
         """Describes the valid values: "an integer, at least 1"."""
-        kind, more = _TYPE_NAMES[self.type], "" if self.validator is None else self.validator.allowed
+        kind, constraint = _TYPE_NAMES[self.type], "" if self.validator is None else self.validator.allowed
         if kind == "a text":
-            return more or kind
-        return f"{kind}, {more}" if more else kind
+            return constraint or kind
+        return f"{kind}, {constraint}" if constraint else kind
 
     def parse(self, text: str | None) -> ConfigValue:
         """Parses and validates a text.

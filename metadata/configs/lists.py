@@ -14,7 +14,9 @@ def append_to_list(resource_type: int, name: str, current: str | None, additions
     """
     members = _members(resource_type, name, current, "APPEND")
     present = set(members)
-    return ",".join([*members, *(word for word in dict.fromkeys(_words(additions)) if word not in present)])
+    return ",".join(
+        [*members, *(member for member in dict.fromkeys(_words(additions)) if member not in present)]
+    )
 
 
 def subtract_from_list(resource_type: int, name: str, current: str | None, removals: str) -> str:
@@ -24,8 +26,8 @@ def subtract_from_list(resource_type: int, name: str, current: str | None, remov
         RequestRejected: INVALID_CONFIG; the key is not a list.
     """
     members = _members(resource_type, name, current, "SUBTRACT")
-    gone = set(_words(removals))
-    return ",".join(word for word in members if word not in gone)
+    removed = set(_words(removals))
+    return ",".join(member for member in members if member not in removed)
 
 
 def _members(resource_type: int, name: str, current: str | None, operation: str) -> list[str]:
@@ -40,4 +42,4 @@ def _members(resource_type: int, name: str, current: str | None, operation: str)
 
 
 def _words(text: str) -> list[str]:
-    return [word for part in text.split(",") if (word := part.strip(BLANKS))]
+    return [member for part in text.split(",") if (member := part.strip(BLANKS))]

@@ -15,14 +15,16 @@ def closest(name: str, known: Iterable[str]) -> str | None:
 
     `local.retention.ms` is not `log.retention.ms` misspelt, and `keystore` is not `truststore`.
     """
-    names = {one.lower(): one for one in known}
+    names = {known_name.lower(): known_name for known_name in known}
     for candidate in difflib.get_close_matches(name.lower(), names, n=5, cutoff=_ALIKE):
-        ours, theirs = (_BETWEEN_WORDS.split(text) for text in (name.lower(), candidate))
-        same_letters = "".join(ours) == "".join(theirs)
-        if same_letters or (len(ours) == len(theirs) and all(map(_alike, ours, theirs))):
+        name_parts, candidate_parts = (_BETWEEN_WORDS.split(text) for text in (name.lower(), candidate))
+        same_letters = "".join(name_parts) == "".join(candidate_parts)
+        if same_letters or (
+            len(name_parts) == len(candidate_parts) and all(map(_alike, name_parts, candidate_parts))
+        ):
             return names[candidate]
     return None
 
 
-def _alike(one: str, other: str) -> bool:
-    return difflib.SequenceMatcher(None, one, other).ratio() >= _WORDS_ALIKE
+def _alike(first: str, second: str) -> bool:
+    return difflib.SequenceMatcher(None, first, second).ratio() >= _WORDS_ALIKE
