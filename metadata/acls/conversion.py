@@ -24,7 +24,7 @@ _SPELLINGS: Final[tuple[tuple[str, ...], ...]] = (
 
 
 def convert_acl(source: object, target: type[_Target], **other_fields: object) -> _Target:
-    """A `target` with the seven fields of `source`.
+    """Builds an instance of `target` from the seven ACL fields of `source`.
 
     Raises:
         TypeError: one of the two classes lacks a field.

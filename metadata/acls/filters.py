@@ -21,7 +21,10 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 
 @attrs.frozen(kw_only=True)
 class AclFilter:
-    """Every field is a condition; None and ANY match everything. The numbers are Kafka's."""
+    """A filter that selects ACLs. Every field is a condition, and None and ANY match everything.
+
+    The numbers are Kafka's wire codes.
+    """
 
     resource_type: int = ANY
     resource_name: str | None = None
@@ -79,9 +82,7 @@ class AclFilter:
 
 
 def check_filter(acl_filter: AclFilter) -> None:
-    """Raises:
-    RequestRejected: INVALID_REQUEST, for a number that Kafka does not have.
-    """
+    """Rejects a filter with INVALID_REQUEST if it has an enum code that Kafka does not define."""
     _check_number("resourceType", acl_filter.resource_type, Resource, or_any=True)
     _check_number("patternType", acl_filter.pattern_type, Pattern, or_any=True)
     _check_number("operation", acl_filter.operation, Operation, or_any=True)
@@ -89,7 +90,7 @@ def check_filter(acl_filter: AclFilter) -> None:
 
 
 def check_new_acl(acl: Acl) -> None:
-    """Raises: RequestRejected: INVALID_REQUEST for an invalid ACL. The checks run in Kafka's order."""
+    """Rejects an invalid ACL with INVALID_REQUEST. The checks run in Kafka's order."""
     if acl.resource_type == Resource.CLUSTER and acl.resource_name != CLUSTER_NAME:
         _reject(f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}, not {acl.resource_name!r}.")
     if not acl.resource_name:
@@ -109,7 +110,9 @@ def check_new_acl(acl: Acl) -> None:
 
 
 def check_new_host(acl: Acl, *, networks: bool) -> None:
-    """Only for new ACLs: stored ones may be older than these rules. `networks`: whether networks are enabled.
+    """Validates the host of a new ACL. Stored ACLs are not checked, because they may be older than these rules.
+
+    `networks` says whether CIDR networks are enabled.
 
     Raises:
         RequestRejected: UNSUPPORTED_VERSION for a network if they are not, INVALID_REQUEST for an invalid one, and

@@ -107,7 +107,7 @@ def _counted(
 
 
 def _address(text: str) -> IPv4Address | IPv6Address | None:
-    """An IPv4-mapped IPv6 address from a dual-stack socket counts as IPv4."""
+    """Parses an IP address. An IPv4-mapped IPv6 address from a dual-stack socket counts as IPv4."""
     address = _parsed(text)
     if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
         return address.ipv4_mapped

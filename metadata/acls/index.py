@@ -88,7 +88,7 @@ class Caller:
     host: str
     rule_keys: tuple[_Client, ...]
     only_denied: tuple[_Client, ...] = ()
-    """Those of `rule_keys` for which an ALLOW does not count."""
+    """The subset of `rule_keys` for which only a DENY counts."""
 
 
 def _caller(hosts: HostIndex, client: _Client) -> Caller:
@@ -114,7 +114,7 @@ class _TypeRules:
     lengths: Map[int, int]
     """Length of a prefix -> how many prefixes have it."""
     ascending: tuple[int, ...]
-    """The lengths."""
+    """The prefix lengths, in ascending order."""
 
 
 _NO_TYPE_RULES: Final = _TypeRules(Map(), Map(), Map(), ())
@@ -122,7 +122,7 @@ _NO_TYPE_RULES: Final = _TypeRules(Map(), Map(), Map(), ())
 
 @attrs.frozen(eq=False)
 class AclIndex:
-    """All ACLs of one image."""
+    """All ACLs of one metadata image, indexed for authorization."""
 
     EMPTY: ClassVar["AclIndex"]
 
@@ -189,7 +189,9 @@ class AclIndex:
     def decide(
         self, caller: Caller, operation: Operation, resource: Resource, name: str, *, if_no_acl: bool
     ) -> Decision:
-        """`if_no_acl`: the result for a resource without ACLs."""
+        """Decides whether the caller may perform the operation. `if_no_acl` is the result for a resource without
+        ACLs.
+        """
         denied_by, allowed_by = _DENIED_BY[operation], _ALLOWED_BY[operation]
         is_allowed = is_known = False
         for rules in _matching_rules(self.types.get(resource, _NO_TYPE_RULES), name):

@@ -106,13 +106,16 @@ SUPPORTED_OPERATIONS: Final[Mapping[Resource, tuple[Operation, ...]]] = MappingP
 
 
 class Permits(Protocol):
-    """(operation, resource type, resource name) -> may the caller do this?"""
+    """A function that says whether the caller may perform an operation on a resource."""
 
     def __call__(
         self, operation: Operation, resource: Resource, name: str, *, log_if_denied: bool = True
     ) -> bool:
-        """`log_if_denied`: false if a denial does not reject the request, because another permission suffices or an
-        item is only omitted. The audit log then skips it."""
+        """Returns whether the operation is allowed.
+
+        Pass `log_if_denied=False` if a denial does not reject the request, because another permission suffices or
+        an item is only omitted. The audit log then skips the denial.
+        """
         ...
 
 

@@ -10,7 +10,7 @@ FORMER_SPELLING_KEY: Final = "quorate.former.principal.spelling.enable"
 
 
 class RespelledPrincipal(str):
-    """Kafka's spelling, which is what logs and responses show."""
+    """A principal that release 0.1.0 spelled differently. Its value is Kafka's spelling, as in logs and responses."""
 
     former: str
     former_grants: bool
@@ -22,12 +22,12 @@ class RespelledPrincipal(str):
 
 
 def spellings(principal: str) -> tuple[str, ...]:
-    """Those whose rights, quotas and tokens the client has; Kafka's first."""
+    """Returns the spellings whose permissions, quotas and tokens the client has, with Kafka's first."""
     if isinstance(principal, RespelledPrincipal):
         return all_spellings(principal) if principal.former_grants else (str(principal),)
     return (principal,)
 
 
 def all_spellings(principal: str) -> tuple[str, ...]:
-    """Those that a DENY matches; Kafka's first."""
+    """Returns the spellings of the principal that a DENY matches, with Kafka's first."""
     return (str(principal), principal.former) if isinstance(principal, RespelledPrincipal) else (principal,)

@@ -1,10 +1,12 @@
-"""What an operator's authorizer has allowed for one request (pure)."""
+"""Stores a custom authorizer's decisions for one request (pure)."""
 
 from quorate.metadata.acls.permissions import Operation, Resource
 
 
 class Verdicts:
-    """Denies all that was not allowed, also what the authorizer was never asked."""
+    """The actions that a custom authorizer allowed. All others are denied, including those it was never asked
+    about.
+    """
 
     def __init__(self) -> None:
         # Operations as bits: a request may name a million topics.

@@ -1,6 +1,7 @@
-"""What a broker demands of a dynamic config beyond the key's definition (KafkaConfig, LogConfig).
+"""Checks that a Kafka broker applies to a dynamic config beyond the key's definition (KafkaConfig, LogConfig).
 
-These rules are not in the table of keys, because that also judges the files of Quorate's nodes, which stay valid.
+These rules are not in the key table, because that also validates the configuration files of Quorate nodes, which
+must stay valid.
 """
 
 import re
@@ -31,7 +32,7 @@ _CLEANERS_IN_DEFAULT_BUFFER: Final = 128
 
 
 def error_for(name: str, text: str, value: ConfigValue, release: KafkaRelease) -> str | None:
-    """Why every broker rejects a text that its key has parsed to `value`."""
+    """Returns why every broker would reject `text`, which was parsed to `value`, or None."""
     if isinstance(value, int) and value < _LOWEST.get(name, value):
         return f"Value must be at least {_LOWEST[name]}"
     if name == "log.retention.ms" and value == 0:
@@ -55,7 +56,7 @@ def error_for(name: str, text: str, value: ConfigValue, release: KafkaRelease) -
 
 
 def error_around_placeholders(key: ConfigKey, text: str) -> str | None:
-    """Why every broker rejects a text, whatever its config providers return."""
+    """Returns why every broker would reject the text whatever its config providers return, or None."""
     around = text.partition("${")[0] + text.rpartition("}")[2]
     if key.type in (ConfigType.SHORT, ConfigType.INT, ConfigType.LONG) and around.strip(
         BLANKS + "+-0123456789"
@@ -65,7 +66,7 @@ def error_around_placeholders(key: ConfigKey, text: str) -> str | None:
 
 
 def unchecked_part(key: ConfigKey, value: ConfigValue) -> str | None:
-    """What depends on the broker's class path or on its file."""
+    """Describes what cannot be checked here because it depends on the broker's class path or configuration."""
     name = key.name
     if value and (key.type is ConfigType.CLASS or name == "metric.reporters"):
         return "that the class exists"
@@ -82,7 +83,7 @@ def unchecked_part(key: ConfigKey, value: ConfigValue) -> str | None:
 
 
 def _pairs(text: str) -> Iterator[tuple[str, str]]:
-    """Of `a:1,b:2`. Java's split() drops empty entries at the end."""
+    """Splits text such as `a:1,b:2` into pairs. Like Java's split(), it drops trailing empty entries."""
     entries = text.strip(BLANKS).rstrip(", \t\n\r\f\v")
     for entry in entries.split(",") if entries else ():
         left, colon, right = entry.rpartition(":")

@@ -68,7 +68,7 @@ class NodeConfigs:
     """The release whose keys and defaults apply."""
 
     def levels(self) -> tuple[tuple[ConfigSource, Mapping[str, str]], ...]:
-        """Highest first."""
+        """Returns each config source with its values, highest precedence first."""
         return (
             (ConfigSource.DYNAMIC_BROKER, self.broker_dynamic),
             (ConfigSource.DYNAMIC_DEFAULT_BROKER, self.cluster_dynamic),
@@ -162,7 +162,7 @@ def _of_table(
     node: NodeConfigs,
     names: Collection[str] | None,
 ) -> list[EffectiveConfig]:
-    """For topics, groups and subscriptions: the override, or else the value of a synonym on the node."""
+    """Returns the configs of a topic, group or subscription: each override, or else a synonym's value on the node."""
     listed = {name for name, key in keys.items() if not key.hidden}.union(overrides)
     return [
         _inheriting(name, keys.get(name), own_source, overrides, node)

@@ -37,7 +37,7 @@ _UNICODE_PROPERTY: Final = re.compile(r"(?:I[sn]|(?i:sc|script|blk|block)=)[\w .
 
 
 def check_pattern(pattern: str) -> str | None:
-    """Returns the part that only a broker's JVM can judge, if there is one.
+    """Validates a Java regular expression. Returns what only a broker's JVM can check, if anything.
 
     Raises:
         ValueError: why Java rejects the pattern.
@@ -50,7 +50,7 @@ def check_pattern(pattern: str) -> str | None:
 
 
 def _unquoted(match: re.Match[str]) -> str:
-    """Java removes quotes before it parses, so a quoted letter can complete the escape before it."""
+    """Expands a quoted section. Java does so before parsing, so a quoted letter can complete the escape before it."""
     if match[1] is None:
         return match[0]
     text = "".join(char if char.isalnum() or not char.isascii() else "\\" + char for char in match[1])
@@ -124,7 +124,7 @@ class _Reader:
             self.doubt = "the length of a lookbehind"
 
     def _group(self, depth: int) -> bool:
-        """After `(`. False: it only sets flags."""
+        """Parses a group after its `(`. Returns False if the group only sets flags."""
         _check_depth(depth)
         outer = self._flags, self._looks_behind
         if self._skip("?"):
@@ -147,7 +147,7 @@ class _Reader:
         return True
 
     def _class(self, depth: int) -> None:
-        """After `[`. A `]` in the first place is a member."""
+        """Parses a character class after its `[`. A leading `]` is a member."""
         _check_depth(depth)
         self._at += self._text.startswith("^", self._at)
         is_empty = True

@@ -1,4 +1,4 @@
-"""Reads the parts of a value so that a broker's Java reads whatever is accepted here.
+"""Parses parts of config values, accepting only what a Kafka broker's Java code also accepts.
 
 Python's `strip()`, `int()`, `re.IGNORECASE` and `ipaddress` each accept texts that Java does not, and a broker only
 logs a value that it cannot parse. So validators use these functions, and `tests/kafka_says` compares their
@@ -23,14 +23,14 @@ _DURATION: Final = re.compile(
 
 
 def whole_number(text: str, highest: int = MAX_INT) -> int | None:
-    """As `Integer.parseInt`, or its like for the type that ends at `highest`. None: it is no such number."""
+    """Parses like `Integer.parseInt`, for the integer type whose maximum is `highest`. Returns None if invalid."""
     if _INTEGER.fullmatch(text) and -highest - 1 <= (value := int(text)) <= highest:
         return value
     return None
 
 
 def is_duration(text: str) -> bool:
-    """As `Duration.parse`, without signs: the seconds must fit a long."""
+    """Whether `Duration.parse` accepts the text. Signs are rejected, and the seconds must fit a long."""
     match = _DURATION.fullmatch(text)
     if match is None:
         return False

@@ -1,4 +1,4 @@
-"""One key of Kafka's configuration: its type, default, valid values; and the tables of all keys.
+"""The definitions of Kafka's config keys (type, default and valid values), and the tables that hold them.
 
 The tables are data (the JSON files beside this module, taken from Kafka's own definitions), read on first use. Parsing
 follows ConfigDef: whitespace around a value is ignored, and lists are comma-separated.
@@ -31,7 +31,7 @@ _DOUBLE = re.compile(r"[+-]?([0-9]++\.?[0-9]*+|\.[0-9]+)([eE][+-]?[0-9]{1,4})?[d
 
 
 class InvalidConfigValue(ValueError):
-    """A key does not accept this text. The client gets the message."""
+    """Raised when a config key does not accept a value. The message is sent to the client."""
 
     def __init__(self, key: str, text: str | None, reason: str) -> None:
         super().__init__(
@@ -51,7 +51,7 @@ class Synonym:
 
 @attrs.frozen(kw_only=True)
 class ConfigKey:
-    """One key. `default` is text, None: no value. `required`: has no default and must be set.
+    """The definition of a config key. `default` is text, or None for no value. A `required` key must be set.
 
     `hidden` keys are listed only if they are set: Kafka's internal ones, and the replication rates
     that exist only as dynamic configs.
@@ -308,7 +308,7 @@ _TYPE_NAMES = {
 
 
 def java_double(value: float) -> str:
-    """As Double.toString writes it: plain between 0.001 and ten million, scientific beyond."""
+    """Formats a number like Java's `Double.toString`: plain between 0.001 and ten million, otherwise scientific."""
     if math.isinf(value):
         return "Infinity" if value > 0 else "-Infinity"
     if value == 0 or 1e-3 <= abs(value) < 1e7:

@@ -13,6 +13,8 @@ _OF_A_PROVIDER: Final = re.compile(r"\$\{[\w.-]+:")
 
 
 def has_placeholder(key: str, value: str) -> bool:
-    """In mapping rules, `${name}` is a named group of a regular expression."""
+    """Whether the value has a placeholder. In principal mapping rules, `${name}` is a regex group and does not
+    count.
+    """
     pattern = _OF_A_PROVIDER if base_name(key) == "ssl.principal.mapping.rules" else _ANY
     return pattern.search(value) is not None

@@ -22,7 +22,7 @@ HIGHEST_LEVEL_OF_3_9: Final = 21
 
 @attrs.frozen(eq=False)
 class KafkaRelease:
-    """The keys of topics, and those of brokers, from which topics inherit."""
+    """The topic config keys of a Kafka release, and the broker keys from which topics inherit."""
 
     topic_keys: KeyTable
     broker_keys: KeyTable
@@ -46,7 +46,7 @@ _WHEN_3_9_APPLIES: Final = (
 
 
 def note_on_other_release(release: KafkaRelease, resource_type: int, name: str, text: str | None) -> str:
-    """Returns the end of the error for a config that `release` refuses. It is empty if the other one does so too."""
+    """Returns a suffix for the error about a config that `release` rejects, or "" if the other release does too."""
     old, new = KAFKA_3_9.key_for(resource_type, name), KAFKA_4.key_for(resource_type, name)
     if release is KAFKA_3_9:
         if old is None and new is not None:
