@@ -144,19 +144,22 @@ def validate_group_configs(
     changes = _ChangeFilter(changed)
     values = _parsed(configs, ResourceType.GROUP, changes)
     for name, value in values.items():
-        for word, bound_key in _group_bounds(name):
+        for comparison, bound_key in _group_bounds(name):
             bound = _number(BROKER_KEYS.by_name[bound_key], static)
-            if isinstance(value, int) and (value < bound if word == "greater" else value > bound):
+            if isinstance(value, int) and (value < bound if comparison == "greater" else value > bound):
                 changes.reject_if_changed(
-                    f"{name} must be {word} than or equal to {bound_key} ({bound}), but it is {value}", name
+                    f"{name} must be {comparison} than or equal to {bound_key} ({bound}), but it is {value}",
+                    name,
                 )
     for kind in ("consumer", "share", "streams"):
-        session, beat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
-        if session in values or beat in values:
-            session_ms, beat_ms = (_group_number(name, values, static) for name in (session, beat))
-            if session_ms <= beat_ms:
+        session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
+        if session in values or heartbeat in values:
+            session_ms, heartbeat_ms = (_group_number(name, values, static) for name in (session, heartbeat))
+            if session_ms <= heartbeat_ms:
                 changes.reject_if_changed(
-                    f"{session} ({session_ms}) must be greater than {beat} ({beat_ms})", session, beat
+                    f"{session} ({session_ms}) must be greater than {heartbeat} ({heartbeat_ms})",
+                    session,
+                    heartbeat,
                 )
     _check_assignor(values.get("streams.assignor.name"), static, changes)
     tags = values.get(_TAGS)
@@ -171,18 +174,20 @@ def validate_group_configs(
 
 def _assignors(static: Mapping[str, str]) -> tuple[str, ...]:
     key = BROKER_KEYS.by_name["group.streams.assignors"]
-    known = key.parse(static.get(key.name, key.default))
-    return known if isinstance(known, tuple) else ()
+    assignors = key.parse(static.get(key.name, key.default))
+    return assignors if isinstance(assignors, tuple) else ()
 
 
 def _check_assignor(name: ConfigValue, static: Mapping[str, str], changes: "_ChangeFilter") -> None:
-    known = _assignors(static)
-    if name and any("." in one for one in known):  # a Java class, which reports its name only to a broker
+    assignors = _assignors(static)
+    if name and any(
+        "." in assignor for assignor in assignors
+    ):  # a Java class, which reports its name only to a broker
         return
-    if name is not None and name not in known:
+    if name is not None and name not in assignors:
         changes.reject_if_changed(
             f"streams.assignor.name '{name}' is not a registered task assignor. "
-            f"Registered assignors are: [{', '.join(known)}]. If the brokers have it, add its name to "
+            f"Registered assignors are: [{', '.join(assignors)}]. If the brokers have it, add its name to "
             "group.streams.assignors in the controllers' files.",
             "streams.assignor.name",
         )
@@ -424,45 +429,45 @@ def _check_remote_topic(values: _TopicValues, remote_storage_system: bool, chang
             _REMOTE,
             "cleanup.policy",
         )
-    for what in ("bytes", "ms"):
-        keys = (_REMOTE, f"retention.{what}", f"local.retention.{what}")
-        total, local = values.number(f"retention.{what}"), values.number(f"local.retention.{what}")
+    for unit in ("bytes", "ms"):
+        keys = (_REMOTE, f"retention.{unit}", f"local.retention.{unit}")
+        total, local = values.number(f"retention.{unit}"), values.number(f"local.retention.{unit}")
         if local == _AS_RETENTION:
             continue
         if total > _UNLIMITED:
             problem = None
             if local == _UNLIMITED:
-                problem = f"Value must not be -1 as retention.{what} value is set as {total}."
+                problem = f"Value must not be -1 as retention.{unit} value is set as {total}."
             elif local > total:
-                problem = f"Value must not be more than retention.{what} property value: {total}"
+                problem = f"Value must not be more than retention.{unit} property value: {total}"
             if problem is not None:
                 changes.reject_if_changed(
-                    f"Invalid value {local} for configuration local.retention.{what}: {problem}", *keys
+                    f"Invalid value {local} for configuration local.retention.{unit}: {problem}", *keys
                 )
         if values["remote.log.copy.disable"] and local != total:
             changes.reject_if_changed(
-                f"When `remote.log.copy.disable` is set to true, the `local.retention.{what}` and "
-                f"`retention.{what}` must be set to the identical value because there will be no more logs "
+                f"When `remote.log.copy.disable` is set to true, the `local.retention.{unit}` and "
+                f"`retention.{unit}` must be set to the identical value because there will be no more logs "
                 "copied to the remote storage.",
                 *keys,
                 "remote.log.copy.disable",
             )
-    for what in ("bytes", "ms"):
-        _check_copy_lag(values, what, changes)
+    for unit in ("bytes", "ms"):
+        _check_copy_lag(values, unit, changes)
 
 
-def _check_copy_lag(values: _TopicValues, what: str, changes: _ChangeFilter) -> None:
+def _check_copy_lag(values: _TopicValues, unit: str, changes: _ChangeFilter) -> None:
     """A segment must be copied to remote storage before local retention deletes it (KIP-1241)."""
-    local, lag = values.number(f"local.retention.{what}"), values.number(f"remote.copy.lag.{what}")
-    kept = values.number(f"retention.{what}") if local == _AS_RETENTION else local
-    if kept > _UNLIMITED and lag > kept:
+    local, lag = values.number(f"local.retention.{unit}"), values.number(f"remote.copy.lag.{unit}")
+    local_retention = values.number(f"retention.{unit}") if local == _AS_RETENTION else local
+    if local_retention > _UNLIMITED and lag > local_retention:
         changes.reject_if_changed(
-            f"Invalid value {lag} for configuration remote.copy.lag.{what}: Value must not exceed "
-            f"local.retention.{what} (effective value: {kept})",
+            f"Invalid value {lag} for configuration remote.copy.lag.{unit}: Value must not exceed "
+            f"local.retention.{unit} (effective value: {local_retention})",
             _REMOTE,
-            f"remote.copy.lag.{what}",
-            f"retention.{what}",
-            f"local.retention.{what}",
+            f"remote.copy.lag.{unit}",
+            f"retention.{unit}",
+            f"local.retention.{unit}",
         )
 
 
@@ -538,7 +543,7 @@ def _group_bounds(name: str) -> Iterable[tuple[str, str]]:
         return [("less", name.replace("streams.num", "group.streams.max"))]
     kind, _, rest = name.partition(".")
     bounds = (("greater", f"group.{kind}.min.{rest}"), ("less", f"group.{kind}.max.{rest}"))
-    return [(word, bound) for word, bound in bounds if bound in BROKER_KEYS.by_name]
+    return [(comparison, bound) for comparison, bound in bounds if bound in BROKER_KEYS.by_name]
 
 
 def _group_number(name: str, values: Mapping[str, ConfigValue], static: Mapping[str, str]) -> int:
@@ -553,7 +558,7 @@ def _number(key: ConfigKey, static: Mapping[str, str]) -> int:
 
 def _check_match(entries: ConfigValue) -> str | None:
     """Returns what only a broker can check."""
-    doubt = None
+    unchecked = None
     for entry in entries if isinstance(entries, tuple) else ():
         parameter, _, pattern = entry.partition("=")
         if not pattern or "=" in pattern or parameter.strip(BLANKS) not in _MATCH_PARAMETERS:
@@ -562,7 +567,7 @@ def _check_match(entries: ConfigValue) -> str | None:
                 f"{', '.join(_MATCH_PARAMETERS)}, then = and a regular expression"
             )
         try:
-            doubt = check_pattern(pattern.strip(BLANKS)) or doubt
+            unchecked = check_pattern(pattern.strip(BLANKS)) or unchecked
         except ValueError as error:
             _invalid(f"Illegal client matching pattern: {entry}; as a regular expression of Java, {error}")
-    return doubt
+    return unchecked

@@ -73,8 +73,8 @@ class OneOf:
         return "one of " + ", ".join(self.choices)
 
     def error_for(self, value: ConfigValue) -> str | None:
-        word = value.upper() if self.ignoring_case and isinstance(value, str) else value
-        if word in self.choices:
+        choice = value.upper() if self.ignoring_case and isinstance(value, str) else value
+        if choice in self.choices:
             return None
         how = " (case insensitive)" if self.ignoring_case else ""
         return f"String must be one of{how}: {', '.join(self.choices)}"
@@ -182,12 +182,12 @@ def validator_from(data: Mapping[str, Any] | None) -> Validator | None:
     match data:
         case None:
             return None
-        case {"one_of": words}:
-            return OneOf(tuple(words))
-        case {"one_of_ignoring_case": words}:
-            return OneOf(tuple(words), ignoring_case=True)
-        case {"list": words}:
-            return ListOf(choices=tuple(words), non_empty="non_empty" in data, non_null="non_null" in data)
+        case {"one_of": choices}:
+            return OneOf(tuple(choices))
+        case {"one_of_ignoring_case": choices}:
+            return OneOf(tuple(choices), ignoring_case=True)
+        case {"list": choices}:
+            return ListOf(choices=tuple(choices), non_empty="non_empty" in data, non_null="non_null" in data)
         case {"release": names}:
             return ReleaseName(tuple(names))
         case {"non_empty": True}:

@@ -114,8 +114,8 @@ def _recoveries(image: MetadataImage) -> object:
 def _changed_entries(before: Map[K, V], after: Map[K, V]) -> dict[K, V | None]:
     if before is after:
         return {}
-    gone: dict[K, V | None] = {key: None for key in before if key not in after}
-    changes = gone | {key: value for key, value in after.items() if before.get(key) != value}
+    removed: dict[K, V | None] = {key: None for key in before if key not in after}
+    changes = removed | {key: value for key, value in after.items() if before.get(key) != value}
     # The order of string keys differs between processes, and publishers act in the given order.
     return {key: changes[key] for key in sorted(changes, key=_any_order)}
 
@@ -129,8 +129,8 @@ def _changed_inner_entries(
     before: dict[K, Map[str, V]], after: dict[K, Map[str, V]]
 ) -> dict[K, dict[str, V | None]]:
     nothing: Map[str, V] = Map()
-    every = [*after, *(key for key in before if key not in after)]
-    pairs = ((key, _changed_entries(before.get(key, nothing), after.get(key, nothing))) for key in every)
+    all_keys = [*after, *(key for key in before if key not in after)]
+    pairs = ((key, _changed_entries(before.get(key, nothing), after.get(key, nothing))) for key in all_keys)
     return {key: changes for key, changes in pairs if changes}
 
 
@@ -152,8 +152,8 @@ def _topics(before: TopicsImage, after: TopicsImage) -> _Topics:
             changed[topic.id] = Deferred(partial(_partitions, None, topic))
         elif earlier != topic:
             changed[topic.id] = Deferred(partial(_partitions, earlier, topic))
-    gone = (topic for topic in before if topic.id in created or after.by_id(topic.id) is None)
-    return created, {topic.id: topic for topic in gone}, changed
+    deleted = (topic for topic in before if topic.id in created or after.by_id(topic.id) is None)
+    return created, {topic.id: topic for topic in deleted}, changed
 
 
 def _partitions(before: TopicImage | None, after: TopicImage) -> dict[int, PartitionRegistration]:

@@ -173,7 +173,7 @@ class ChunkReader:
             if chunk_count * CHUNK_SLOTS > MAX_PARTITIONS_PER_TOPIC or lengths[-1:] == (0,):
                 raise MalformedRecord(f"topic {name!r:.300} has too many chunks, or an empty last one")
             self._last_name = name
-            chunks = deque((place, length) for place, length in enumerate(lengths) if length > 0)
+            chunks = deque((chunk_index, length) for chunk_index, length in enumerate(lengths) if length > 0)
             self._topics.append(_AwaitedTopic(name, key, chunks))
 
     def _read_chunks(self) -> Iterator[Block]:
@@ -182,18 +182,18 @@ class ChunkReader:
             if not chunks:  # the topic has no partitions
                 yield Block([Part(name, key, first=0, size=0)], Page())
             while chunks:
-                place, length = chunks[0]
+                chunk_index, length = chunks[0]
                 if length > len(self._unread):
                     return
                 chunks.popleft()
-                flats = self._read_chunk(key, place, bytes(self._unread[:length]))
+                flats = self._read_chunk(key, chunk_index, bytes(self._unread[:length]))
                 del self._unread[:length]
                 yield Block(_parts_of(name, key, flats), Page.of({key: flats}))
             self._topics.popleft()
         if self._unread:
             raise MalformedRecord("it has bytes after the last chunk")
 
-    def _read_chunk(self, key: bytes, place: int, chunk: bytes) -> Sequence[FlatPartition]:
+    def _read_chunk(self, key: bytes, chunk_index: int, chunk: bytes) -> Sequence[FlatPartition]:
         self.chunk_number, slots = _CHUNK_HEAD.unpack_from(chunk)
         if not 0 < slots <= CHUNK_SLOTS:
             raise MalformedRecord("a chunk has impossible offsets")
@@ -201,7 +201,7 @@ class ChunkReader:
         rows_begin = _CHUNK_HEAD.size + 4 * len(offsets)
         if offsets != sorted(offsets) or not rows_begin == offsets[0] < offsets[-1] == len(chunk):
             raise MalformedRecord("a chunk has impossible offsets")
-        rows = enumerate(pairwise(offsets), place * CHUNK_SLOTS)
+        rows = enumerate(pairwise(offsets), chunk_index * CHUNK_SLOTS)
         return [_unpack_row(key, index, chunk[begin:end]) for index, (begin, end) in rows if begin < end]
 
 

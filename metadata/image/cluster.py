@@ -175,8 +175,12 @@ class ClusterImage:
     @functools.cached_property
     def kafka_release(self) -> KafkaRelease:
         """The release whose configs apply: 3.9 while Kafka's brokers are registered, and all of them are that old."""
-        kafkas = [broker for broker in self.brokers.values() if not broker.is_lightweight]
-        return KAFKA_3_9 if kafkas and all(broker.is_before_kafka_4 for broker in kafkas) else KAFKA_4
+        kafka_brokers = [broker for broker in self.brokers.values() if not broker.is_lightweight]
+        return (
+            KAFKA_3_9
+            if kafka_brokers and all(broker.is_before_kafka_4 for broker in kafka_brokers)
+            else KAFKA_4
+        )
 
     @property
     def has_data(self) -> bool:
