@@ -167,11 +167,11 @@ class ErrorCode(enum.IntEnum):
 
 
 class FatalError(ExplainedError):
-    """The base of the errors that end a running node. `network.supervision` contains all others."""
+    """The base class of errors that stop a running node. `network.supervision` keeps all others from doing so."""
 
 
 class InvariantViolated(FatalError):
-    """An invariant does not hold. The process ends."""
+    """Raised when an invariant does not hold. The process exits."""
 
     def __init__(self, what: str = "", *, why: str | None = None, remedy: str | None = None) -> None:
         super().__init__(what, why=why, remedy=remedy, brief=one_line(what, why, remedy))
@@ -205,7 +205,7 @@ class RemoteProtocolError(ExplainedError):
 
 
 class RequestRejected(ExplainedError):
-    """The request gets an error response. `message` says what, where, why and what to do."""
+    """Raised to answer a request with an error code. `message` says what, where, why and what to do."""
 
     def __init__(self, code: ErrorCode, message: str) -> None:
         name, remedy = code.name, None

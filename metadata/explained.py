@@ -9,16 +9,16 @@ from typing import Any, Self
 
 
 class Kind(enum.StrEnum):
-    """What a program needs to know of a failure."""
+    """The category of a failure, for programs that handle it."""
 
     REFUSED = "refused"
-    """The operation was rejected, or has failed. A refused login or certificate is of this kind."""
+    """The operation was rejected or failed. This includes rejected credentials and certificates."""
     SETTINGS = "settings"
     """A setting, or a file that it names, cannot be used. The command reports it as REFUSED."""
     USAGE = "usage"
     """The command line or an argument is invalid."""
     NO_ANSWER = "no-answer"
-    """The time has run out. Trying again may help."""
+    """The operation timed out. A retry may help."""
     UNHEALTHY = "unhealthy"
     """The result was printed, and it reports a problem."""
     INTERRUPTED = "interrupted"
@@ -27,7 +27,7 @@ class Kind(enum.StrEnum):
 
 
 class ExplainedError(Exception):
-    """What has happened, where, why, and what to do about it. A part without new information is left out.
+    """An error that says what happened, where, why, and what to do. Parts that add nothing are omitted.
 
     `str()` gives the whole text. An error that log lines and other errors quote passes a `brief` form for it instead.
     """
@@ -88,6 +88,6 @@ def error_text(
 
 
 def one_line(what: str, why: str | None, remedy: str | None) -> str:
-    """Returns the parts of a failure as they stand in a log, or in a list of nodes."""
+    """Formats the parts of a failure as one line, for a log or a list of nodes."""
     reason = what if why is None else f"{what}: {why}"
     return reason if remedy is None else f"{reason}. {remedy}"

@@ -26,16 +26,16 @@ FIRST_OFFSET: Final = Offset(0)
 ZERO_UUID: Final = uuid.UUID(int=0)
 
 METADATA_TOPIC: Final = "__cluster_metadata"
-"""The metadata log in Kafka's encoding, as Kafka's own brokers ask for it."""
+"""The topic name under which Kafka brokers fetch the metadata log in Kafka's record format."""
 
 METADATA_TOPIC_ID: Final = uuid.UUID(int=1)
 """Kafka's fixed topic id of that log (text form AAAAAAAAAAAAAAAAAAAAAQ)."""
 
 QUORATE_TOPIC: Final = "__quorate_metadata"
-"""The same log in our own encoding, where a request carries a name (FetchSnapshot)."""
+"""The topic name of the same log in Quorate's record format, as used by FetchSnapshot."""
 
 QUORATE_TOPIC_ID: Final = uuid.UUID(bytes=b"quorate-metadata")
-"""The same log in our own encoding, where a request carries a topic id (Fetch)."""
+"""The topic id of the same log in Quorate's record format, as used by Fetch."""
 
 MIGRATING_DIRECTORY: Final = ZERO_UUID
 """The log directory of a replica that was placed before its broker reported any directory (KIP-858)."""
@@ -50,7 +50,7 @@ _BASE64_DIGIT_BITS: Final = 6
 _BASE64_DASH: Final = 62
 """The value of "-" in url-safe base64 (RFC 4648, 5)."""
 _UUIDS_KEPT: Final = 1_024
-"""Few, because the ids of deleted topics stay, and keep the allocator from releasing the memory around them."""
+"""The size of the UUID cache. It is small because ids of deleted topics stay in it and pin the memory around them."""
 _UUID_TEXT: Final = re.compile(r"[A-Za-z0-9_-]{22}")
 _MAX_CLUSTER_ID_LENGTH: Final = 1000
 
@@ -69,7 +69,7 @@ class OffsetAndEpoch:
     epoch: Epoch
 
     def at_least(self, other: "OffsetAndEpoch") -> bool:
-        """The order in which Raft calls one log "at least as up to date" as another (paper, 5.4.1)."""
+        """Whether a log ending here is "at least as up to date" as one ending at `other` (Raft paper, 5.4.1)."""
         return (self.epoch, self.offset) >= (other.epoch, other.offset)
 
     def __str__(self) -> str:
@@ -92,7 +92,7 @@ class ReplicaKey:
     directory_id: uuid.UUID | None = None
 
     def matches(self, other: "ReplicaKey") -> bool:
-        """Same node, and the same disk wherever both sides name one."""
+        """Whether both keys have the same node id and, if both have one, the same directory id."""
         if self.id != other.id:
             return False
         if self.directory_id is None or other.directory_id is None:
@@ -141,10 +141,9 @@ def is_uuid_text(text: str) -> bool:
 
 
 def parse_cluster_id(text: str) -> str:
-    """As in Kafka, a cluster id is any text. It must fit in a line of meta.properties.
+    """Validates a cluster id, and raises ValueError unless it fits in a line of meta.properties.
 
-    Raises:
-        ValueError: it does not.
+    As in Kafka, any text is otherwise allowed.
     """
     if not text:
         raise ValueError("the cluster id is empty")

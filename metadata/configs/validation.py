@@ -223,7 +223,7 @@ def validate_client_metrics_configs(
 def unchecked_part(
     resource_type: int, name: str, text: str, *, static: Mapping[str, str], release: KafkaRelease = KAFKA_4
 ) -> str | None:
-    """What only a broker can check of an accepted value of a broker or group, for a warning."""
+    """Describes, for a warning, what only a broker can check about an accepted broker or group config value."""
     key = release.key_for(resource_type, name)
     if key is None:
         return None
@@ -240,7 +240,7 @@ def unchecked_part(
 def is_invalid_alone(
     resource_type: int, resource_name: str, name: str, text: str, release: KafkaRelease = KAFKA_4
 ) -> bool:
-    """Judges a stored value, whatever the other keys are. Keys of other releases and of plugins are valid."""
+    """Whether a stored value is invalid regardless of other keys. Keys of other releases and of plugins are valid."""
     key = release.key_for(resource_type, name)
     if key is None:
         return False
@@ -292,7 +292,7 @@ class _ChangeFilter:
         return self._changed is None or any(key in self._changed for key in keys)
 
     def reject_if_changed(self, message: str, *keys: str, code: ErrorCode = ErrorCode.invalid_config) -> None:
-        """`keys`: the keys that the violation involves."""
+        """Rejects the request if any of `keys`, which the violation involves, is being changed."""
         if self.any_changed(*keys):
             raise RequestRejected(code, message)
 
@@ -306,7 +306,7 @@ def _parsed(
     changes: _ChangeFilter,
     release: KafkaRelease = KAFKA_4,
 ) -> dict[str, ConfigValue]:
-    """Invalid values of unchanged keys are omitted."""
+    """Parses the values of the configs. Invalid values of unchanged keys are omitted."""
     values = {}
     for name in configs:
         try:
@@ -360,7 +360,7 @@ def _check_length(name: str, text: str) -> None:
 
 
 def _suggestion(name: str, table: KeyTable) -> str:
-    """Ends a sentence."""
+    """Returns the "Did you mean" suffix for the error about an unknown key, or ""."""
     suggested = suggest_key(table, name)
     if suggested is None:
         return ""
@@ -475,9 +475,10 @@ def _check_copy_lag(values: _TopicValues, unit: str, changes: _ChangeFilter) -> 
 
 
 def _has_placeholder(text: str) -> bool:
-    """${provider:path:key}: each broker resolves it for itself (KIP-297), so its value cannot be checked here.
+    """Whether the text has a `${provider:path:key}` placeholder.
 
-    A regular expression for it would take cubic time.
+    Each broker resolves it for itself (KIP-297), so its value cannot be checked here. A regular expression for it
+    would take cubic time.
     """
     return "${" in text and any(":" in closed.partition("${")[2][1:] for closed in text.split("}")[:-1])
 
@@ -557,7 +558,7 @@ def _number(key: ConfigKey, static: Mapping[str, str]) -> int:
 
 
 def _check_match(entries: ConfigValue) -> str | None:
-    """Returns what only a broker can check."""
+    """Validates a subscription's client matching patterns. Returns what only a broker can check."""
     unchecked = None
     for entry in entries if isinstance(entries, tuple) else ():
         parameter, _, pattern = entry.partition("=")

@@ -63,7 +63,7 @@ class InRange:
 
 @attrs.frozen
 class OneOf:
-    """A fixed choice of words."""
+    """Accepts one of a fixed set of strings."""
 
     choices: tuple[str, ...]
     ignoring_case: bool = False
@@ -82,7 +82,7 @@ class OneOf:
 
 @attrs.frozen(kw_only=True)
 class ListOf:
-    """A list without empty members; `choices` empty: any words. Repeated ones count once (KIP-1161)."""
+    """Accepts a list of non-empty members, from `choices` if there are any. Duplicates count once (KIP-1161)."""
 
     choices: tuple[str, ...] = ()
     non_empty: bool = False
@@ -129,7 +129,7 @@ class NonNull:
 
 @attrs.frozen
 class ThrottledReplicas:
-    """The replicas of a topic that a replication throttle is for (KIP-73). It judges the text, as brokers do."""
+    """Validates a topic's list of throttled replicas (KIP-73). Like brokers, it checks the unparsed text."""
 
     allowed: str = attrs.field(default="* or partition:broker,partition:broker,...", init=False)
 
@@ -148,7 +148,7 @@ class ThrottledReplicas:
 
 @attrs.frozen
 class ShareOffsetReset:
-    """Where a share group starts to read (KIP-932, KIP-1106)."""
+    """Validates a share group's offset reset strategy (KIP-932, KIP-1106)."""
 
     allowed: str = attrs.field(default="earliest, latest or by_duration:<PnDTnHnMn.nS>", init=False)
 
@@ -164,7 +164,7 @@ class ShareOffsetReset:
 
 @attrs.frozen
 class ReleaseName:
-    """A release of Kafka. Only its first two numbers count, or three if the first is 0."""
+    """Validates a Kafka version string. Only its first two numbers count, or three if the first is 0."""
 
     choices: tuple[str, ...]
     allowed: str = attrs.field(default="a release of Kafka, such as 2.8 or 3.0-IV1", init=False)

@@ -48,7 +48,7 @@ class Deferred(Mapping[K, V]):
 
 @attrs.frozen(kw_only=True)
 class Changes:
-    """The changed entries. None marks a removed one.
+    """The entries that changed between two metadata images. None marks a removed entry.
 
     A delta may list something that was written with the value it had; a difference lists real changes only.
     """

@@ -63,7 +63,7 @@ class _RowForm(NamedTuple):
     head: bytes
     """The bytes before the leader."""
     pack_numbers: Callable[..., bytes]
-    """It takes the leader, the two epochs, and the brokers of all lists."""
+    """Packs the leader, the two epochs, and the brokers of all lists."""
     pick_brokers: Picker
 
 
@@ -124,11 +124,11 @@ class _AwaitedTopic(NamedTuple):
     name: str
     key: bytes
     chunks: deque[tuple[int, int]]
-    """The place within the topic, and the length, of each chunk that is still to come. Empty ones are left out."""
+    """The index within the topic, and the length, of each unread chunk. Empty chunks are omitted."""
 
 
 class ChunkReader:
-    """Takes the blocks of format 2 after the first, and checks their order and every chunk and row."""
+    """Reads the blocks of a format 2 snapshot after the first, and validates their order, chunks and rows."""
 
     def __init__(self) -> None:
         self.is_complete = False

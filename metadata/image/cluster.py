@@ -51,7 +51,7 @@ class RegistrationState(enum.Enum):
     STOPPED = "stopped"
     """The controlled shutdown has ended. The broker counts as fenced, and only a new process can be unfenced."""
     FENCED = "fenced"
-    """The broker is starting or silent, or it has stopped while it had no leadership to hand over."""
+    """The broker is starting or unresponsive, or it stopped while it had no leadership to hand over."""
 
 
 @attrs.frozen(kw_only=True)
@@ -71,7 +71,7 @@ class BrokerRegistration:
     is_migrating_zk_broker: bool = False
     log_dirs: tuple[uuid.UUID, ...] = ()
     cordoned_log_dirs: tuple[uuid.UUID, ...] | None = None
-    """None until the broker has reported them."""
+    """The cordoned log directories, or None until the broker has reported them."""
 
     def listener(self, name: str) -> BrokerEndpoint | None:
         """Returns the broker's listener with that name, or None."""
@@ -174,7 +174,7 @@ class ClusterImage:
 
     @functools.cached_property
     def kafka_release(self) -> KafkaRelease:
-        """The release whose configs apply: 3.9 while Kafka's brokers are registered, and all of them are that old."""
+        """The Kafka release whose config rules apply: 3.9 if Kafka brokers are registered and all are that old."""
         kafka_brokers = [broker for broker in self.brokers.values() if not broker.is_lightweight]
         return (
             KAFKA_3_9

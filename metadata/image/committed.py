@@ -67,7 +67,7 @@ class CommittedImage:
         self.end = Offset(0)
         """The offset after the last loaded batch."""
         self.has_data = False
-        """It is True once a snapshot or a data record is visible."""
+        """True once a snapshot or a data record is visible."""
         self._reader = TransactionReader()
         self._transaction: _Transaction | None = None
         self._delta: MetadataDelta | None = None

@@ -13,7 +13,7 @@ from quorate.metadata.image.patterns import Pattern, Trait, traits_of
 from quorate.metadata.records import NO_LEADER
 
 _RARE: Final = 40
-"""A broker is rare if it has less than one in so many replicas."""
+"""A broker counts as rare if it holds fewer than one in this many replicas."""
 
 
 def count_traits(patterns: list[Pattern], brokers: bytearray) -> Iterator[tuple[Trait, int, int]]:
