@@ -57,8 +57,8 @@ def _spans(table: Table, row_lists: Iterable[Sequence[int]]) -> Iterator[tuple[i
 def _page_of(spans: list[Span]) -> Page:
     patterns, epochs, brokers, directories = columns(spans)
     starts = int_array([*accumulate([pattern.size for pattern in patterns], initial=0)])
-    new = Page(starts=starts, brokers=brokers, directories=directories, patterns=patterns, epochs=epochs)
+    new_page = Page(starts=starts, brokers=brokers, directories=directories, patterns=patterns, epochs=epochs)
     for page, begin, end in spans:
-        new.topic_ids += page.topic_ids[begin:end]
-        new.indexes += page.indexes[begin:end]
-    return new
+        new_page.topic_ids += page.topic_ids[begin:end]
+        new_page.indexes += page.indexes[begin:end]
+    return new_page

@@ -167,8 +167,8 @@ def read_alike(model: FlatPartition, data: bytes, position: int, indexes: range)
         return [], position
     entries = match.group()
     deltas = b"".join(offset_deltas(indexes[: len(entries) // size]))
-    for place, delta_at in enumerate(entry.delta):
-        if entries[delta_at::size] != deltas[place :: len(entry.delta)]:
+    for byte_index, delta_at in enumerate(entry.delta):
+        if entries[delta_at::size] != deltas[byte_index :: len(entry.delta)]:
             return [], position
     return [*map(entry.as_flat, entry.layout.iter_unpack(entries))], match.end()
 

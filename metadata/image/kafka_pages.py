@@ -148,7 +148,7 @@ class _Layout:
 
     def __init__(self, shape: _Shape) -> None:
         example = shape.example(b"\1")
-        varies = [one != other for one, other in zip(example, shape.example(b"\2"), strict=True)]
+        varies = [first != second for first, second in zip(example, shape.example(b"\2"), strict=True)]
         index_at = varies.index(True)
         delta_at = read_varint(example, 0)[1] + 2  # after the length, the attributes and the time delta
         delta_end = delta_at + shape.delta_bytes
@@ -173,8 +173,8 @@ class _Layout:
 
 def _run_expression(example: bytes, varies: list[bool]) -> re.Pattern[bytes]:
     entry = b""
-    for is_free, places in groupby(range(len(example)), varies.__getitem__):
-        piece = bytes(example[place] for place in places)
+    for is_free, positions in groupby(range(len(example)), varies.__getitem__):
+        piece = bytes(example[position] for position in positions)
         entry += b".{%d}" % len(piece) if is_free else re.escape(piece)
     return re.compile(b"(?:%b){1,%d}" % (entry, _LONGEST_RUN), re.DOTALL)
 
@@ -197,7 +197,7 @@ class PageReader:
     def read(self, data: bytes, position: int, indexes: range) -> Stretch:
         """Reads the first of these entries, which begin at this position: as many as take a short step."""
         deltas = offset_deltas(indexes[: _STEP_WORK + _LONGEST_RUN])
-        found = _Found()
+        content = _Found()
         limit = position + _STEP_BYTES
         self._work = count = 0
         try:
@@ -209,19 +209,21 @@ class PageReader:
                         first = count
                         count += len(rows)
                         self._work += len(rows)
-                        found.rows += rows
-                        found.deltas += deltas[first:count]
-                        found.patterns += self._patterns_of(rows, layout, data, position, indexes[first])
+                        content.rows += rows
+                        content.deltas += deltas[first:count]
+                        content.patterns += self._patterns_of(rows, layout, data, position, indexes[first])
                         position = run.end()
                         break
                 else:
                     count += 1
                     value, position = read_value(data, position, indexes[count - 1])
-                    self._read_one(value, deltas[count - 1], found)
+                    self._read_one(value, deltas[count - 1], content)
         except (MalformedRecord, _Unusual):
             return Stretch(indexes[:count], position, None, 0, [], [])
-        topics = found.topics()
-        return Stretch(indexes[:count], position, found.page(topics), found.continued, topics, found.others)
+        topics = content.topics()
+        return Stretch(
+            indexes[:count], position, content.page(topics), content.continued, topics, content.others
+        )
 
     def _patterns_of(
         self, rows: list[_Row], layout: _Layout, data: bytes, position: int, index: int
@@ -231,33 +233,33 @@ class PageReader:
         A pattern depends only on which of a row's brokers are equal, and which are -1. So its key has the bytes of the
         lists and one 0xFF, each replaced by the last place that has the same byte.
         """
-        known, places, make_table = layout.patterns, layout.places, bytes.maketrans
+        known_patterns, positions, make_table = layout.patterns, layout.places, bytes.maketrans
         patterns: list[Pattern] = []
         for _, _, _, replicas, lists, _, _, tags in rows:
             brokers = replicas + lists + tags + b"\xff"
-            key = brokers.translate(make_table(brokers, places))
-            pattern = known.get(key)
+            key = brokers.translate(make_table(brokers, positions))
+            pattern = known_patterns.get(key)
             if pattern is None:
                 value, _ = read_value(data, position + layout.size * len(patterns), index + len(patterns))
                 pattern = pattern_of(_decode_partition(value))
                 self._work += _RECORD_WORK
                 # The key does not have the ids of brokers that hold no replica.
                 if pattern.others == NOBODY and self._pattern_count < _MAX_PATTERNS:
-                    known[key] = pattern
+                    known_patterns[key] = pattern
                     self._pattern_count += 1
             patterns.append(pattern)
         return patterns
 
-    def _read_one(self, value: bytes, delta: bytes, found: "_Found") -> None:
+    def _read_one(self, value: bytes, delta: bytes, content: "_Found") -> None:
         topic = _TOPIC.fullmatch(value)
         if topic is not None and ord(topic[1]) == len(topic[2]) + 1:
             self._work += _TOPIC_WORK
-            found.add_topic(topic[2].decode(), topic[3])
+            content.add_topic(topic[2].decode(), topic[3])
             return
         self._work += _RECORD_WORK
         if value.startswith(_PARTITION_KIND):
             flat = _decode_partition(value)
-            found.add_partition(flat)
+            content.add_partition(flat)
             lists = (*flat[fields.REPLICAS : fields.LEADER], *flat[fields.ELIGIBLE :])
             if sum(map(len, lists)) <= _MAX_BROKERS:
                 version, _ = read_varint(value, len(_PARTITION_KIND), LONG_BYTES)
@@ -265,9 +267,9 @@ class PageReader:
             return
         record = _short_config(value) or decode_record(value)
         if isinstance(record, TopicRecord):
-            found.add_topic(record.name, record.topic_id.bytes)
+            content.add_topic(record.name, record.topic_id.bytes)
         else:
-            found.others.append(record)
+            content.others.append(record)
 
     def _count(self, shape: _Shape) -> None:
         if shape not in self._seen and len(self._seen) >= _MAX_SHAPES:
@@ -276,9 +278,9 @@ class PageReader:
         if self._seen[shape] == _OFTEN:
             self._work += _LAYOUT_WORK
             layout = _Layout(shape)
-            of_its_size = self._layouts.setdefault(layout.beginning, [])
-            if len(of_its_size) < _MAX_LAYOUTS_OF_A_SIZE:
-                of_its_size.append(layout)
+            same_size = self._layouts.setdefault(layout.beginning, [])
+            if len(same_size) < _MAX_LAYOUTS_OF_A_SIZE:
+                same_size.append(layout)
 
 
 def _short_config(value: bytes) -> ConfigRecord | None:
@@ -356,15 +358,15 @@ class _Found:
         if not self.rows:
             return Page()
         deltas, indexes, keys, replicas, _, epochs, directories, _ = zip(*self.rows, strict=True)
-        due_keys = [keys[0]] * self.continued
-        due_indexes = [*range(indexes[0], indexes[0] + self.continued)]
+        expected_keys = [keys[0]] * self.continued
+        expected_indexes = [*range(indexes[0], indexes[0] + self.continued)]
         for _, key, size in topics:
-            due_keys += [key] * size
-            due_indexes += range(size)
-        if ([*deltas], [*indexes], [*keys]) != (self.deltas, due_indexes, due_keys):
+            expected_keys += [key] * size
+            expected_indexes += range(size)
+        if ([*deltas], [*indexes], [*keys]) != (self.deltas, expected_indexes, expected_keys):
             return None
         return Page(
-            topic_ids=due_keys,  # in these, the rows of a topic share one object
+            topic_ids=expected_keys,  # in these, the rows of a topic share one object
             indexes=int_array(indexes),
             starts=int_array([*accumulate([pattern.size for pattern in self.patterns], initial=0)]),
             brokers=bytearray().join(replicas),
@@ -374,8 +376,8 @@ class _Found:
         )
 
 
-def _directory_column(of_rows: Sequence[bytes], patterns: list[Pattern]) -> list[bytes]:
-    if not all(of_rows):  # version 0 has no directories
-        of_rows = [ids or _MIGRATING * pattern.size for ids, pattern in zip(of_rows, patterns, strict=True)]
-    joined = b"".join(of_rows)
+def _directory_column(row_ids: Sequence[bytes], patterns: list[Pattern]) -> list[bytes]:
+    if not all(row_ids):  # version 0 has no directories
+        row_ids = [ids or _MIGRATING * pattern.size for ids, pattern in zip(row_ids, patterns, strict=True)]
+    joined = b"".join(row_ids)
     return [*map(SHARED_IDS.__getitem__, Struct("16s" * (len(joined) // _ID_BYTES)).unpack(joined))]

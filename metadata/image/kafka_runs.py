@@ -100,11 +100,11 @@ class RecentBatches:
 
     def take(self, batch: RecordBatch) -> Sequence[AnyRecord | Run] | None:
         """Returns the records of a batch and forgets them, or returns None if they are not kept."""
-        kept = self._kept.pop((batch.base_offset, batch.epoch), None)
-        if kept is None:
+        cached = self._kept.pop((batch.base_offset, batch.epoch), None)
+        if cached is None:
             return None
-        self._bytes -= kept.batch_bytes
-        return kept.records
+        self._bytes -= cached.batch_bytes
+        return cached.records
 
 
 def encode_in_steps(batch: RecordBatch, records: Iterable[AnyRecord | Run]) -> Steps[bytes]:

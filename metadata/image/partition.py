@@ -124,8 +124,8 @@ def _names_a_directory(partition: PartitionRegistration) -> bool:
     return any(directory != MIGRATING_DIRECTORY for directory in partition.directories)
 
 
-def _new(given: Any, before: Any) -> Any:
-    return before if given is UNCHANGED else given
+def _new(update: Any, before: Any) -> Any:
+    return before if update is UNCHANGED else update
 
 
 def check_recovery_state(state: int, record: PartitionRecord | PartitionChangeRecord) -> None:
