@@ -7,7 +7,7 @@ from typing import Final
 from quorate.metadata.image.table import Page, Span, Table, columns, in_pages, int_array
 
 GATHERED_AT_ONCE: Final = 2_048
-"""A new page has at most so many rows and replicas together, unless it has a single row."""
+"""The maximum number of rows plus replicas in a new page, unless it has a single row."""
 
 
 def gathered(table: Table, row_lists: Iterable[Sequence[int]]) -> Iterator[Page]:

@@ -44,7 +44,7 @@ def _check_columns(page: Page) -> None:
 
 
 def _check_starts(page: Page) -> None:
-    """The search for a broker bisects `starts`, so they must ascend through the free rows too."""
+    """Checks that `starts` ascends, even through free rows, because the search for a broker bisects it."""
     check(page.starts[0] == 0, "the starts of a page do not begin at 0")
     for pattern, (start, end) in zip(page.patterns, pairwise(page.starts), strict=True):
         check(start <= end, "the starts of a page descend")
@@ -52,7 +52,10 @@ def _check_starts(page: Page) -> None:
 
 
 def _check_room(table: Table) -> None:
-    """A page that is wrongly marked as full is never used again, and one that is wrongly not marked overflows."""
+    """Checks that empty pages are released and that exactly the full pages are marked as full.
+
+    A page that is wrongly marked is never used again, and a full page without the mark overflows.
+    """
     partition_counts = [len(page.patterns) - page.patterns.count(FREE) for page in table.pages]
     for page, partition_count in zip(table.pages, partition_counts, strict=True):
         check(partition_count > 0 or not page.patterns, "a page without partitions keeps its rows")
@@ -87,7 +90,10 @@ def _check_owners(topics: TopicsImage) -> None:
 
 
 def _check_counts(topics: TopicsImage) -> None:
-    """If a count is too low, the controller skips the search that would take a dead broker out of an ISR."""
+    """Checks the trait counts against a recount.
+
+    If a count is too low, the controller skips the search that would remove a dead broker from an ISR.
+    """
     counts = Counter[tuple[Trait, int]]()
     for topic in topics:
         for _, partition in topic.partitions():

@@ -1,4 +1,4 @@
-"""Reads the usual records of partitions from Kafka's form straight into flat records (pure).
+"""Decodes common partition records from Kafka's record format directly into flat records (pure).
 
 This is the inverse of `kafka_runs`, and a shortcut past `records.kafka_records`, which must give the same results. That
 module gets all other values, so it alone rejects malformed ones. Reading and replaying a batch takes a quarter
@@ -33,7 +33,7 @@ from quorate.metadata.varints import read_varint
 # Kafka writes a list as its length plus one, and then its items. It writes a tagged field as its tag, its size in
 # bytes, and its value. Lengths and sizes are varints, which a `Struct` can handle only while they take one byte.
 SHORT_LIST: Final = 31
-"""A list of so many brokers has a size of 125 bytes. One more would not fit into a varint of one byte."""
+"""The longest broker list whose size (125 bytes) fits in a one-byte varint."""
 EMPTY_LIST: Final = 1
 ISR_TAG: Final = 0
 LEADER_TAG: Final = 1
@@ -48,14 +48,14 @@ _ID_FIELDS: Final = 2
 _BROKER: Final = Struct(">i")
 _BROKER_LISTS: Final = [Struct(f">{length}i") for length in range(SHORT_LIST + 1)]
 _FEWEST_ALIKE: Final = 2
-"""A single entry is read as fast by `decode_flat`."""
+"""The minimum number of entries to decode in bulk. `decode_flat` reads a single entry just as fast."""
 _UNCHANGED_LEADER: Final = -2
 _LIST_FIELDS: Final = {ISR_TAG: NEW_ISR, ELIGIBLE_TAG: NEW_ELIGIBLE, LAST_KNOWN_TAG: NEW_LAST_KNOWN}
 _UNCHANGED_FIELDS: Final = {
     1: (None,) * (NEW_ELIGIBLE - NEW_ISR),
     FULL_VERSION: (None,) * (NEW_LAST_KNOWN + 1 - NEW_ISR),
 }
-"""It has the fields after the topic id of a change that changes nothing, by version."""
+"""The fields after the topic id of a change record that changes nothing, by version."""
 
 
 def decode_flat(value: bytes) -> Flat | None:
@@ -111,10 +111,10 @@ class _Shape(NamedTuple):
     """The layout of all partitions with the same version, and the same numbers of replicas and in-sync replicas."""
 
     pattern: re.Pattern[bytes]
-    """It checks the size, and the bytes that `layout` skips: the kind, the lists' lengths, and that there is no tag."""
+    """Checks the size and the bytes that `layout` skips: the record type, the list lengths and the absence of tags."""
     layout: Struct
     as_flat: Callable[[tuple[Any, ...]], Any]
-    """It takes the fields of `layout`."""
+    """Builds a flat record from the fields that `layout` unpacks."""
 
 
 @cache
@@ -177,7 +177,7 @@ class _EntryShape(NamedTuple):
     """The layout of the entries of a batch whose values have one `_Shape`, and whose offset deltas have one size."""
 
     pattern: re.Pattern[bytes]
-    """It matches several entries, and checks all but their offset deltas."""
+    """Matches several entries, and checks everything except their offset deltas."""
     delta: range
     """The positions of the offset delta's bytes in an entry."""
     layout: Struct

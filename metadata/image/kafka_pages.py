@@ -1,4 +1,4 @@
-"""Reads the topics of one of Kafka's snapshots straight into the columns of a page (pure).
+"""Decodes the topics of a Kafka snapshot directly into the columns of a partition table page (pure).
 
 Kafka writes each topic, and then its partitions from number 0 up. Its numbers have a fixed width, so all partitions
 whose lists have the same lengths share a *layout*. One regular expression checks a run of their entries, and one
@@ -46,12 +46,12 @@ from quorate.metadata.records.kafka_records import (
 from quorate.metadata.varints import LONG_BYTES, read_varint
 
 _STEP_WORK: Final = 1_280
-"""A stretch ends after so much work, which takes a few milliseconds. A partition that has a layout counts as 1."""
+"""The work limit of one `Stretch`, which takes a few milliseconds. A partition that has a layout counts as 1."""
 _TOPIC_WORK: Final = 5
 _RECORD_WORK: Final = 10
 _LAYOUT_WORK: Final = 500
 _STEP_BYTES: Final = 256 * 1024
-"""It also ends with the first entry or run that passes so many bytes."""
+"""A stretch also ends with the first entry or run that exceeds this many bytes."""
 _LONGEST_RUN: Final = 128
 
 _OFTEN: Final = 16
@@ -60,13 +60,13 @@ _MAX_SHAPES: Final = 4_096
 _MAX_LAYOUTS_OF_A_SIZE: Final = 8
 _MAX_PATTERNS: Final = 8_192
 _MAX_BROKERS: Final = 56
-"""The lists of a layout have at most so many in all. So one byte can number the bytes of those lists."""
+"""The maximum total length of a layout's broker lists, so that one byte can index the bytes of those lists."""
 
 _PARTITION_KIND: Final = bytes([FRAME_VERSION, PartitionRecord.api_key])
 _CONFIG_KIND: Final = bytes([FRAME_VERSION, ConfigRecord.api_key, 0])
 _CONFIG_TEXTS: Final = 3
 _TOPIC: Final = re.compile(rb"\x01\x02\x00([\x01-\x7f])([\x00-\x7f]*)(.{16})\x00", re.DOTALL)
-"""It matches the value of a Topic record with a short name: the name's length plus one, the name and the id."""
+"""Matches the value of a Topic record with a short name: the name's length plus one, the name and the id."""
 _ID_BYTES: Final = 16
 _MIGRATING: Final = directories_for((), 1)[0].bytes
 
@@ -75,22 +75,22 @@ _Row: TypeAlias = tuple[bytes, int, bytes, bytes, bytes, bytes, bytes, bytes]
 
 
 class Stretch(NamedTuple):
-    """Consecutive entries of a batch, at least one."""
+    """One or more consecutive entries of a batch that were decoded in one step."""
 
     indexes: range
     end: int
-    """The position after them. This and all that follows is valid only with a page."""
+    """The byte position after the entries. This field and the following ones are valid only if there is a page."""
     page: Page | None
     """Their partitions, or None if an entry is unusual or wrong."""
     continued: int
-    """So many of the first rows belong to an earlier topic. They have consecutive numbers."""
+    """The number of leading rows that belong to an earlier topic. Their partition numbers are consecutive."""
     topics: list[tuple[str, bytes, int]]
     """The name, the id and the number of rows of each new topic."""
     others: list[AnyRecord]
 
 
 def read_plainly(data: bytes, position: int, indexes: range) -> tuple[list[AnyRecord | Run], int]:
-    """Returns an item for each of the first entries, as many as take a short step, and the position after them.
+    """Decodes entries one by one for one short step. Returns their records and the position after them.
 
     Raises:
         MalformedRecord: an entry cannot be decoded.
@@ -107,7 +107,7 @@ def read_plainly(data: bytes, position: int, indexes: range) -> tuple[list[AnyRe
 
 
 class _Shape(NamedTuple):
-    """All that decides where the entry of a partition has its fields. The lists are given by their lengths."""
+    """The properties that determine the field positions in a partition's entry. Lists are given by their lengths."""
 
     delta_bytes: int
     version: int
@@ -144,7 +144,10 @@ class _Shape(NamedTuple):
 
 
 class _Layout:
-    """Reads the entries of one shape. What two examples from the general encoder share, all of them must have."""
+    """A decoder for the entries of one shape, derived from two examples that the general encoder produces.
+
+    Every entry must have the bytes that both examples share.
+    """
 
     def __init__(self, shape: _Shape) -> None:
         example = shape.example(b"\1")
@@ -180,7 +183,7 @@ def _run_expression(example: bytes, varies: list[bool]) -> re.Pattern[bytes]:
 
 
 class _Unusual(Exception):
-    """Replay would reject a partition."""
+    """Raised for a partition that replay would reject, so that the general decoder reports it."""
 
 
 class PageReader:
@@ -189,10 +192,10 @@ class PageReader:
     def __init__(self) -> None:
         self._seen = Counter[_Shape]()
         self._layouts: dict[bytes, list[_Layout]] = {}
-        """By the first two bytes of an entry, which have its size."""
+        """The layouts by the first two bytes of an entry, which hold its size."""
         self._pattern_count = 0
         self._work = 0
-        """Of the present stretch."""
+        """The work spent on the current stretch."""
 
     def read(self, data: bytes, position: int, indexes: range) -> Stretch:
         """Reads the first of these entries, which begin at this position: as many as take a short step."""
@@ -354,7 +357,9 @@ class _Found:
         ]
 
     def page(self, topics: list[tuple[str, bytes, int]]) -> Page | None:
-        """Returns None unless the entries are numbered in order, and each topic is followed by its partitions."""
+        """Builds the page. Returns None unless the entries are in order and each topic is followed by its
+        partitions.
+        """
         if not self.rows:
             return Page()
         deltas, indexes, keys, replicas, _, epochs, directories, _ = zip(*self.rows, strict=True)

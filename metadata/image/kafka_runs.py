@@ -1,4 +1,4 @@
-"""Batches in Kafka's form, with their partitions converted straight from runs (pure).
+"""Encodes batches in Kafka's record format, converting partitions directly from runs of flat records (pure).
 
 `records.kafka_format` defines the format, and the bytes here are the same. It gets every record without a shortcut.
 Making no object for a record makes the fencing of a broker about 1.5 times as fast. `kafka_flats` is the inverse.
@@ -55,13 +55,13 @@ LARGE_BATCH_RECORDS: Final = 64
 _RECENT_BYTES: Final = 3 * 1024 * 1024
 """`RecentBatches` keeps the records of batches that together have at most this size."""
 _RECENT_MS: Final = 10_000
-"""It forgets them after this time, because no Kafka node may ever fetch them. Decoded records are much larger."""
+"""How long `RecentBatches` keeps records. No Kafka node may ever fetch them, and decoded records are large."""
 
 _pack_change_head: Final = Struct(">BBBi16sB").pack
-"""It takes the frame's version, the api key, the version, the partition, the topic id and the number of tags."""
+"""Packs the frame version, the API key, the version, the partition, the topic id and the number of tags."""
 _pack_tagged_number: Final = Struct(">BBi").pack
 _PACK_TAGGED_LIST: Final = [Struct(f">BBB{length}i").pack for length in range(SHORT_LIST + 1)]
-"""It has a packer for each length of a short list."""
+"""A packer for each length of a short list."""
 _NOTHING_AFTER_LEADER: Final = ((*NO_RARE_CHANGE, None, None), NO_RARE_CHANGE)
 """The fields after the leader are one of these, by version, if a change sets only ISR and leader."""
 

@@ -98,7 +98,7 @@ class SnapshotLoad:
     """
 
     def __init__(self, snapshot_id: OffsetAndEpoch, rewrite: Rewrite | None = None) -> None:
-        """`rewrite` may replace records before they are replayed. It need not see topics and partitions."""
+        """Starts a load. `rewrite` may replace records before replay; it is not sure to see topics and partitions."""
         self._rewrite = rewrite
         self.record_count = 0
         """The number of data records so far. Each topic and partition counts, in every format."""
@@ -106,13 +106,13 @@ class SnapshotLoad:
         self._image = MetadataImage.EMPTY
         self._append_time_ms = 0
         self._packed: PackedReader | None = None
-        """It is None for a snapshot in format 1."""
+        """The block reader, or None for a snapshot in format 1."""
         self._topics: TopicsBuilder | None = None
-        """It exists from the first block to the last."""
+        """The builder of the topics image, which exists from the first block to the last."""
         self._kafkas: PageReader | None = None
 
     def steps(self, batches: Iterable[RecordBatch]) -> Iterator[None]:
-        """Replays one batch per step. One of Kafka's has up to 8 MiB, and takes many steps.
+        """Replays one batch per step. A batch written by Kafka has up to 8 MiB, and takes many steps.
 
         Raises:
             CannotReplay: a record that cannot be decoded or replayed.

@@ -50,7 +50,7 @@ PACKED_FORMAT: Final = 3
 WRAPPED_FORMAT: Final = 4
 """FetchSnapshot has this number for format 1 in Kafka's own batches, which is how a snapshot from Kafka is stored."""
 BLOCK_BYTES: Final = 120 * 1024
-"""A block is larger only if it has a single row."""
+"""The size limit of a block. Only a block with a single row may be larger."""
 
 _FORMAT_KIND: Final = b"F"
 _PAGE_KIND: Final = b"P"
@@ -77,7 +77,7 @@ class Part(NamedTuple):
 
 
 class Block(NamedTuple):
-    """Parts, and all their rows."""
+    """A decoded snapshot block: ranges of topic partitions, and the page with their rows."""
 
     parts: list[Part]
     page: Page
@@ -207,7 +207,7 @@ def in_other_order(numbers: "array[int]") -> "array[int]":
 
 
 class BlockReader:
-    """Takes the blocks after the first, and checks their order and every number that points to something."""
+    """Reads the blocks of a format 3 snapshot after the first, and validates their order and internal references."""
 
     def __init__(self) -> None:
         self.is_complete = False
