@@ -15,8 +15,13 @@ _DUEL_BALLOTS: Final = 8
 
 
 def _until_sent(run: Run[Paxos], source: str, kind: str) -> None:
-    messages, known = run.model.messages, len(run.model.messages)
-    run.until(lambda: any((one.source, one.label.split()[0]) == (source, kind) for one in messages[known:]))
+    messages, already_sent = run.model.messages, len(run.model.messages)
+    run.until(
+        lambda: any(
+            (message.source, message.label.split()[0]) == (source, kind)
+            for message in messages[already_sent:]
+        )
+    )
     run.wait(20)  # the picture holds where the label is readable
 
 
@@ -105,8 +110,8 @@ def _duelling(seed: int, options: Options) -> Paxos:
     model = Paxos(seed, options, attrs.evolve(CALM, delay_ms=(25, 25)))
     for proposer in PROPOSERS:
         for acceptor in ("A1", "A3"):
-            one, other = model.host(proposer).id, model.host(acceptor).id
-            model.network.slow[one, other] = model.network.slow[other, one] = 45
+            source, target = model.host(proposer).id, model.host(acceptor).id
+            model.network.slow[source, target] = model.network.slow[target, source] = 45
     return model
 
 

@@ -42,13 +42,13 @@ def _time_to_write(run: Both, value: str) -> Pair:
         before = state()
         run.until(lambda: state() != before, within_ms=60_000)
 
-    asked: list[str] = []
+    tried_leaders: list[str] = []
     while len(took) < len(sides):
         for index, leaders in enumerate((model.other.leaders(), model.raft.leaders())):
             for name in leaders:
-                if index not in took and name not in asked and name in model.leaders():
+                if index not in took and name not in tried_leaders and name in model.leaders():
                     run.click("write", name, value=value)
-        asked = model.leaders()
+        tried_leaders = model.leaders()
         await_change()
         took = {index: run.now_ms - began_ms for index, done in enumerate(state()[1]) if done} | took
     return took[0], took[1]
@@ -59,7 +59,11 @@ def _means(pairs: Sequence[Pair]) -> Pair:
 
 
 def _messages(run: Both, since_ms: int, per: int) -> Pair:
-    by_raft = [one.source in run.model.raft.nodes for one in run.model.messages if one.sent_ms >= since_ms]
+    by_raft = [
+        message.source in run.model.raft.nodes
+        for message in run.model.messages
+        if message.sent_ms >= since_ms
+    ]
     return by_raft.count(False) / per, by_raft.count(True) / per
 
 

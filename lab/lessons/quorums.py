@@ -41,7 +41,7 @@ def write_then_read(run: Run[Register]) -> None:
         f"The write is acknowledged: {model.responders(write)} responded. Only now does the reader ask."
     )
     read = _ask(run)
-    shared = ", ".join(f"n{one}" for one in read.replicas if one in write.replicas)
+    shared = ", ".join(f"n{replica}" for replica in read.replicas if replica in write.replicas)
     if model.old_reads:
         outcome = 'The write had not arrived there, so the read returns "old".'
     elif shared:
@@ -72,8 +72,8 @@ def _found(seed: int, options: Options) -> Register:
 
 
 def _search(seed: int, options: Options) -> list[Table]:
-    found = list(seeds_with_old_read(seed, options))
-    row = (str(SEARCHED), str(len(found)), f"seed {found[0] if found else seed}")
+    seeds = list(seeds_with_old_read(seed, options))
+    row = (str(SEARCHED), str(len(seeds)), f"seed {seeds[0] if seeds else seed}")
     columns = ("Runs tried", "Runs with an old read", "Shown here")
     return [Table("The search", columns, (row,), "Each seed makes other links slow.")]
 
@@ -122,8 +122,8 @@ def _availability(seed: int, options: Options) -> list[Table]:
             run.click("crash", f"n{index + 1}")
         works = [_ask(run, value).content is not None for value in ("x", "")]
         share = math.comb(n, down) * chance**down * (1 - chance) ** (n - down)
-        available = [total + share * one for total, one in zip(available, works, strict=True)]
-        rows.append((str(down), _percent(share), *("work" if one else "fail" for one in works)))
+        available = [total + share * succeeded for total, succeeded in zip(available, works, strict=True)]
+        rows.append((str(down), _percent(share), *("work" if succeeded else "fail" for succeeded in works)))
     rows.append(("Available", "", *map(_percent, available)))
     note = "Each row is a run. The shares assume that replicas fail independently."
     return [Table("Availability", ("Replicas down", "Share of time", "Writes", "Reads"), tuple(rows), note)]

@@ -78,8 +78,8 @@ def _await_next_leader(run: Run[Raft], epoch: int) -> None:
 
 def _await_message(run: Run[Raft], label: str) -> None:
     """Ends while the next message with this label is on its way."""
-    messages, known = run.model.messages, len(run.model.messages)
-    run.until(lambda: any(one.label == label for one in messages[known:]))
+    messages, already_sent = run.model.messages, len(run.model.messages)
+    run.until(lambda: any(message.label == label for message in messages[already_sent:]))
     run.wait(15)
 
 
@@ -161,10 +161,10 @@ def _split_vote(run: Run[Raft]) -> None:
     run.click("crash", leader)
     run.caption(f"The leader {leader} crashes. Both followers will notice at almost the same time.")
     run.until(lambda: _vote_is_split(raft), within_ms=1000)
-    one, other = raft.in_role("candidate")
-    epoch = raft.epoch(one)
+    first, second = raft.in_role("candidate")
+    epoch = raft.epoch(first)
     run.caption(
-        f"{one} and {other} both stand in epoch {epoch}. Each has voted for itself and must reject the other."
+        f"{first} and {second} both stand in epoch {epoch}. Each has voted for itself and must reject the other."
     )
     run.until(lambda: not _vote_is_split(raft))
     run.caption(

@@ -38,7 +38,7 @@ class BesideRaft(Model):
             self._cut = click.nodes if click.action == "cut" else ()
             for side, names in (
                 (self.raft, self.raft.voters),
-                (self.other, [one.name for one in self.other.hosts]),
+                (self.other, [host.name for host in self.other.hosts]),
             ):
                 nodes = tuple(name for name in self._cut if name in names)
                 if nodes or side.scene().cut:
