@@ -29,10 +29,10 @@ class Step:
 
     title: str
     text: str
-    """An empty line separates paragraphs."""
+    """The explanation. An empty line separates paragraphs."""
     model: Callable[[int, Options], Model]
     script: Callable[[Run[Any]], None]
-    """It may read the model, and changes it only through `Run.click`: the page replays those clicks."""
+    """Drives the run. It may read the model, but changes it only through `Run.click`, which the page replays."""
     seed: int = 1
     sliders: tuple[Slider, ...] = ()
     tables: Callable[[int, Options], Sequence[Table]] | None = None
@@ -55,7 +55,7 @@ class Step:
 
 @attrs.frozen(kw_only=True)
 class Lesson:
-    """An entry of the menu."""
+    """A question and the steps that answer it. Each lesson is an entry of the lab's menu."""
 
     name: str
     """Lower-case words with hyphens, used in state texts and file names."""

@@ -39,7 +39,7 @@ RESUME: Final = Action("resume", "Wake", when=("paused",))
 WRITE: Final = Action("write", "Write", when=("up",), takes_text=True)
 READ: Final = Action("read", "Read", when=("up",))
 CUT: Final = Action("cut", "Cut off")
-"""The nodes of the click are one side. It replaces the cut before it."""
+"""Partitions the network, with the nodes of the click on one side. It replaces any earlier partition."""
 HEAL: Final = Action("heal", "Heal the cut")
 LOSS: Final = Action("loss", "Lost messages, %", choices=("0", "10", "30", "60"))
 DELAY: Final = Action("delay", "Extra delay, ms", choices=("0", "100", "300", "1000"))
@@ -92,7 +92,7 @@ class Model(abc.ABC):
         """The present state. The call must not change the run."""
 
     def follow(self, click: Click) -> Callable[[], Outcome]:
-        """Is called just before `apply`. The result tells at any later moment what has come of the click.
+        """Returns a function that reports the click's outcome at any later time. Called just before `apply`.
 
         By default that is the first line of narration after it. A model adds the responses to its clients' requests.
         """

@@ -1,4 +1,4 @@
-"""Agreement: each fault, once without consensus and once with Raft."""
+"""The lesson on why consensus is needed: each fault, once without consensus and once with Raft."""
 
 from quorate.lab.lesson import Lesson, Step
 from quorate.lab.model import Options

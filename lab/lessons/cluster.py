@@ -1,4 +1,4 @@
-"""An empty cluster without a script."""
+"""The free-play lesson: an empty Raft cluster without a script."""
 
 from typing import Final
 

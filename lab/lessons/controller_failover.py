@@ -1,4 +1,4 @@
-"""ZooKeeper mode and KRaft: what a new controller must do before it can serve."""
+"""The lesson on controller failover: what a new controller must do first, in ZooKeeper mode and in KRaft."""
 
 import functools
 from typing import TYPE_CHECKING, Final
@@ -23,7 +23,7 @@ _SLIDERS: Final = (
 
 
 def _kraft(seed: int, options: Options) -> "KRaftFailover":
-    """Imported on use, so that the lab starts without the controller."""
+    """Builds the KRaft model. The late import lets the lab start without loading the controller."""
     from quorate.lab.models.kraft_failover import KRaftFailover
 
     return KRaftFailover(seed, options)
@@ -76,7 +76,7 @@ def _in_kraft(partitions: int) -> tuple[Takeover, MetadataImage]:
 
 
 def _zookeeper_mode(seed: int, options: Options) -> "ZooKeeperFailover":
-    """It holds the same topics as the KRaft cluster. The late import keeps the start of the lab short."""
+    """Builds the ZooKeeper mode model with the KRaft model's topics. The late import keeps startup short."""
     from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
 
     return ZooKeeperFailover(seed, options, _in_kraft(options["partitions"])[1])
@@ -84,7 +84,10 @@ def _zookeeper_mode(seed: int, options: Options) -> "ZooKeeperFailover":
 
 @functools.cache
 def measure(partitions: int) -> tuple[Takeover, Takeover]:
-    """In ZooKeeper mode and in KRaft. In ZooKeeper mode the first controller loads as every later one does."""
+    """Returns the cost of a takeover in ZooKeeper mode and in KRaft.
+
+    In ZooKeeper mode it measures the first controller, which loads the same way as every later one.
+    """
     run = Run(_zookeeper_mode(1, {"partitions": partitions, "round_trip_ms": _MEASURED_ROUND_TRIP_MS}))
     run.until(lambda: run.model.takeovers)
     return run.model.takeovers[0], _in_kraft(partitions)[0]

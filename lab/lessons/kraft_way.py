@@ -1,4 +1,4 @@
-"""etcd's and KRaft's way: what a replicated log promises to writers, observers and readers."""
+"""The lesson on etcd and KRaft: what a replicated log guarantees to writers, observers and readers."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Paxos: one value, a second proposer, a forgotten promise, a duel, and the leader of Multi-Paxos."""
+"""The Paxos lesson: one value, a second proposer, a forgotten promise, a duel, and Multi-Paxos."""
 
 from typing import Final
 
@@ -63,7 +63,7 @@ def _second_proposer(run: Run[Paxos]) -> None:
 
 
 class _Forgetful(Paxos):
-    """The link from P1 to A2 is slow, so an Accept is on its way while P2 runs a whole ballot."""
+    """A Paxos model with a slow link from P1 to A2, so that an Accept is in flight while P2 runs a whole ballot."""
 
     def __init__(self, seed: int, options: Options) -> None:
         super().__init__(seed, options)
@@ -106,7 +106,10 @@ def _forgotten_promise(run: Run[_Forgetful]) -> None:
 
 
 def _duelling(seed: int, options: Options) -> Paxos:
-    """Delays are constant and A2 is near: its rejection starts a ballot in time to overtake the rival's Accept."""
+    """Builds a model in which two proposers keep preempting each other.
+
+    Delays are constant and A2 is near: its rejection starts a ballot in time to overtake the rival's Accept.
+    """
     model = Paxos(seed, options, attrs.evolve(CALM, delay_ms=(25, 25)))
     for proposer in PROPOSERS:
         for acceptor in ("A1", "A3"):

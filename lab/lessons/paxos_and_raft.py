@@ -1,4 +1,4 @@
-"""Multi-Paxos and Raft with the same work and the same faults. Every figure is measured."""
+"""The lesson that measures Multi-Paxos and Raft under the same workload and the same faults."""
 
 import ast
 import functools
@@ -23,14 +23,14 @@ _VALUES: Final = "ABC"
 
 
 def _both(seed: int, options: Options) -> BesideRaft:
-    """Multi-Paxos gets Raft's default fetch timeout, and its random wait before an election."""
+    """Builds the side-by-side model. Multi-Paxos gets Raft's default fetch timeout and election jitter."""
     model = BesideRaft(seed, {"timeout_ms": 2000, "jitter_ms": 150}, MultiPaxos, "Multi-Paxos", "p")
     model.epoch_name = "ballot or epoch"
     return model
 
 
 def _time_to_write(run: Both, value: str) -> Pair:
-    """A client on each side offers the value to every new leader until one acknowledges it."""
+    """Returns each side's write latency in ms. The write is retried at every new leader until it is acknowledged."""
     model, began_ms = run.model, run.now_ms
     sides = (model.other, model.raft)
     took: dict[int, int] = {}
@@ -152,7 +152,7 @@ def _measure(experiment: Experiment, seed: int) -> list[tuple[str, ...]]:
 
 
 def lines_of_code(source: str) -> int:
-    """Without empty lines, comments and docstrings."""
+    """Counts the lines of `source`, without empty lines, comments and docstrings."""
     lines = dict(enumerate(source.splitlines(), 1))
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
@@ -172,7 +172,7 @@ def _size(package: str, without: str = "") -> str:
 
 
 def _step(title: str, text: str, *experiments: Experiment, with_sizes: bool = False) -> Step:
-    """The step plays the first experiment, and its table measures all."""
+    """Builds a step that plays the first experiment and shows the measurements of all of them."""
 
     def script(run: Both) -> None:
         experiments[0](run)

@@ -1,4 +1,4 @@
-"""Quorums: a register with N, W and R to choose."""
+"""The quorum lesson: a replicated register with adjustable N, W and R."""
 
 import math
 from collections.abc import Iterator

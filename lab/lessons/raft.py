@@ -1,4 +1,4 @@
-"""Raft: an election, replication, a failover, a split vote, a repaired log, figure 8 of the paper, pre-votes."""
+"""The Raft lesson: election, replication, failover, split vote, log repair, figure 8 of the paper, pre-votes."""
 
 import contextlib
 import functools
@@ -55,7 +55,7 @@ def prepare(run: Run[Raft], *values: str) -> str:
 
 
 def search(script: Callable[[Run[Raft]], object], **options: int) -> Callable[[int, Options], Raft]:
-    """A model that moves on to the next seed until everything that the script awaits happens."""
+    """Returns a model factory that tries successive seeds until everything that the script awaits happens."""
 
     @functools.lru_cache(maxsize=16)
     def find(first: int) -> int:
@@ -70,14 +70,14 @@ def search(script: Callable[[Run[Raft]], object], **options: int) -> Callable[[i
 
 
 def _await_next_leader(run: Run[Raft], epoch: int) -> None:
-    """`search` skips the seeds with a tie on the way, which no caption tells of."""
+    """Waits for a leader of the next epoch. Fails after a split vote, so that `search` skips that seed."""
     raft = run.model
     run.until(raft.leader)
     run.until(lambda: raft.epoch(raft.leader()) == epoch + 1, within_ms=0)
 
 
 def _await_message(run: Run[Raft], label: str) -> None:
-    """Ends while the next message with this label is on its way."""
+    """Runs until the next message with this label is in flight."""
     messages, already_sent = run.model.messages, len(run.model.messages)
     run.until(lambda: any(message.label == label for message in messages[already_sent:]))
     run.wait(15)

@@ -1,4 +1,4 @@
-"""Split brain: one cut of two and three nodes, with and without the majority rule."""
+"""The split-brain lesson: a network partition into two and three nodes, with and without the majority rule."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""ZooKeeper's way: a queue of ephemeral sequential znodes, the herd, and the fence."""
+"""The lesson on leader election with ZooKeeper: ephemeral sequential znodes, the herd effect, and fencing."""
 
 from typing import Final
 
@@ -26,7 +26,7 @@ def _queue_up(run: Election) -> None:
 
 
 def _crash(run: Election, name: str, caption: str) -> None:
-    """Ends when ZooKeeper fires the watches."""
+    """Crashes a candidate and runs until ZooKeeper fires the watches."""
     woken = run.model.woken
     run.wait(300)
     run.click("crash", name)

@@ -16,7 +16,7 @@ _PLACES: Final = ((0.18, 0.14), (0.01, 0.92), (0.35, 0.92), (0.82, 0.14), (0.65,
 
 
 class BesideRaft(Model):
-    """Three nodes of `other` are on the left, and three of Raft on the right."""
+    """A model with three nodes of `other` on the left and three Raft nodes on the right."""
 
     actions = ReplicatedLog.actions
 
