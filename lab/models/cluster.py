@@ -64,7 +64,7 @@ class Cluster(Model, Generic[P]):
         self.network = Network(world, self.schedule, Trace(self.schedule), self.rng)
         self.network.clients = list(self.ids)
         self._extra_ms = self._jitter_ms = 0
-        self.hosts = [Host(one, names[one - 1], self.boot(one, ())) for one in self.ids]
+        self.hosts = [Host(node_id, names[node_id - 1], self.boot(node_id, ())) for node_id in self.ids]
         for host in self.hosts:
             self._set_alarm(host)
 

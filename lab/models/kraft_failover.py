@@ -121,9 +121,9 @@ class KRaftFailover(Raft):
             return
         elected_ms, applied_bytes = self._elected[epoch]
         sent = [
-            one
-            for one in self.messages
-            if one.source == node.name and elected_ms <= one.sent_ms < self.schedule.now_ms
+            message
+            for message in self.messages
+            if message.source == node.name and elected_ms <= message.sent_ms < self.schedule.now_ms
         ]
         self.takeovers.append(
             Takeover(

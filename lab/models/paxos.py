@@ -190,7 +190,7 @@ class MultiPaxos(ReplicatedLog[Replica]):
 
     def observe(self, host: Host[Replica], effects: Effects) -> None:
         self.invariants.observe(host.name, effects)
-        for vote in (one for one in effects.results if isinstance(one, Vote)):
+        for vote in (result for result in effects.results if isinstance(result, Vote)):
             self._learned[host.name, vote.slot] = vote
             if (write := (host.name, vote.slot, vote.value)) in self._waiting:
                 self._waiting.remove(write)

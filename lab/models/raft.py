@@ -132,7 +132,11 @@ class Raft(Model):
 
     @property
     def acknowledged(self) -> list[str]:
-        return [one.value for one in self.requests if one.batch is not None and one.value is not None]
+        return [
+            request.value
+            for request in self.requests
+            if request.batch is not None and request.value is not None
+        ]
 
     def settled(self) -> bool:
         """Whether a node leads, and every running node on its side has applied its whole log."""
@@ -235,7 +239,7 @@ class Raft(Model):
 
     def _settle(self, node: SimNode) -> None:
         """As in the controller's purgatory, a write waits for its commit and fails when the leadership ends."""
-        for request in [one for one in self._waiting if one.node is node]:
+        for request in [pending for pending in self._waiting if pending.node is node]:
             if not node.up:
                 self._respond(request, "no response: the node crashed", "bad")
             elif request.batch is None:
@@ -252,8 +256,8 @@ class Raft(Model):
             seen = tuple((name, ", ".join(self.applied(name)) or "nothing") for name in observers)
             tables.append(Table("What observers have applied", ("observer", "since its start"), seen))
         if shown := self.requests[-_SHOWN_REQUESTS:]:  # last: the page keeps the last row in view
-            rows = tuple((one.text, one.node.name, one.response) for one in shown)
-            tones: tuple[Tone, ...] = tuple(one.tone for one in shown)
+            rows = tuple((request.text, request.node.name, request.response) for request in shown)
+            tones: tuple[Tone, ...] = tuple(request.tone for request in shown)
             tables.append(Table("What clients see", ("request", "at", "response"), rows, tones=tones))
         summary, tone = self._views.summary()
         nodes = tuple(map(self._views.node, self.nodes.values()))

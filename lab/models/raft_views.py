@@ -90,11 +90,15 @@ class RaftViews:
 
     def _reached(self, node: SimNode) -> list[SimNode]:
         cut = node.network.cut
-        return [one for one in self._voters if one.up and not one.paused and (node.id, one.id) not in cut]
+        return [
+            voter
+            for voter in self._voters
+            if voter.up and not voter.paused and (node.id, voter.id) not in cut
+        ]
 
     def _can_commit(self, leader: SimNode) -> bool:
         epoch = leader.disk.election.epoch
-        willing = [one for one in self._reached(leader) if one.disk.election.epoch <= epoch]
+        willing = [voter for voter in self._reached(leader) if voter.disk.election.epoch <= epoch]
         return not leader.paused and len(willing) >= self._majority
 
     def _commit_ability(self, leader: SimNode) -> str:
@@ -121,7 +125,7 @@ class RaftViews:
             )
         if len(reached) < self._majority:
             return f"Cannot be elected: it reaches {len(reached)} of {len(self._voters)} voters."
-        newer = [one.name for one in reached if _last_entry(one) > _last_entry(node)]
+        newer = [voter.name for voter in reached if _last_entry(voter) > _last_entry(node)]
         if len(reached) - len(newer) < self._majority:
             return f"Cannot be elected: its log is behind {', '.join(newer)}."
         may_lead = " Its log is new enough to lead." if node.core.log.end.offset else ""

@@ -76,7 +76,14 @@ class Register(Cluster[Replica | Client]):
             return not is_write
 
         def response() -> Outcome:
-            result = next((one for one in self.results if one.began_ms >= click.at_ms and is_own(one)), None)
+            result = next(
+                (
+                    completed
+                    for completed in self.results
+                    if completed.began_ms >= click.at_ms and is_own(completed)
+                ),
+                None,
+            )
             if result is None:
                 return click.outcome(f"waiting for {self.w if is_write else self.r} of {self.n} replicas")
             is_bad = result.content is None or result in self.old_reads
@@ -85,7 +92,7 @@ class Register(Cluster[Replica | Client]):
         return response
 
     def responders(self, result: Result) -> str:
-        return ", ".join(f"n{one}" for one in result.replicas) or "none"
+        return ", ".join(f"n{replica}" for replica in result.replicas) or "none"
 
     def label(self, message: object) -> tuple[str, MessageKind]:
         match message:
@@ -124,7 +131,7 @@ class Register(Cluster[Replica | Client]):
             summary += f" Reads that returned an old value: {len(self.old_reads)}."
         latest = self.results[-6:]
         tones: tuple[Tone, ...] = tuple(
-            "bad" if one in self.old_reads or one.content is None else "plain" for one in latest
+            "bad" if result in self.old_reads or result.content is None else "plain" for result in latest
         )
         table = Table(
             "Requests", ("Request", "Responses from", "Result"), tuple(map(self._row, latest)), tones=tones

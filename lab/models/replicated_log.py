@@ -73,10 +73,10 @@ class ReplicatedLog(Cluster[P]):
     def conflict(self) -> str:
         """The first place at which two logs differ. A log that is only shorter does not differ."""
         logs = {host.name: self.applied(host) for host in self.hosts}
-        for one, other in itertools.combinations(logs, 2):
-            for ours, theirs in zip(logs[one], logs[other], strict=False):
-                if ours != theirs:
-                    return f"The logs differ: {one} has {ours} where {other} has {theirs}."
+        for first, second in itertools.combinations(logs, 2):
+            for first_value, second_value in zip(logs[first], logs[second], strict=False):
+                if first_value != second_value:
+                    return f"The logs differ: {first} has {first_value} where {second} has {second_value}."
         return ""
 
     def damage(self) -> str:

@@ -21,8 +21,8 @@ class Takeover:
 
 def takeover_table(takeovers: Sequence[Takeover]) -> tuple[Table, ...]:
     rows = tuple(
-        (one.node, f"{one.requests:,}", f"{one.bytes_read:,}", f"{one.took_ms:,} ms")
-        for one in takeovers[-4:]
+        (takeover.node, f"{takeover.requests:,}", f"{takeover.bytes_read:,}", f"{takeover.took_ms:,} ms")
+        for takeover in takeovers[-4:]
     )
     return (
         (Table("From elected to active", ("Controller", "Requests", "Bytes read", "Time"), rows),)

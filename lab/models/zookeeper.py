@@ -73,8 +73,8 @@ class ZooKeeperElection(Cluster[Part]):
         """Whether the queue holds exactly the running candidates, and each of them leads or watches."""
         running = [self.candidate(name) for name in self.names if self.host(name).status == "up"]
         queue = set(self.queue())
-        return queue == {one.znode for one in running} and all(
-            one.token or one.watched in queue for one in running
+        return queue == {candidate.znode for candidate in running} and all(
+            candidate.token or candidate.watched in queue for candidate in running
         )
 
     def puts(self) -> list[Put]:
@@ -88,9 +88,11 @@ class ZooKeeperElection(Cluster[Part]):
         return ""
 
     def observe(self, host: Host[Part], effects: Effects) -> None:
-        self.woken += sum(isinstance(one, Packet) and one.label == WATCH_FIRED for _, one in effects.send)
+        self.woken += sum(
+            isinstance(message, Packet) and message.label == WATCH_FIRED for _, message in effects.send
+        )
         self._writers |= {
-            one: self._elected_with[host.name] for _, one in effects.send if isinstance(one, Put)
+            message: self._elected_with[host.name] for _, message in effects.send if isinstance(message, Put)
         }
         for result in effects.results:
             if isinstance(result, Put):

@@ -65,15 +65,15 @@ class _Reads:
         return await self._many(Kind.GET_CHILDREN, "List", paths)
 
     async def _many(self, kind: Kind, verb: str, paths: Sequence[str]) -> list[Any]:
-        found: list[Any] = []
+        results: list[Any] = []
         for first in range(0, len(paths), READS_PER_REQUEST):
             window, body = paths[first : first + READS_PER_REQUEST], request(Kind.MULTI_READ)
             for path in window:
                 body.i32(kind).flag(False).i32(-1).text(path).flag(False)
             label = f"{verb} {len(window)} znode{'s' * (len(window) > 1)}"
             response = await _round_trip(body.i32(-1).flag(True).i32(-1), label)
-            found += [_result(response, path) for path in window]
-        return found
+            results += [_result(response, path) for path in window]
+        return results
 
 
 def _result(response: Reader, path: str) -> Znode | list[str] | None:

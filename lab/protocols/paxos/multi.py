@@ -44,7 +44,7 @@ class Replica:
         self.acceptor = Acceptor(disk)
         self.learner = Learner(len(config.replicas))
         self.deadline_ms = now_ms + rng.randint(*config.timeout_ms)
-        self._others = [one for one in config.replicas if one != node_id]
+        self._others = [replica for replica in config.replicas if replica != node_id]
         self._config = config
         self._rng = rng
         self._overdue_end = 0

@@ -42,7 +42,9 @@ class Proposer:
         self.next_slot = 0
         self._id = node_id
         self._acceptors = acceptors
-        self._highest_round = max((one.round for one in disk if isinstance(one, RoundUsed)), default=0)
+        self._highest_round = max(
+            (record.round for record in disk if isinstance(record, RoundUsed)), default=0
+        )
 
     def prepare(self, first_slot: int, effects: Effects) -> None:
         """Begins phase 1 with a ballot above all that it has seen."""
