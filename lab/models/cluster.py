@@ -49,7 +49,10 @@ class Host(Generic[P]):
 
 
 class Cluster(Model, Generic[P]):
-    """A subclass boots the processes, checks their effects, and draws the scene. Node ids count from 1."""
+    """The base class of models that run protocol cores on simulated hosts.
+
+    A subclass boots the processes, checks their effects, and draws the scene. Node ids count from 1.
+    """
 
     def __init__(
         self, seed: int, names: Sequence[str], world: WorldOptions, schedule: Schedule | None = None
@@ -85,7 +88,7 @@ class Cluster(Model, Generic[P]):
         return next(host for host in self.hosts if host.name == name)
 
     def links_to(self, *hubs: str) -> tuple[tuple[str, str], ...]:
-        """From each of these nodes to each of the other nodes."""
+        """Returns the links from each hub to each node that is not a hub."""
         return tuple((hub, host.name) for hub in hubs for host in self.hosts if host.name not in hubs)
 
     def views(self) -> tuple[NodeView, ...]:
@@ -138,7 +141,7 @@ class Cluster(Model, Generic[P]):
         self.network.split(frozenset(self.host(name).id for name in names), inward=True, outward=True)
 
     def crash(self, host: Host[P]) -> None:
-        """Any prefix of the unflushed records reaches the disk."""
+        """Crashes the host. A random prefix of its unflushed records reaches the disk."""
         records = [record for _, effects in host.unflushed for record in effects.store]
         self._carry_out(host, Effects(store=records[: self.rng.randint(0, len(records))]))
         host.unflushed.clear()
@@ -220,7 +223,7 @@ class Cluster(Model, Generic[P]):
             shown.lost = True
 
     def _set_alarm(self, host: Host[P]) -> None:
-        """A deadline that moves later keeps its early alarm, which then sets the next one."""
+        """Schedules an alarm for the process's deadline. An earlier alarm is kept, and sets the next one."""
         deadline_ms = host.process.deadline_ms
         if deadline_ms is not None and (host.alarm_ms is None or deadline_ms < host.alarm_ms):
             host.alarm_ms = deadline_ms

@@ -1,4 +1,4 @@
-"""Three real KRaft controllers with topics, and what a standby does between its election and its first turn."""
+"""The KRaft failover model: three real controllers, and a standby's work between election and activation."""
 
 import uuid
 from collections.abc import Sequence
@@ -39,11 +39,11 @@ _BROKERS: Final = tuple(
     )
     for number in (11, 12, 13)
 )
-"""They only hold the replicas. They do not run, and their sessions outlast the run."""
+"""Brokers that only hold the replicas. They do not run, and their sessions outlast the run."""
 
 
 class Controller(SimController):
-    """Counts the bytes of the log that it has applied."""
+    """A simulated controller that counts the log bytes that it has applied."""
 
     applied_bytes = 0
 
@@ -74,7 +74,10 @@ class _World(World):
 
 
 class KRaftFailover(Raft):
-    """The first active controller creates the topics. The options are `partitions` and `round_trip_ms`."""
+    """A model of three KRaft controllers that measures each takeover.
+
+    The first active controller creates the topics. The options are `partitions` and `round_trip_ms`.
+    """
 
     actions = FAULTS
 

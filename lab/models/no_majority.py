@@ -1,4 +1,4 @@
-"""The model of a system that asks no majority: `protocols.primary_backup`."""
+"""The model of primary-backup replication without a majority rule. See `protocols.primary_backup`."""
 
 from collections.abc import Sequence
 
@@ -11,7 +11,7 @@ from quorate.metadata.ids import NodeId
 
 
 class NoMajority(ReplicatedLog[Server]):
-    """n1 leads after one second."""
+    """A primary-backup cluster. Its first node promotes itself after one second."""
 
     committed_name = "acknowledged"
 

@@ -1,4 +1,4 @@
-"""KRaft's six roles as the three of the Raft paper, for the steps that come before pre-votes.
+"""Maps KRaft's six roles to the three of the Raft paper, for the steps that come before pre-votes.
 
 The nodes run the same code. Only the picture and the narration leave the pre-votes out.
 """
@@ -22,7 +22,7 @@ TRANSITIONS: Final = (
 
 
 def role(node: SimNode) -> str:
-    """A node that asks for pre-votes keeps the role that it had."""
+    """Returns the node's role in the Raft paper's terms. A node that asks for pre-votes keeps its former role."""
     name, election = node.core.role.name.value, node.core.election
     if name == "prospective" and election.leader_id is None and election.voted == node.core.config.replica:
         return "candidate"
@@ -30,7 +30,7 @@ def role(node: SimNode) -> str:
 
 
 def narration(text: str) -> str:
-    """A line of a node's log in these roles. Empty if it is about pre-votes."""
+    """Rewrites a node's log line in the Raft paper's terms. Returns an empty string for a line about pre-votes."""
     change = re.fullmatch(r"\w+ → (\w+) (in epoch \d+): (.*)", text)
     if change is None:
         start = re.sub(r"^starts as (unattached in|resigned leader of)", "starts as follower in", text)

@@ -43,7 +43,7 @@ _LOOKS: Final[dict[Phase, Look]] = {
 
 
 class Paxos(Cluster[Role]):
-    """Two proposers, two learners, and the options `acceptors` and `backoff_ms`."""
+    """Single-value Paxos with two proposers and two learners. The options are `acceptors` and `backoff_ms`."""
 
     log_title = "Votes and learned values"
     epoch_name = "ballot"
@@ -152,7 +152,10 @@ class Paxos(Cluster[Role]):
 
 
 class MultiPaxos(ReplicatedLog[Replica]):
-    """A write is acknowledged when the replica that took it learns it. `timeout_ms` is the shortest timeout."""
+    """A Multi-Paxos cluster. The option `timeout_ms` is the shortest election timeout.
+
+    A write is acknowledged when the replica that received it learns that it is chosen.
+    """
 
     epoch_name = "ballot"
     committed_name = "chosen"
@@ -170,7 +173,7 @@ class MultiPaxos(ReplicatedLog[Replica]):
         self._waiting: set[tuple[str, int, str]] = set()
         """Node, slot and value of the writes without a response."""
         self._learned: dict[tuple[str, int], Vote] = {}
-        """By node and slot. A node forgets this in a crash, but the values stay chosen."""
+        """The learned votes by node and slot. A node forgets them in a crash, but the values stay chosen."""
         super().__init__(seed, options, world, schedule, prefix)
         self.invariants = PaxosInvariants(len(self.hosts))
 
@@ -237,7 +240,7 @@ def _entry(replica: Replica, slot: int, learned: Vote | None) -> Entry:
 
 
 def _cell(vote: Vote, state: Durability) -> Entry:
-    """Neighbouring ballots get different colours."""
+    """Returns the log cell for a vote. Neighbouring ballots get different colours."""
     colour = 2 * (vote.ballot.round - 1) + vote.ballot.proposer
     return Entry(vote.value or "no-op", colour, state, mark=str(vote.ballot))
 

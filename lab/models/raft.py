@@ -65,7 +65,10 @@ class _World(World):
 
 
 class Raft(Model):
-    """Voters are n1, n2, …; observers are n100 and n101. The simulator checks its invariants after every event."""
+    """A model of a Raft quorum, with voters n1, n2, … and observers n100 and n101.
+
+    The simulator checks its invariants after every event.
+    """
 
     actions: tuple[Action, ...] = (
         WRITE,
@@ -238,7 +241,10 @@ class Raft(Model):
         self._settle(node)
 
     def _settle(self, node: SimNode) -> None:
-        """As in the controller's purgatory, a write waits for its commit and fails when the leadership ends."""
+        """Completes the node's pending requests.
+
+        As in the controller's purgatory, a write waits for its commit and fails when the leadership ends.
+        """
         for request in [pending for pending in self._waiting if pending.node is node]:
             if not node.up:
                 self._respond(request, "no response: the node crashed", "bad")

@@ -26,7 +26,7 @@ def value_of(batch: RecordBatch) -> str:
 
 
 class RaftTrace(Trace):
-    """The narration is what the Raft core writes to a real node's log."""
+    """Collects the messages and the narration of a run. The narration is what a real node would log."""
 
     def __init__(self, schedule: Schedule, show: Callable[[str], None] | None = None) -> None:
         super().__init__(schedule, show)

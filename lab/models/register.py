@@ -15,7 +15,7 @@ from quorate.metadata.ids import NodeId
 
 
 class Register(Cluster[Replica | Client]):
-    """The options are `n`, `w` and `r`. The seed makes some links slow."""
+    """A register on `n` replicas, with write quorum `w` and read quorum `r`. The seed makes some links slow."""
 
     actions = (*FAULTS, attrs.evolve(WRITE, only=("writer",)), attrs.evolve(READ, only=("reader",)))
     log_title = "Disks"

@@ -1,4 +1,4 @@
-"""What the models of a replicated log share: one verdict on their logs, with or without consensus."""
+"""The base of the replicated log models. It detects lost writes and conflicting logs."""
 
 import abc
 import itertools
@@ -13,7 +13,7 @@ from quorate.lab.sim.schedule import Schedule
 
 
 class ReplicatedLog(Cluster[P]):
-    """The option `nodes` is the number of nodes."""
+    """A cluster that replicates a log, with or without consensus. The option `nodes` is its size."""
 
     actions = (*FAULTS, WRITE, DUPLICATE, REORDER)
 
@@ -71,7 +71,7 @@ class ReplicatedLog(Cluster[P]):
         return list(missing.elements())
 
     def conflict(self) -> str:
-        """The first place at which two logs differ. A log that is only shorter does not differ."""
+        """Describes the first conflict between two logs, if any. A log that is only shorter does not conflict."""
         logs = {host.name: self.applied(host) for host in self.hosts}
         for first, second in itertools.combinations(logs, 2):
             for first_value, second_value in zip(logs[first], logs[second], strict=False):

@@ -11,9 +11,9 @@ from quorate.lab.scene import Table
 class Takeover:
     node: str
     partitions: int
-    """In its image at the end."""
+    """The number of partitions in the controller's image when it becomes active."""
     requests: int
-    """Those that it sent or served."""
+    """The number of requests that it sent or served."""
     bytes_read: int
     """ZooKeeper's responses, or the batches of the log that it still had to apply."""
     took_ms: int

@@ -24,7 +24,11 @@ START_INTERVAL_MS: Final = 150
 
 
 class ZooKeeperElection(Cluster[Part]):
-    """The options are `candidates`, `herd` (all watch the leader) and `fence`. Only with `fence` is there a store."""
+    """A ZooKeeper server and candidates that elect a leader through it.
+
+    The options are `candidates`, `herd` (all watch the leader) and `fence`. There is a store only if `fence` is
+    given.
+    """
 
     log_title = "Nodes"
     epoch_name = "token"

@@ -85,7 +85,10 @@ def _result(response: Reader, path: str) -> Znode | list[str] | None:
 
 
 class Controller(Candidate):
-    """It has an image only while it is active. Its results include a `Takeover`."""
+    """A candidate that loads the metadata when it is elected, and reports the cost as a `Takeover`.
+
+    It has an image only while it is active.
+    """
 
     def __init__(self, name: str, start_ms: int) -> None:
         super().__init__(name, start_ms)
@@ -146,7 +149,7 @@ class Controller(Candidate):
 
 
 class ZooKeeperFailover(ZooKeeperElection):
-    """ZooKeeper holds the topics of `image`. The option is `round_trip_ms`."""
+    """A model of three controllers and a ZooKeeper with the topics of `image`. The option is `round_trip_ms`."""
 
     def __init__(self, seed: int, options: Options, image: MetadataImage) -> None:
         self.znodes = znodes_of(image)

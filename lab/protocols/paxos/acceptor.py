@@ -7,7 +7,7 @@ from quorate.lab.protocols.process import Effects
 
 
 class Acceptor:
-    """One promise covers all slots."""
+    """An acceptor's promise and votes. One promise covers all slots."""
 
     def __init__(self, disk: Iterable[object]) -> None:
         self.promised = NO_BALLOT

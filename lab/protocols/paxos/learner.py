@@ -6,7 +6,7 @@ from quorate.metadata.ids import NodeId
 
 
 class Learner:
-    """Each learned vote is a result in the effects."""
+    """Counts votes to learn the chosen value of each slot. Each learned vote is a result in the effects."""
 
     def __init__(self, acceptors: int) -> None:
         self.chosen: dict[int, Vote] = {}

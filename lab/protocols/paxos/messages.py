@@ -7,7 +7,7 @@ from quorate.metadata.values import value_class
 
 
 class Ballot(NamedTuple):
-    """Ordered by round, then by proposer: two proposers never use the same ballot."""
+    """A ballot number, ordered by round and then by proposer. Two proposers never use the same ballot."""
 
     round: int
     proposer: NodeId
@@ -37,7 +37,7 @@ class Prepare:
 
 @value_class
 class Promise:
-    """Phase 1b."""
+    """Phase 1b. The acceptor promises to reject lower ballots, and reports its votes."""
 
     ballot: Ballot
     votes: tuple[Vote, ...]
@@ -45,14 +45,14 @@ class Promise:
 
 @value_class
 class Accept:
-    """Phase 2a."""
+    """Phase 2a. The proposer asks the acceptors for this vote."""
 
     vote: Vote
 
 
 @value_class
 class Accepted:
-    """Phase 2b."""
+    """Phase 2b. The acceptor has stored this vote."""
 
     vote: Vote
 

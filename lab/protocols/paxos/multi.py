@@ -107,7 +107,7 @@ class Replica:
                 pass
 
     def _heartbeat(self, now_ms: int, effects: Effects) -> None:
-        """Also repeats the proposals whose messages may be lost."""
+        """Sends a heartbeat, and repeats the proposals whose messages may have been lost."""
         effects.broadcast(self._others, Heartbeat(self.proposer.ballot, self.learner.end))
         for slot in range(self.learner.end, self._overdue_end):
             if slot not in self.learner.chosen:

@@ -27,7 +27,7 @@ class Phase(enum.Enum):
 
 @attrs.frozen
 class RoundUsed:
-    """On disk: a proposer that used a ballot again after a restart could propose a second value in it."""
+    """The disk record of a used round. Reusing a ballot after a restart could propose a second value in it."""
 
     round: int
 
@@ -38,7 +38,7 @@ class Proposer:
         self.ballot = NO_BALLOT
         self.promises: dict[NodeId, Promise] = {}
         self.proposals: dict[int, Vote] = {}
-        """Of this ballot, by slot."""
+        """The proposals of this ballot, by slot."""
         self.next_slot = 0
         self._id = node_id
         self._acceptors = acceptors
@@ -88,6 +88,6 @@ class Proposer:
         return True
 
     def _highest_votes(self) -> dict[int, Vote]:
-        """If a slot has a chosen value, the reported vote with the highest ballot has that value."""
+        """Returns each slot's reported vote with the highest ballot. If a value is chosen, that vote has it."""
         votes = sorted(vote for promise in self.promises.values() for vote in promise.votes)
         return {vote.slot: vote for vote in votes}
