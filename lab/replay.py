@@ -90,9 +90,9 @@ def replay(lessons: Sequence[Lesson], state: State) -> dict[str, Any]:
     scripted = Run(step.model(seed, options))
     notices = [version_notice(state), _record_script(step, scripted)]
     takeover_ms = state.clicks[0].at_ms if state.clicks else MAX_RUN_MS
-    clicks = [*(one for one in scripted.clicks if one.at_ms <= takeover_ms), *state.clicks]
+    clicks = [*(click for click in scripted.clicks if click.at_ms <= takeover_ms), *state.clicks]
     is_scripted = not state.clicks and state.at_ms <= scripted.now_ms
-    seen_ms = max([state.at_ms, *(one.at_ms for one in state.clicks)])
+    seen_ms = max([state.at_ms, *(click.at_ms for click in state.clicks)])
     end_ms = scripted.now_ms if is_scripted else min(seen_ms + _AHEAD_MS, MAX_RUN_MS)
     model = step.model(seed, options)
     frames = _Frames(model)
@@ -109,11 +109,11 @@ def replay(lessons: Sequence[Lesson], state: State) -> dict[str, Any]:
         "end_ms": model.schedule.now_ms,
         "can_continue": violation is None and end_ms < MAX_RUN_MS,
         "captions": [{"at_ms": at, "text": text} for at, text in scripted.captions if at <= takeover_ms],
-        "clicks": [_fields(one) for one in clicks],
-        "messages": [_fields(one) for one in model.messages],
-        "lines": [_fields(one) for one in model.lines],
-        "actions": [_fields(one) for one in model.actions],
-        "measured": [_fields(one) for one in step.tables(seed, options)] if step.tables else [],
+        "clicks": [_fields(click) for click in clicks],
+        "messages": [_fields(message) for message in model.messages],
+        "lines": [_fields(line) for line in model.lines],
+        "actions": [_fields(offer) for offer in model.actions],
+        "measured": [_fields(table) for table in step.tables(seed, options)] if step.tables else [],
         "names": {"logs": model.log_title, "epoch": model.epoch_name, "committed": model.committed_name},
     }
 

@@ -54,7 +54,7 @@ class Run(Generic[M]):
         """Applies one of the model's actions now."""
         self.wait(0)
         click = Click(self.now_ms, action, nodes, value)
-        offered = {one.name: one for one in self.model.actions}
+        offered = {offer.name: offer for offer in self.model.actions}
         if action not in offered:
             raise LabError(f"There is no action {action!r}. The actions are: {', '.join(offered)}.")
         self._check_nodes(offered[action], nodes)

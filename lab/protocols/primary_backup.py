@@ -52,7 +52,7 @@ class Server:
         self.log = stored_log(disk)
         self.leader: NodeId | None = None
         self._id = node_id
-        self._others = [one for one in nodes if one != node_id]
+        self._others = [node for node in nodes if node != node_id]
         self._timeout_ms = TIMEOUT_MS + STAGGER_MS * nodes.index(node_id)
         self._copied = 0
         self.deadline_ms = now_ms + self._timeout_ms

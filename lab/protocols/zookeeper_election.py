@@ -75,10 +75,10 @@ class Candidate(Session):
                 create.i32(_EPHEMERAL_SEQUENTIAL), "Create znode", lambda _, then: self._list(then), effects
             )
             return
-        place = queue.index(self.znode)
-        target = queue[0 if self._herd or place == 0 else place - 1]
-        exists = request(Kind.EXISTS).text(f"{QUEUE}/{target}").flag(place > 0)
-        label = f"Watch znode {number_of(target)}" if place else "Read token"
+        position = queue.index(self.znode)
+        target = queue[0 if self._herd or position == 0 else position - 1]
+        exists = request(Kind.EXISTS).text(f"{QUEUE}/{target}").flag(position > 0)
+        label = f"Watch znode {number_of(target)}" if position else "Read token"
         self.ask(exists, label, partial(self._on_exists, target), effects)
 
     def _on_exists(self, target: str, response: Reader | None, effects: Effects) -> None:
@@ -136,7 +136,7 @@ class Store:
     def step(self, event: Event, now_ms: int) -> Effects:
         if not (isinstance(event, Received) and isinstance(put := event.message, Put)):
             return Effects()
-        highest = max((one.token for one in self.puts), default=0)
+        highest = max((stored.token for stored in self.puts), default=0)
         if self.fenced and put.token < highest:
             return Effects(
                 results=[put], notes=[f"rejects {put.value}: token {put.token} is below {highest}"]

@@ -158,11 +158,11 @@ class AvailabilityPhase:
         if self._world.options.kafka_voters:
             preferred = [other for other in self._healthy() if other.is_kafka]
         else:
-            known = [settings[other.id] for other in self._healthy()]
+            healthy_settings = [settings[other.id] for other in self._healthy()]
             preferred = [
                 other
                 for other in self._healthy()
-                if known.count(settings[other.id]) >= self._majority
+                if healthy_settings.count(settings[other.id]) >= self._majority
                 and processes[other.id].config.has_authorizer
                 and not other.replica.disk_low
             ]

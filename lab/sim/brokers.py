@@ -83,8 +83,8 @@ class SimBroker(BrokerMachine):
             self._images.on_image(self._node.name, self.loader.image, self.loader.end)
 
     def _on_leader(self, leader: LeaderAndEpoch) -> None:
-        known = leader.leader_id is not None and leader.endpoint is not None
-        self._controller = leader.endpoint if known else None
+        has_leader = leader.leader_id is not None and leader.endpoint is not None
+        self._controller = leader.endpoint if has_leader else None
         if leader.leader_id is not None and leader.endpoint is not None:
             controller = Controller(leader.leader_id, leader.epoch, leader.endpoint)
             self._forward(forwarding.ControllerChanged(controller))
@@ -107,8 +107,8 @@ class SimBroker(BrokerMachine):
     def next_deadline(self) -> int | None:
         if self._events:
             return self._node.clock_ms
-        both = (self.lifecycle.next_deadline(), self._forwarder.next_deadline())
-        return min((one for one in both if one is not None), default=None)
+        deadlines = (self.lifecycle.next_deadline(), self._forwarder.next_deadline())
+        return min((deadline for deadline in deadlines if deadline is not None), default=None)
 
     def stop(self) -> None:
         self._step_lifecycle(lifecycle.ShutdownRequested())

@@ -46,7 +46,7 @@ class Clients:
                 )
                 base = batches[-1].end_offset
             self._waiting.setdefault(node, []).extend(
-                Proposal(node, node.incarnation, one) for one in batches
+                Proposal(node, node.incarnation, batch) for batch in batches
             )
             return batches
 
@@ -59,7 +59,7 @@ class Clients:
         if not waiting:
             return
         high_watermark = node.core.high_watermark or 0
-        left = []
+        still_waiting = []
         for proposal in waiting:
             batch = proposal.batch
             if proposal.incarnation != node.incarnation or batch.base_offset < node.disk.log.start:
@@ -67,8 +67,8 @@ class Clients:
             elif batch.end_offset <= high_watermark:
                 self._complete(node, batch)
             else:
-                left.append(proposal)
-        self._waiting[node] = left
+                still_waiting.append(proposal)
+        self._waiting[node] = still_waiting
 
     def _complete(self, node: SimNode, batch: RecordBatch) -> None:
         own = node.disk.log.at(batch.base_offset)

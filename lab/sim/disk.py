@@ -67,13 +67,14 @@ class SimLog(MemoryLog):
 
     def use(self) -> LogUse:
         parts = [
-            LogPart(one[-1].end_offset, sum(len(batch.data) for batch in one)) for one in self._segments()
+            LogPart(segment[-1].end_offset, sum(len(batch.data) for batch in segment))
+            for segment in self._segments()
         ]
         return attrs.evolve(super().use(), parts=tuple(parts))
 
     def drop_prefix(self, start: Offset, snapshots: Sequence[OffsetAndEpoch]) -> None:
         """Only whole segments are deleted."""
-        first = next((one for one in self._segments() if one[-1].end_offset > start), [])
+        first = next((segment for segment in self._segments() if segment[-1].end_offset > start), [])
         super().drop_prefix(start, snapshots)
         self._before_start = [batch for batch in first if batch.end_offset <= self.start]
 
@@ -91,8 +92,8 @@ class SimLog(MemoryLog):
         self._restart_at(batches[0].base_offset)
         MemoryLog.append(self, batches, batches[0].base_offset)
         self.flush_to(flushed_end)
-        for held in snapshots:
-            self._history.add_snapshot(held)
+        for snapshot in snapshots:
+            self._history.add_snapshot(snapshot)
 
     # ---- corruption --------------------------------------------------------------------------------------
 
@@ -115,11 +116,11 @@ class SimLog(MemoryLog):
         """Describes the first corrupt or misplaced batch, as log recovery would."""
         for batch in self._batches.batches:
             try:
-                found = RecordBatch.decode(batch.data)
+                decoded = RecordBatch.decode(batch.data)
             except CorruptBatch as problem:
                 return str(problem)
-            if (found.base_offset, found.epoch) != (batch.base_offset, batch.epoch):
-                return f"a batch of offset {found.base_offset} lies where {batch.base_offset} belongs"
+            if (decoded.base_offset, decoded.epoch) != (batch.base_offset, batch.epoch):
+                return f"a batch of offset {decoded.base_offset} lies where {batch.base_offset} belongs"
         return None
 
 

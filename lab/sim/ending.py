@@ -54,11 +54,11 @@ class LivenessPhase:
         image = self._world.images.image
         is_active = image.cluster.is_active
         return any(
-            any(map(is_active, one.isr or one.eligible_leader_replicas))
-            if one.leader == NO_LEADER
-            else not is_active(one.leader)
+            any(map(is_active, partition.isr or partition.eligible_leader_replicas))
+            if partition.leader == NO_LEADER
+            else not is_active(partition.leader)
             for topic in image.topics
-            for _, one in topic.partitions()
+            for _, partition in topic.partitions()
         )
 
     def _fencing_is_correct(self) -> bool:
