@@ -59,7 +59,7 @@ def outline(lesson: Lesson) -> dict[str, Any]:
 
 
 def find_step(lessons: Sequence[Lesson], state: State) -> Step:
-    """The step of a state whose options are valid."""
+    """Returns the step that a state refers to, after validating the state's options."""
     by_name = {lesson.name: lesson for lesson in lessons}
     if state.lesson not in by_name:
         raise LabError(f"There is no lesson {state.lesson[:40]!r}. The lessons are: {', '.join(by_name)}.")
@@ -130,7 +130,7 @@ def _record_script(step: Step, run: Run[Model]) -> str:
 
 
 def _perform(run: Run[Model], clicks: Sequence[Click], end_ms: int) -> str | None:
-    """Returns the invariant that was broken, if any."""
+    """Applies the clicks and runs until `end_ms`. Returns the violated invariant, if any."""
     try:
         for click in clicks:
             run.wait(click.at_ms - run.now_ms)

@@ -21,7 +21,7 @@ class Run(Generic[M]):
         self.captions: list[tuple[int, str]] = []
         self.begin_ms = self.now_ms
         self.outcome: Callable[[], Outcome] = lambda: Outcome("")
-        """Of the latest click."""
+        """Reports the outcome of the latest click."""
         self._after_change = after_change
 
     @property
@@ -70,7 +70,7 @@ class Run(Generic[M]):
         self.captions.append((self.now_ms, text))
 
     def begin(self) -> None:
-        """The page starts playing here. What came before is preparation."""
+        """Marks the moment at which the page starts playing. What came before is preparation."""
         self.begin_ms = self.now_ms
 
     def _check_nodes(self, action: Action, nodes: tuple[str, ...]) -> None:

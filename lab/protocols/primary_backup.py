@@ -46,7 +46,7 @@ def stored_log(disk: Sequence[object]) -> list[str]:
 
 
 class Server:
-    """Its results are the acknowledged values."""
+    """A node that is the primary or a backup. Its results are the acknowledged values."""
 
     def __init__(self, node_id: NodeId, nodes: Sequence[NodeId], disk: Sequence[object], now_ms: int) -> None:
         self.log = stored_log(disk)

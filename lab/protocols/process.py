@@ -38,7 +38,10 @@ Event = Received | DeadlineReached | WriteRequested | ReadRequested
 
 @attrs.define
 class Effects:
-    """Executed in the order of the fields: no message or result leaves before all earlier records are on disk."""
+    """The effects of one step, executed in the order of the fields.
+
+    No message or result leaves before all earlier records are on disk.
+    """
 
     store: list[object] = attrs.Factory(list)
     """Records for the disk. A restarted process receives them in this order."""

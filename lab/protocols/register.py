@@ -59,9 +59,9 @@ class Result:
     request: Write | Read
     began_ms: int
     replicas: tuple[NodeId, ...]
-    """Those that responded."""
+    """The replicas that responded."""
     content: Versioned | None
-    """None: too few responded. A failed write may still be on some replicas."""
+    """The value read or written, or None if too few responded. A failed write may still be on some replicas."""
 
 
 def stored_value(disk: Sequence[object]) -> Versioned:

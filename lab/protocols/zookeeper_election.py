@@ -32,7 +32,10 @@ def owner_of(znode: str) -> str:
 
 
 class Candidate(Session):
-    """Its znode is NAME-SESSION-NUMBER: it finds the znode even if the response to the creation is lost."""
+    """A session that takes part in the election.
+
+    Its znode is named NAME-SESSION-NUMBER, so it finds the znode even if the create response is lost.
+    """
 
     def __init__(self, name: str, start_ms: int, *, herd: bool = False) -> None:
         super().__init__(start_ms)
@@ -125,7 +128,7 @@ class Worker(Candidate):
 
 
 class Store:
-    """What the leader protects. Its results are the rejected writes."""
+    """The resource that only the leader should write to. Its results are the rejected writes."""
 
     deadline_ms = None
 

@@ -66,7 +66,7 @@ def request(kind: Kind) -> Writer:
 
 
 class Server:
-    """One member stands for the ensemble. Its disk holds the transactions."""
+    """A single ZooKeeper server that represents the whole ensemble. Its disk holds the transactions."""
 
     def __init__(self, disk: Iterable[object], now_ms: int) -> None:
         self.state: ServerState[Any] = ServerState()

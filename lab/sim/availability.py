@@ -65,7 +65,7 @@ class AvailabilityPhase:
             self._check("a step of a rolling change", stays_ms=0)
 
     def _lose_voter(self) -> None:
-        """The victim is usually the leader, because the others may prefer it."""
+        """Crashes, pauses or partitions a voter. It is usually the leader, because the others may prefer it."""
         if len(self._healthy()) == self._majority:
             self._return_voters()
             self._check("the voters have returned")
@@ -76,7 +76,7 @@ class AvailabilityPhase:
         self._rng.choice([SimNode.crash, SimNode.pause, self._cut_most_links])(victim)
 
     def _cut_most_links(self, victim: SimNode) -> None:
-        """It still reaches one voter. Among five, it then responds to that one, but cannot win an election."""
+        """Disconnects the victim from all voters but one. Among five, it stays reachable but cannot be elected."""
         self._has_cut_links = True
         reached = self._rng.choice(self._healthy())
         for voter in self._voters:

@@ -60,7 +60,7 @@ class _Call:
 
 @attrs.frozen
 class _Notes:
-    """A controller's log lines go to the trace. An unexpected error fails the seed."""
+    """A logger that writes a controller's log lines to the trace. An unexpected error fails the seed."""
 
     node: SimNode
 
@@ -108,7 +108,7 @@ class SimController(ControllerMachine):
         self._node.replica.after(0, self._register_voters)
 
     def _register_voters(self) -> None:
-        """In place of each controller's own task. Snapshots have format 1 until all voters are registered."""
+        """Registers the voters, in place of each controller's own task. Snapshots have format 1 until then."""
         for voter in sorted(set(self.node.voters.last.ids) - set(self.image.cluster.controllers)):
             request = brokers.ControllerRegistrationRequest(
                 controller_id=voter,
@@ -155,7 +155,7 @@ class SimController(ControllerMachine):
             raise InvariantViolated(f"{self._node.name} was asked {request}")
 
     def _read(self, request: ReadTopic, respond: Respond) -> None:
-        """A leader confirms its leadership first. Other nodes respond from a possibly stale image."""
+        """Serves a read. A leader confirms its leadership first; other nodes use a possibly stale image."""
         if self._node.replica.leads:
             self.node.confirm_read(lambda leads: respond(read_topic(self.image, request, confirmed=leads)))
         else:

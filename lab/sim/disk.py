@@ -73,7 +73,7 @@ class SimLog(MemoryLog):
         return attrs.evolve(super().use(), parts=tuple(parts))
 
     def drop_prefix(self, start: Offset, snapshots: Sequence[OffsetAndEpoch]) -> None:
-        """Only whole segments are deleted."""
+        """Advances the log start. Only whole segments are deleted from the disk."""
         first = next((segment for segment in self._segments() if segment[-1].end_offset > start), [])
         super().drop_prefix(start, snapshots)
         self._before_start = [batch for batch in first if batch.end_offset <= self.start]
@@ -83,7 +83,7 @@ class SimLog(MemoryLog):
         super()._restart_at(offset)
 
     def reopen(self) -> None:
-        """As after recovery, the log starts at its oldest segment."""
+        """Moves the log start back to the oldest segment, as log recovery does."""
         if not self._before_start:
             return
         batches, flushed_end = [*self._before_start, *self._batches.batches], self.flushed_end
@@ -126,7 +126,7 @@ class SimLog(MemoryLog):
 
 @attrs.frozen
 class _SnapshotWriter:
-    """Fails on a full disk."""
+    """A snapshot writer that fails when the disk is full."""
 
     log: SimLog
     writer: SnapshotWriter

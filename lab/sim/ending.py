@@ -50,7 +50,7 @@ class LivenessPhase:
         )
 
     def _has_wrong_leader(self) -> bool:
-        """Whether a broker leads that is not active, or nobody although an in-sync or eligible replica is active."""
+        """Whether a partition has an inactive leader, or none although an in-sync or eligible replica is active."""
         image = self._world.images.image
         is_active = image.cluster.is_active
         return any(

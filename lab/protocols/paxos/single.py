@@ -86,7 +86,7 @@ class AcceptorProcess:
 
 
 class LearnerProcess:
-    """A learner that missed the votes learns the value from the next ballot."""
+    """Counts the acceptors' votes. If it misses them, it learns the value from the next ballot."""
 
     deadline_ms = None
 
