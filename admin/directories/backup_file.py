@@ -183,9 +183,9 @@ def replaying(path: pathlib.Path) -> Iterator[None]:
         raise _bad(path, str(error)) from error
 
 
-def check_digest(path: pathlib.Path, backup: BackupFile, found: str) -> None:
-    if found != backup.image_digest:
-        why = f"its records have the image digest {found}, its header line has {backup.image_digest}"
+def check_digest(path: pathlib.Path, backup: BackupFile, actual_digest: str) -> None:
+    if actual_digest != backup.image_digest:
+        why = f"its records have the image digest {actual_digest}, its header line has {backup.image_digest}"
         raise _bad(path, why)
 
 

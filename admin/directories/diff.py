@@ -139,29 +139,29 @@ def compare_logs(
     start = max(left_log.start, right_log.start)
     if start > min(left_log.end.offset, right_log.end.offset):
         return _without_overlap(left, left_log, right, right_log)
-    ours, theirs = _batches(left, left_log, start), _batches(right, right_log, start)
+    left_batches, right_batches = _batches(left, left_log, start), _batches(right, right_log, start)
     at = OffsetAndEpoch(start, Epoch(0))
-    one, other = next(ours, None), next(theirs, None)
-    while one is not None and other is not None and _equal(one, other):
-        at = one.end
-        one, other = next(ours, None), next(theirs, None)
+    left_batch, right_batch = next(left_batches, None), next(right_batches, None)
+    while left_batch is not None and right_batch is not None and _equal(left_batch, right_batch):
+        at = left_batch.end
+        left_batch, right_batch = next(left_batches, None), next(right_batches, None)
     return Divergence(
         compared_from=start,
         at=at,
-        left=_tail(at.offset, left_log, one, ours),
-        right=_tail(at.offset, right_log, other, theirs),
+        left=_tail(at.offset, left_log, left_batch, left_batches),
+        right=_tail(at.offset, right_log, right_batch, right_batches),
     )
 
 
-def _equal(one: RecordBatch, other: RecordBatch) -> bool:
+def _equal(left: RecordBatch, right: RecordBatch) -> bool:
     """Batches in different forms are equal if Kafka's nodes would get the same records from both."""
-    if type(one) is type(other) and one.wraps_kafka_batch == other.wraps_kafka_batch:
-        return one.data == other.data
-    if in_kafkas_form(one) == in_kafkas_form(other):
+    if type(left) is type(right) and left.wraps_kafka_batch == right.wraps_kafka_batch:
+        return left.data == right.data
+    if in_kafkas_form(left) == in_kafkas_form(right):
         return True
     # A batch that was imported from Kafka has the same records, but Kafka may have framed them differently.
     try:
-        return encode_batch(decoded(one)) == encode_batch(decoded(other))
+        return encode_batch(decoded(left)) == encode_batch(decoded(right))
     except MalformedRecord:
         return False
 
@@ -212,7 +212,7 @@ def topic_changes(kept: MetadataImage, replaced: MetadataImage) -> TopicChanges:
     """Topics by id: one that was deleted and created again with the same name is in both."""
     changes = difference(replaced, kept)
     return TopicChanges(
-        lost={uuid_to_text(one.id): one.name for one in changes.deleted_topics.values()},
+        lost={uuid_to_text(topic.id): topic.name for topic in changes.deleted_topics.values()},
         back={uuid_to_text(topic_id): name for topic_id, name in changes.created_topics.items()},
     )
 

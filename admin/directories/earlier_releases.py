@@ -95,15 +95,19 @@ class Obstacle:
 
 def obstacles(directory: pathlib.Path, release: Release) -> list[Obstacle]:
     """At most one for each feature: the last level that is too high."""
-    found: dict[str, Obstacle] = {}
+    by_feature: dict[str, Obstacle] = {}
     for offset, feature, level in _levels(directory) if release.highest else ():
         if level > release.highest.get(feature, level):
-            found[feature] = Obstacle(release=release, feature=feature, level=level, offset=offset)
-        elif feature in found and feature != METADATA_VERSION:
-            del found[feature]  # any level of it is replayed; only a node's registration checks the last one
-        elif feature in found and found[feature].lowered_at is None:
-            found[feature] = attrs.evolve(found[feature], lowered_at=offset)
-    return sorted(found.values(), key=lambda one: (one.lowered_at is not None, one.feature))
+            by_feature[feature] = Obstacle(release=release, feature=feature, level=level, offset=offset)
+        elif feature in by_feature and feature != METADATA_VERSION:
+            del by_feature[
+                feature
+            ]  # any level of it is replayed; only a node's registration checks the last one
+        elif feature in by_feature and by_feature[feature].lowered_at is None:
+            by_feature[feature] = attrs.evolve(by_feature[feature], lowered_at=offset)
+    return sorted(
+        by_feature.values(), key=lambda obstacle: (obstacle.lowered_at is not None, obstacle.feature)
+    )
 
 
 def _levels(directory: pathlib.Path) -> Iterator[tuple[int, str, int]]:

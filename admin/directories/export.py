@@ -31,7 +31,9 @@ def exported(
     Raises:
         ReplayError, InvariantViolated: inconsistent records.
     """
-    newest = next((one for one in reversed(info.log.snapshots) if one.offset > 0), LOG_START)
+    newest = next(
+        (snapshot_id for snapshot_id in reversed(info.log.snapshots) if snapshot_id.offset > 0), LOG_START
+    )
     yield {
         "kind": "directory",
         "cluster_id": info.meta.cluster_id,

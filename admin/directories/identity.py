@@ -31,4 +31,4 @@ def check_cluster_id(text: str, warn: Warn) -> None:
 def controller_endpoint(node: NodeConfig) -> Endpoint | None:
     """This controller's advertised endpoint on the first controller listener."""
     first = node.controller_listener_names[0]
-    return next((one for one in node.advertised_listeners if one.name == first), None)
+    return next((listener for listener in node.advertised_listeners if listener.name == first), None)

@@ -77,7 +77,9 @@ def _entries(image: MetadataImage) -> Iterator[tuple[str, object]]:
 
 
 def _topic_entries(topic: TopicImage) -> dict[str, object]:
-    partitions = {f"partition {index} of topic {topic.name!r}": one for index, one in topic.partitions()}
+    partitions = {
+        f"partition {index} of topic {topic.name!r}": partition for index, partition in topic.partitions()
+    }
     return {f"the id of topic {topic.name!r}": uuid_to_text(topic.id), **partitions}
 
 
@@ -93,9 +95,9 @@ def _compared(log: Mapping[str, Any], snapshot: Mapping[str, Any]) -> Iterator[s
 def _changed(subject: str, log: Any, snapshot: Any) -> Iterator[str]:
     if attrs.has(type(log)) and type(log) is type(snapshot):
         for field in attrs.fields(type(log)):
-            one, other = getattr(log, field.name), getattr(snapshot, field.name)
-            if one != other:
-                yield from _changed(f"{field.name} of {subject}", one, other)
+            in_log, in_snapshot = getattr(log, field.name), getattr(snapshot, field.name)
+            if in_log != in_snapshot:
+                yield from _changed(f"{field.name} of {subject}", in_log, in_snapshot)
     elif REDACTED in repr(log):
         yield f"{subject} differs"
     else:

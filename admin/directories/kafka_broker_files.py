@@ -122,9 +122,9 @@ def lay_out_broker(plan: KafkaBrokerPlan, rng: random.Random) -> KafkaBrokerFile
             remedy="use another --dir",
         )
     data = [plan.directory / f"data-{number}" for number in range(plan.log_dirs)]
-    for each in data:
-        RealFiles().make_directory(each)
-        write_meta(each, cluster_id=plan.cluster_id, broker_id=plan.id, rng=rng)
+    for log_dir in data:
+        RealFiles().make_directory(log_dir)
+        write_meta(log_dir, cluster_id=plan.cluster_id, broker_id=plan.id, rng=rng)
     values = _values(plan, data) | dict(plan.settings)
     comments = [
         f"{files.name}: one of Apache Kafka's own brokers on a quorum of Quorate's controllers.",
@@ -160,10 +160,10 @@ def find_broker(directory: pathlib.Path, cluster_id: str) -> KafkaBrokerFiles:
             why=f"the file does not have the format that `quorate kafka up` writes: {error}",
             remedy="restore the file, or use another --dir",
         ) from error
-    known = read_meta_values(first).get("cluster.id")
-    if known != cluster_id:
+    stored_cluster_id = read_meta_values(first).get("cluster.id")
+    if stored_cluster_id != cluster_id:
         raise Refused(
-            f"This broker belongs to cluster {known}, not to {cluster_id}.",
+            f"This broker belongs to cluster {stored_cluster_id}, not to {cluster_id}.",
             where=str(first / META),
             why="its data belong to another cluster's topics",
             remedy="use a separate --dir for each cluster",
@@ -173,15 +173,15 @@ def find_broker(directory: pathlib.Path, cluster_id: str) -> KafkaBrokerFiles:
 
 def write_meta(directory: pathlib.Path, *, cluster_id: str, broker_id: int, rng: random.Random) -> str:
     """Writes the meta.properties of a broker's log directory. Returns the new directory id."""
-    drawn = uuid_to_text(random_uuid(rng))
+    directory_id = uuid_to_text(random_uuid(rng))
     lines = (
         "version=1",
         f"cluster.id={config_files.escaped(cluster_id)}",
         f"node.id={broker_id}",
-        f"directory.id={drawn}",
+        f"directory.id={directory_id}",
     )
     replace_file(RealFiles(), directory / META, ("\n".join(lines) + "\n").encode())
-    return drawn
+    return directory_id
 
 
 def _values(plan: KafkaBrokerPlan, data: list[pathlib.Path]) -> dict[str, str]:

@@ -51,11 +51,11 @@ def format_kafka_broker(
     values = {key: text.value.strip() for key, text in raw.texts.items()}
     broker_id = _broker_id(config, values)
     directories = _directories(config, values)
-    known = {directory: read_meta_values(directory) for directory in directories}
-    for directory, identity in known.items():
+    identities = {directory: read_meta_values(directory) for directory in directories}
+    for directory, identity in identities.items():
         _check(directory, identity, cluster_id, broker_id, ignore_formatted=ignore_formatted)
     formatted = []
-    for directory, identity in known.items():
+    for directory, identity in identities.items():
         directory_id = identity.get("directory.id")
         if directory_id is None:
             RealFiles().make_directory(directory)
@@ -78,8 +78,8 @@ def _broker_id(config: pathlib.Path, values: dict[str, str]) -> int:
 
 def _directories(config: pathlib.Path, values: dict[str, str]) -> list[pathlib.Path]:
     named = next((values[key] for key in _KEYS_OF_DIRECTORIES if values.get(key)), "")
-    found = [part.strip() for part in (*named.split(","), values.get("metadata.log.dir", "")) if part.strip()]
-    if not found:
+    paths = [part.strip() for part in (*named.split(","), values.get("metadata.log.dir", "")) if part.strip()]
+    if not paths:
         raise Refused(
             "The configuration has no log directory.",
             where=str(config),
@@ -87,7 +87,7 @@ def _directories(config: pathlib.Path, values: dict[str, str]) -> list[pathlib.P
             remedy="set log.dirs to one or more directories, comma-separated",
         )
     try:
-        return [parse_path(each) for each in dict.fromkeys(found)]
+        return [parse_path(path) for path in dict.fromkeys(paths)]
     except ValueError as error:
         raise Refused(
             "The configuration has no log directory.", where=str(config), why=f"{named}: {error}"
@@ -104,12 +104,12 @@ def _check(
 ) -> None:
     if not identity:
         return
-    theirs = (identity.get("cluster.id"), identity.get("node.id"))
-    if theirs != (cluster_id, str(broker_id)):
+    owner = (identity.get("cluster.id"), identity.get("node.id"))
+    if owner != (cluster_id, str(broker_id)):
         raise Refused(
             "A log directory belongs to another node.",
             where=str(directory / META),
-            why=f"it belongs to node {theirs[1]} of cluster {theirs[0]}, not to broker {broker_id} of {cluster_id}",
+            why=f"it belongs to node {owner[1]} of cluster {owner[0]}, not to broker {broker_id} of {cluster_id}",
             remedy="use separate directories for each broker; a broker that moves to another cluster needs "
             "empty ones",
         )

@@ -208,15 +208,15 @@ def _read_source(directory: pathlib.Path) -> _Source:
             why="Kafka's controllers would not complete it, so the brokers could lose messages",
             remedy="run the cluster on Quorate's controllers until `quorate quorum check-recovery` passes",
         )
-    newest = next((one for one in reversed(files.snapshots) if one.offset > 0), None)
+    newest = next((snapshot_id for snapshot_id in reversed(files.snapshots) if snapshot_id.offset > 0), None)
     end = newest or LOG_START
     time_ms = image.provenance.append_time_ms
     for batch in files.batches(end.offset):
         end, time_ms = batch.end, batch.append_time_ms
     try:
-        known = QuorumStateFile(_FILES, directory).read().epoch
+        stored_epoch = QuorumStateFile(_FILES, directory).read().epoch
     except StorageRefused:
-        known = end.epoch
+        stored_epoch = end.epoch
     return _Source(
         meta=meta,
         files=files,
@@ -225,22 +225,22 @@ def _read_source(directory: pathlib.Path) -> _Source:
         end=end,
         transaction_open=builder.transaction_open,
         append_time_ms=time_ms,
-        known_epoch=max(known, end.epoch),
+        known_epoch=max(stored_epoch, end.epoch),
     )
 
 
 def _epochs(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, Offset], ...]:
     """The first offset of each epoch."""
-    found: dict[Epoch, Offset] = {}
+    start_offsets: dict[Epoch, Offset] = {}
     for batch in batches:
-        found.setdefault(batch.epoch, batch.base_offset)
-    return tuple(found.items())
+        start_offsets.setdefault(batch.epoch, batch.base_offset)
+    return tuple(start_offsets.items())
 
 
 def _bootstrap(image: MetadataImage) -> bytes:
     level = image.features.metadata_version
-    ours = first_snapshot(None, features.format_records(level))
-    return b"".join(in_kafkas_form(batch) for batch in decode_batches(ours))
+    snapshot = first_snapshot(None, features.format_records(level))
+    return b"".join(in_kafkas_form(batch) for batch in decode_batches(snapshot))
 
 
 def _checked(
@@ -253,16 +253,16 @@ def _checked(
     voters: VotersRecord | None,
 ) -> Exported:
     """Reads the result as Kafka's controllers will."""
-    made = read_kraft_directory(into)
-    found, _, _ = interpret(made)
-    check_copy(into, found, attrs.evolve(source.image, recoveries=(), recovery_state=None), "the source")
+    written = read_kraft_directory(into)
+    image, _, _ = interpret(written)
+    check_copy(into, image, attrs.evolve(source.image, recoveries=(), recovery_state=None), "the source")
     return Exported(
         source=directory,
         directory=into,
         meta=MetaProperties(cluster_id=source.meta.cluster_id, node_id=node_id, directory_id=directory_id),
-        end=made.end,
+        end=written.end,
         epoch=epoch,
-        image=found,
+        image=image,
         voters=voters,
     )
 
@@ -270,35 +270,35 @@ def _checked(
 # --- output
 
 
-def document(done: Exported) -> dict[str, Any]:
+def document(exported: Exported) -> dict[str, Any]:
     return {
-        "directory": str(done.directory),
-        "source": str(done.source),
-        "cluster_id": done.meta.cluster_id,
-        "node_id": done.meta.node_id,
-        "directory_id": uuid_to_text(done.meta.directory_id),
-        "kraft_version": 0 if done.voters is None else 1,
-        "end": str(done.end),
-        "epoch": done.epoch,
-        "metadata_version": done.image.features.metadata_version,
-        "topics": done.image.topics.topic_count,
-        "partitions": done.image.topics.partition_count,
-        "image_digest": digest(done.image).hex(),
+        "directory": str(exported.directory),
+        "source": str(exported.source),
+        "cluster_id": exported.meta.cluster_id,
+        "node_id": exported.meta.node_id,
+        "directory_id": uuid_to_text(exported.meta.directory_id),
+        "kraft_version": 0 if exported.voters is None else 1,
+        "end": str(exported.end),
+        "epoch": exported.epoch,
+        "metadata_version": exported.image.features.metadata_version,
+        "topics": exported.image.topics.topic_count,
+        "partitions": exported.image.topics.partition_count,
+        "image_digest": digest(exported.image).hex(),
     }
 
 
-def lines(done: Exported) -> list[str]:
-    topics = done.image.topics
-    level = describe_level(done.image.features.metadata_version)
+def lines(exported: Exported) -> list[str]:
+    topics = exported.image.topics
+    level = describe_level(exported.image.features.metadata_version)
     summary = [
-        f"Cluster       {done.meta.cluster_id}, metadata.version {level}",
-        f"Log           ends at {done.end}",
+        f"Cluster       {exported.meta.cluster_id}, metadata.version {level}",
+        f"Log           ends at {exported.end}",
         f"Topics        {topics.topic_count:,}, with {plural(topics.partition_count, 'partition')}",
-        f"Image digest  {digest(done.image).hex()} (read back and compared)",
+        f"Image digest  {digest(exported.image).hex()} (read back and compared)",
         "",
-        f"Exported into {done.directory} for controller {done.meta.node_id} of Apache Kafka.",
+        f"Exported into {exported.directory} for controller {exported.meta.node_id} of Apache Kafka.",
     ]
-    if done.voters is not None:
+    if exported.voters is not None:
         return [
             *summary,
             "Repeat this for each of its controllers. Start them, then the brokers, with",

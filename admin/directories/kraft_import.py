@@ -66,16 +66,16 @@ class Source:
         return digest(self.image).hex()
 
     def warnings(self) -> list[str]:
-        found = []
+        warnings = []
         if len(self.shown) == 1:
-            found.append(
+            warnings.append(
                 "only one directory was given: if another controller's log is longer, its additional records are lost"
             )
         if self.chosen.torn is not None:
-            found.append(f"the log has a torn end, which was omitted: {self.chosen.torn}")
+            warnings.append(f"the log has a torn end, which was omitted: {self.chosen.torn}")
         if self.transaction_open:
-            found.append("a metadata transaction was open at the end of the log; it is aborted")
-        return found
+            warnings.append("a metadata transaction was open at the end of the log; it is aborted")
+        return warnings
 
 
 def read_source(directories: Sequence[pathlib.Path]) -> Source:
@@ -85,15 +85,15 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
         Refused: they belong to several clusters, or have unsupported feature levels.
         NotKrafts: one of them does not belong to a stopped controller.
     """
-    shown = tuple(read_kraft_directory(directory) for directory in directories)
-    clusters = {one.cluster_id for one in shown}
+    candidates = tuple(read_kraft_directory(directory) for directory in directories)
+    clusters = {candidate.cluster_id for candidate in candidates}
     if len(clusters) > 1:
         raise Refused(
             "These directories belong to several clusters.",
-            why=", ".join(f"{one.path}: cluster {one.cluster_id}" for one in shown),
+            why=", ".join(f"{candidate.path}: cluster {candidate.cluster_id}" for candidate in candidates),
             remedy="name directories of the controllers of one cluster",
         )
-    chosen = max(shown, key=lambda one: (one.end.epoch, one.end.offset))
+    chosen = max(candidates, key=lambda candidate: (candidate.end.epoch, candidate.end.offset))
     try:
         parse_cluster_id(chosen.cluster_id)
     except ValueError as error:
@@ -115,7 +115,9 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
             remedy="if a later release of Kafka wrote this log, use a later release of Quorate",
         ) from error
     check_levels(chosen.path, image)
-    return Source(chosen=chosen, shown=shown, image=image, transaction_open=is_open, append_time_ms=time_ms)
+    return Source(
+        chosen=chosen, shown=candidates, image=image, transaction_open=is_open, append_time_ms=time_ms
+    )
 
 
 def interpret(directory: KraftDirectory) -> tuple[MetadataImage, bool, int]:
@@ -156,12 +158,12 @@ def check_levels(source: pathlib.Path, image: MetadataImage) -> None:
             f"kafka-features.sh --bootstrap-server HOST:PORT upgrade --metadata {name}",
         )
     for feature, finalized in sorted(image.features.levels.items()):
-        known = SUPPORTED.get(feature)
-        if known is None or finalized not in known:
+        supported = SUPPORTED.get(feature)
+        if supported is None or finalized not in supported:
             what = (
                 "is not supported"
-                if known is None
-                else f"is supported from {known.lowest} to {known.highest}"
+                if supported is None
+                else f"is supported from {supported.lowest} to {supported.highest}"
             )
             raise Refused(
                 f"The cluster has finalized {feature} {finalized}.",
@@ -218,7 +220,7 @@ def import_kraft(
         raise Refused("The new quorum would have no voters.", where=str(directory))
     _check_ids(source, voters)
     meta = MetaProperties(cluster_id=plan.cluster_id, node_id=node_id, directory_id=directory_id)
-    epoch = first_epoch(one.known_epoch for one in source.shown)
+    epoch = first_epoch(candidate.known_epoch for candidate in source.shown)
     opening = opening_batches(
         source.chosen.end,
         epoch,
@@ -247,7 +249,7 @@ def import_kraft(
 def _check_ids(source: Source, voters: VotersRecord) -> None:
     """Kafka's nodes in combined mode are a controller and a broker with one id, in one process."""
     brokers = source.image.cluster.brokers
-    taken = [str(one.voter_id) for one in voters.voters if one.voter_id in brokers]
+    taken = [str(voter.voter_id) for voter in voters.voters if voter.voter_id in brokers]
     if taken:
         raise Refused(
             f"The new controllers have the node ids of brokers: {', '.join(taken)}.",
@@ -317,12 +319,12 @@ def _write_snapshot(files: RealFiles, directory: pathlib.Path, source: KraftDire
 
 
 def check_copy(directory: pathlib.Path, copy: MetadataImage, source: MetadataImage, name: str) -> None:
-    found, wanted = digest(copy).hex(), digest(source).hex()
-    if found != wanted:
+    actual, expected = digest(copy).hex(), digest(source).hex()
+    if actual != expected:
         raise Refused(
             "The written directory differs from its source.",
             where=str(directory),
-            why=f"its image has the digest {found}, that of {name} has {wanted}",
+            why=f"its image has the digest {actual}, that of {name} has {expected}",
             remedy="do not use this directory; please report this with the source directory",
         )
 
@@ -330,49 +332,51 @@ def check_copy(directory: pathlib.Path, copy: MetadataImage, source: MetadataIma
 # --- output
 
 
-def document(done: Imported) -> dict[str, Any]:
-    source = done.source
+def document(imported: Imported) -> dict[str, Any]:
+    source = imported.source
     return {
-        "directory": str(done.directory),
-        "cluster_id": done.meta.cluster_id,
-        "node_id": done.meta.node_id,
-        "directory_id": uuid_to_text(done.meta.directory_id),
+        "directory": str(imported.directory),
+        "cluster_id": imported.meta.cluster_id,
+        "node_id": imported.meta.node_id,
+        "directory_id": uuid_to_text(imported.meta.directory_id),
         "source": str(source.chosen.path),
         "source_end": str(source.chosen.end),
         "snapshot_id": None if source.chosen.snapshot_id is None else str(source.chosen.snapshot_id),
-        "epoch": done.epoch,
-        "end": str(done.end),
+        "epoch": imported.epoch,
+        "end": str(imported.end),
         "metadata_version": source.image.features.metadata_version,
         "topics": source.image.topics.topic_count,
         "partitions": source.image.topics.partition_count,
         "image_digest": source.digest,
-        "voters": _voters(done.voters),
+        "voters": _voters(imported.voters),
         "warnings": source.warnings(),
     }
 
 
 def _voters(voters: VotersRecord) -> list[dict[str, Any]]:
     return [
-        {"id": one.voter_id, "directory_id": uuid_to_text(one.voter_directory_id)} for one in voters.voters
+        {"id": voter.voter_id, "directory_id": uuid_to_text(voter.voter_directory_id)}
+        for voter in voters.voters
     ]
 
 
-def lines(done: Imported) -> list[str]:
-    source = done.source
+def lines(imported: Imported) -> list[str]:
+    source = imported.source
     topics = source.image.topics
     level = describe_level(source.image.features.metadata_version)
-    voters = ", ".join(str(one.voter_id) for one in done.voters.voters)
+    voters = ", ".join(str(voter.voter_id) for voter in imported.voters.voters)
     return [
         *(f"Warning: {text}." for text in source.warnings()),
-        f"Cluster       {done.meta.cluster_id}, metadata.version {level}",
+        f"Cluster       {imported.meta.cluster_id}, metadata.version {level}",
         *(
-            f"Log           {one.path} ends at {one.end}" + (" (chosen)" if one is source.chosen else "")
-            for one in source.shown
+            f"Log           {candidate.path} ends at {candidate.end}"
+            + (" (chosen)" if candidate is source.chosen else "")
+            for candidate in source.shown
         ),
         f"Topics        {topics.topic_count:,}, with {plural(topics.partition_count, 'partition')}",
         f"Image digest  {source.digest} (read back and compared)",
         "",
-        f"Imported into {done.directory} for controller {done.meta.node_id}; the log continues in epoch {done.epoch}.",
+        f"Imported into {imported.directory} for controller {imported.meta.node_id}; the log continues in epoch {imported.epoch}.",
         f"Voters {voters}: repeat this for each of them. Start them, then the brokers, with",
         "controller.quorum.bootstrap.servers naming them. Never start Kafka's controllers again.",
     ]
