@@ -1,1 +1,1 @@
-"""Metadata logs of Quorate and of Kafka, on disk or from a leader: read, compared, backed up, converted."""
+"""Reads, compares, backs up and converts Quorate and Kafka metadata logs, from disk or from a leader."""

@@ -29,7 +29,7 @@ from quorate.metadata.records import VotersRecord
 
 @attrs.frozen(kw_only=True)
 class Backup(BackupFile):
-    """A backup, replayed."""
+    """A backup file together with the metadata image that its records produce."""
 
     image: MetadataImage
     records: int
@@ -106,7 +106,7 @@ def backup_bytes(
 
 
 def read_backup(path: pathlib.Path) -> Backup:
-    """Reads all of it.
+    """Reads, verifies and replays a backup file.
 
     Raises:
         Refused: it is not the backup of a cluster's metadata, or it is damaged.
@@ -115,7 +115,7 @@ def read_backup(path: pathlib.Path) -> Backup:
 
 
 def replay_backup(path: pathlib.Path, file: BackupFile) -> Backup:
-    """Raises as `read_backup`."""
+    """Replays a backup's records and verifies the image digest. Raises the same errors as `read_backup`."""
     if file.is_of_ensemble:
         raise belongs_to_ensemble("This backup", path)
     load = SnapshotLoad(file.snapshot_id)

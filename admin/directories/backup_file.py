@@ -1,4 +1,4 @@
-"""The file of a backup, for a cluster's metadata and for an ensemble's tree. This is a stored format.
+"""The stored format of backup files, for both a cluster's metadata and an ensemble's tree.
 
 A backup is a line of JSON that describes it, followed by a snapshot in format 1, which every release reads:
 
@@ -37,7 +37,7 @@ _MAX_HEAD_BYTES: Final = 64 * 1024
 
 @attrs.frozen(kw_only=True)
 class BackupHeader:
-    """What the first line says."""
+    """The fields of the JSON line that begins a backup file."""
 
     cluster_id: str
     snapshot_id: OffsetAndEpoch
@@ -62,10 +62,10 @@ class BackupHeader:
 
 @attrs.frozen(kw_only=True)
 class BackupFile(BackupHeader):
-    """Its checksums match. Its records are not replayed yet."""
+    """A backup whose checksums are verified, but whose records are not replayed yet."""
 
     size: int
-    """Of the snapshot, in bytes."""
+    """The size of the snapshot, in bytes."""
     batches: tuple[RecordBatch, ...] = attrs.field(repr=False)
 
 
@@ -106,7 +106,7 @@ def check_is_new(path: pathlib.Path) -> None:
 
 
 def write_backup_file(path: pathlib.Path, content: bytes) -> None:
-    """Raises: Refused: the file exists."""
+    """Writes a backup file atomically. Raises `Refused` if the file exists."""
     check_is_new(path)
     replace_file(RealFiles(), path.absolute(), content)
 
@@ -121,7 +121,7 @@ def is_backup(path: pathlib.Path) -> bool:
 
 
 def read_backup_file(path: pathlib.Path) -> BackupFile:
-    """Raises: Refused: it is not a backup, or it is damaged."""
+    """Reads a backup and verifies its checksums. Raises `Refused` if the file is damaged or is not a backup."""
     if snapshot_id_of(path.name) is not None and path.is_file() and not is_backup(path):
         raise Refused(
             "This is a node's snapshot, not a backup.",
@@ -144,7 +144,7 @@ def read_backup_file(path: pathlib.Path) -> BackupFile:
 
 
 def read_backup_header(path: pathlib.Path) -> BackupHeader:
-    """Raises: Refused: the file does not begin like a backup."""
+    """Reads only the header line. Raises `Refused` if the file does not begin like a backup."""
     with path.open("rb") as file:
         return _parse_header(path, file.readline(_MAX_HEAD_BYTES))
 
@@ -176,7 +176,7 @@ def _parse_header(path: pathlib.Path, line: bytes) -> BackupHeader:
 
 @contextlib.contextmanager
 def replaying(path: pathlib.Path) -> Iterator[None]:
-    """What cannot be replayed makes the backup invalid."""
+    """Reports a decoding or replay error in the block as an invalid backup."""
     try:
         yield
     except (CorruptBatch, BadSnapshot, InvariantViolated) as error:

@@ -1,4 +1,4 @@
-"""Where two logs diverge, and what each has that the other lacks.
+"""Finds where two logs diverge, and the records that each has after that point.
 
 Written batches are never split or merged, so equal logs have equal batches. They are compared batch by batch, from the
 first offset that both still have. Records in a snapshot cannot be compared one by one; then only the images are
@@ -116,7 +116,7 @@ class Divergence:
 
 
 def compare(left: pathlib.Path, right: pathlib.Path) -> Divergence:
-    """Reads both directories, changes neither.
+    """Compares the logs of two directories without changing them.
 
     Raises:
         StorageRefused: a node would not start with one of them.
@@ -154,7 +154,9 @@ def compare_logs(
 
 
 def _equal(left: RecordBatch, right: RecordBatch) -> bool:
-    """Batches in different forms are equal if Kafka's nodes would get the same records from both."""
+    """Compares two batches. Those in different formats are equal if a Kafka node would get the same records from
+    both.
+    """
     if type(left) is type(right) and left.wraps_kafka_batch == right.wraps_kafka_batch:
         return left.data == right.data
     if in_kafkas_form(left) == in_kafkas_form(right):
@@ -184,7 +186,7 @@ def _tail(first: Offset, log: RecoveryReport, batch: RecordBatch | None, rest: I
 def _without_overlap(
     left: pathlib.Path, left_log: RecoveryReport, right: pathlib.Path, right_log: RecoveryReport
 ) -> Divergence:
-    """One begins, with a snapshot, after the other's end: it has more, but the exact records are unknown."""
+    """Compares logs without common offsets: one starts from a snapshot after the other's end."""
     first = min(left_log.end.offset, right_log.end.offset)
 
     def beyond(directory: pathlib.Path, log: RecoveryReport) -> Tail:
@@ -209,7 +211,7 @@ class TopicChanges:
 
 
 def topic_changes(kept: MetadataImage, replaced: MetadataImage) -> TopicChanges:
-    """Topics by id: one that was deleted and created again with the same name is in both."""
+    """Compares the topics by id, so a topic that was recreated with the same name is in both `lost` and `back`."""
     changes = difference(replaced, kept)
     return TopicChanges(
         lost={uuid_to_text(topic.id): topic.name for topic in changes.deleted_topics.values()},

@@ -1,4 +1,4 @@
-"""What earlier releases of Quorate can replay, and what a directory has beyond that.
+"""Finds the feature levels and records in a directory that an earlier Quorate release cannot replay.
 
 A starting node loads its newest snapshot and replays the log after it. So a feature level that was raised and lowered
 again still stops a release that does not know it, until a later snapshot covers both records.
@@ -56,7 +56,10 @@ RELEASES: Final[Mapping[str, Release]] = {
 
 @attrs.frozen(kw_only=True)
 class Obstacle:
-    """A level that a release lacks. `offset`: of its record, or the last one of the snapshot that has it."""
+    """A feature level that prevents a downgrade to `release`.
+
+    `offset` is that of the level's record, or the last offset of the snapshot that contains it.
+    """
 
     release: Release
     feature: str
@@ -94,7 +97,7 @@ class Obstacle:
 
 
 def obstacles(directory: pathlib.Path, release: Release) -> list[Obstacle]:
-    """At most one for each feature: the last level that is too high."""
+    """Returns, for each feature that prevents a downgrade to `release`, the last level that is too high."""
     by_feature: dict[str, Obstacle] = {}
     for offset, feature, level in _levels(directory) if release.highest else ():
         if level > release.highest.get(feature, level):
@@ -111,7 +114,7 @@ def obstacles(directory: pathlib.Path, release: Release) -> list[Obstacle]:
 
 
 def _levels(directory: pathlib.Path) -> Iterator[tuple[int, str, int]]:
-    """Offset, feature and level, as a starting node meets them."""
+    """Yields (offset, feature, level) in the order in which a starting node replays them."""
     files = LogFiles.at(directory)
     start = (files.snapshots[-1] if files.snapshots else LOG_START).offset
     if start:

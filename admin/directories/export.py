@@ -1,4 +1,4 @@
-"""The contents of a directory as documents: the newest snapshot's records, then those of the log after it.
+"""Exports a directory as JSON documents: the newest snapshot's records, then those of the log after it.
 
     {"kind": "directory", "cluster_id", "node_id", "log_start", "log_end", "last_epoch", "snapshot"}
     {"kind": "snapshot", "snapshot", "offset", "epoch", "control", "type", "version", "data", …}     offsets of its own
@@ -26,7 +26,7 @@ from quorate.metadata.server.snapshot_formats import in_small_batches
 def exported(
     directory: pathlib.Path, info: DirectoryInfo, *, reveal: bool = False
 ) -> Iterator[dict[str, Any]]:
-    """One document per line.
+    """Yields the export's documents, one for each line of output.
 
     Raises:
         ReplayError, InvariantViolated: inconsistent records.

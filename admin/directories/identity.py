@@ -1,4 +1,4 @@
-"""What a new directory says about its cluster and its node: the cluster id, and a controller's endpoint."""
+"""Validates the cluster id and finds the controller endpoint for a directory that is being formatted."""
 
 import re
 from typing import Final
@@ -12,7 +12,7 @@ _OPTION: Final = re.compile(r"-[A-Za-z]|--[a-z][a-z-]+(=.*)?")
 
 
 def check_cluster_id(text: str, warn: Warn) -> None:
-    """Accepts any text that is no mistake of the command line."""
+    """Rejects a cluster id that is invalid or looks like a mistyped option, and warns if it is not a UUID."""
     if is_uuid_text(text):
         return
     if _OPTION.fullmatch(text) or text.startswith("="):

@@ -1,4 +1,4 @@
-"""Names the differences between the image of a log and that of its snapshot (pure). Secrets are never named."""
+"""Describes the differences between a log's image and its snapshot's image, with secrets redacted (pure)."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
@@ -40,7 +40,7 @@ def _differences_outside_topics(log: MetadataImage, snapshot: MetadataImage) -> 
     shown_log = image_without_secrets(log, numbered)
     shown_snapshot = image_without_secrets(snapshot, numbered)
     yield from _compared(dict(_entries(shown_log)), dict(_entries(shown_snapshot)))
-    # The copies were made by the writer of snapshots, so they lack whatever a fault of that writer loses.
+    # The snapshot writer made the copies, so they lack whatever a bug in that writer loses.
     for part in attrs.fields_dict(MetadataImage):
         differs = part != "topics" and getattr(log, part) != getattr(snapshot, part)
         if differs and getattr(shown_log, part) == getattr(shown_snapshot, part):

@@ -1,4 +1,4 @@
-"""The directory of one of Apache Kafka's brokers: its configuration, log directories and log.
+"""Creates and reads the directory of a local Kafka broker: its configuration, log directories and log file.
 
     server.properties       ordinary; written once; all but id, ports and directories may be changed
     data-0/meta.properties  cluster id, broker id and directory id: all that a broker needs in a new directory
@@ -47,7 +47,7 @@ log4j.appender.console.layout.ConversionPattern=[%d] %p %m (%c)%n
 
 @attrs.frozen(kw_only=True)
 class KafkaBrokerFiles:
-    """One of Kafka's brokers: its id, address and files."""
+    """The id, address and file paths of a local Kafka broker."""
 
     id: int
     port: int

@@ -1,4 +1,4 @@
-"""`quorate storage format --kafka-broker`: formats the log directories of one of Apache Kafka's brokers.
+"""`quorate storage format --kafka-broker`: formats the log directories of a Kafka broker.
 
 Equals `kafka-storage format` for a broker, without the bootstrap snapshot, which brokers since 3.9 do not need.
 """

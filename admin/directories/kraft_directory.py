@@ -1,4 +1,4 @@
-"""Reads and writes the metadata directory of one of Apache Kafka's controllers.
+"""Reads and writes the metadata directory of a Kafka controller.
 
     meta.properties                          cluster id, node id and directory id
     bootstrap.checkpoint                     the initial records of a new quorum
@@ -47,19 +47,19 @@ from quorate.metadata.server.config.files import escaped
 
 
 class KraftDirectoryRefused(StorageRefused):
-    """Not a directory of one of Kafka's controllers, or unusable."""
+    """The directory does not belong to a Kafka controller, or cannot be used."""
 
 
 @attrs.frozen(kw_only=True)
 class KraftDirectory:
-    """The contents of the directory of a stopped controller of Kafka."""
+    """The contents of a stopped Kafka controller's metadata directory."""
 
     path: Path
     """The directory of its segments and snapshots."""
     cluster_id: str
     node_id: NodeId
     snapshot_id: OffsetAndEpoch | None
-    """The newest."""
+    """The id of the newest snapshot."""
     end: OffsetAndEpoch
     """The end of its intact log."""
     known_epoch: Epoch
@@ -68,7 +68,7 @@ class KraftDirectory:
     """What was omitted at the end of its last segment, and why."""
 
     def snapshot_batches(self) -> Iterator[KafkaBatch]:
-        """Of the newest snapshot, header and footer included; none if there is no snapshot."""
+        """Yields the batches of the newest snapshot, if there is one, including its header and footer."""
         if self.snapshot_id is not None:
             yield from map(decoded, kraft_log.snapshot_batches(self.path, self.snapshot_id))
 
@@ -153,7 +153,7 @@ class KraftPlan:
 
 
 def make_kraft_directory(plan: KraftPlan) -> None:
-    """Creates it. `meta.properties` is written last, so a directory that has one is complete.
+    """Creates a Kafka controller's directory. `meta.properties` is written last, to mark it as complete.
 
     Raises:
         KraftDirectoryRefused: the target is not empty.

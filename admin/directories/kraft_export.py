@@ -1,4 +1,4 @@
-"""`quorate storage export-kraft`: a directory for Apache Kafka's controllers, made from one of a Quorate controller.
+"""`quorate storage export-kraft`: creates a Kafka controller's directory from a Quorate controller's.
 
 dynamic   the newest snapshot and the log after it, with the batches that brokers have; then a new epoch without a
           leader, with Kafka's controllers as voters, and a NoOp. Brokers continue at their offset.
@@ -46,7 +46,7 @@ _FILES: Final = RealFiles()
 
 @attrs.frozen(kw_only=True)
 class Exported:
-    """The created directory."""
+    """The result of an export: the created directory and its contents."""
 
     source: pathlib.Path
     directory: pathlib.Path
@@ -84,7 +84,8 @@ def export_dynamic(
     initial: Sequence[InitialVoter],
     rng: random.Random,
 ) -> Exported:
-    """For controllers with the voters in the log (kraft.version 1). The result differs only in the node's identity.
+    """Exports a directory for a dynamic quorum (kraft.version 1). The voters' exports differ only in the node
+    identity.
 
     Raises:
         Refused, StorageRefused, StorageFailed: no usable directory was created.
@@ -128,8 +129,10 @@ def export_dynamic(
 
 
 def _opening(source: _Source, epoch: Epoch, voters: VotersRecord) -> Iterator[RecordBatch]:
-    """As after an import, and a NoOp: Kafka's metadata shell waits for the last record, and never gets it if it is in
-    a control batch."""
+    """Yields the batches that start the new epoch, followed by a NoOp record.
+
+    Kafka's metadata shell waits for the last record, and never receives it if it is in a control batch.
+    """
     end = source.end.offset
     for batch in opening_batches(
         source.end, epoch, voters, abort=source.transaction_open, append_time_ms=source.append_time_ms
@@ -147,7 +150,7 @@ def export_static(
     voter_ids: Sequence[NodeId],
     rng: random.Random,
 ) -> Exported:
-    """For controllers that are configured with controller.quorum.voters (kraft.version 0).
+    """Exports a directory for a static quorum, which is configured with controller.quorum.voters (kraft.version 0).
 
     Raises:
         Refused, StorageRefused, StorageFailed: no usable directory was created.
@@ -252,7 +255,7 @@ def _checked(
     epoch: Epoch,
     voters: VotersRecord | None,
 ) -> Exported:
-    """Reads the result as Kafka's controllers will."""
+    """Reads the exported directory as a Kafka controller would, and compares its image with the source's."""
     written = read_kraft_directory(into)
     image, _, _ = interpret(written)
     check_copy(into, image, attrs.evolve(source.image, recoveries=(), recovery_state=None), "the source")

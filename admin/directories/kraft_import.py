@@ -1,4 +1,4 @@
-"""`quorate storage import-kraft`: a Quorate controller's directory from those of Apache Kafka's controllers.
+"""`quorate storage import-kraft`: creates a Quorate controller's directory from those of Kafka controllers.
 
 Cluster id, offsets, epochs, topic ids and record versions are kept, so Kafka's brokers continue at their offset, with
 their data. The end of the log gets a batch of a new epoch with the new voters. The directories of the new voters differ
@@ -52,7 +52,7 @@ _APPENDED_AT_ONCE: Final = 64
 
 @attrs.frozen(kw_only=True)
 class Source:
-    """The chosen log and its image."""
+    """The Kafka metadata log that was chosen for import, with its image and the other candidates."""
 
     chosen: KraftDirectory
     shown: tuple[KraftDirectory, ...]
@@ -121,7 +121,7 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
 
 
 def interpret(directory: KraftDirectory) -> tuple[MetadataImage, bool, int]:
-    """(the image at the log's end, whether a transaction is open there, the time of the last batch)."""
+    """Replays a directory. Returns the final image, whether a transaction is open, and the time of the last batch."""
     image, time_ms = MetadataImage.EMPTY, 0
     for batch in directory.snapshot_batches():
         if not batch.is_control:
@@ -146,7 +146,7 @@ def _provenance(end: OffsetAndEpoch | None, time_ms: int) -> Provenance:
 
 
 def check_levels(source: pathlib.Path, image: MetadataImage) -> None:
-    """Raises: Refused: Quorate's controllers cannot run at the feature levels of this image."""
+    """Raises `Refused` if Quorate controllers cannot run at the feature levels of this image."""
     level, offered = image.features.metadata_version, SUPPORTED[METADATA_VERSION]
     if level < offered.lowest:
         name = features.METADATA_VERSIONS[offered.lowest].name
@@ -179,7 +179,7 @@ def check_levels(source: pathlib.Path, image: MetadataImage) -> None:
 
 @attrs.frozen(kw_only=True)
 class Imported:
-    """The created directory."""
+    """The result of an import: the created directory and its voters."""
 
     source: Source
     directory: pathlib.Path
@@ -247,7 +247,7 @@ def import_kraft(
 
 
 def _check_ids(source: Source, voters: VotersRecord) -> None:
-    """Kafka's nodes in combined mode are a controller and a broker with one id, in one process."""
+    """Rejects voter ids that belong to brokers, as the ids of Kafka nodes in combined mode do."""
     brokers = source.image.cluster.brokers
     taken = [str(voter.voter_id) for voter in voters.voters if voter.voter_id in brokers]
     if taken:
@@ -263,7 +263,7 @@ def _check_ids(source: Source, voters: VotersRecord) -> None:
 def opening_batches(
     end: OffsetAndEpoch, epoch: Epoch, voters: VotersRecord, *, abort: bool, append_time_ms: int
 ) -> Iterator[RecordBatch]:
-    """The end of an imported log: a new epoch without an election, and its voters.
+    """Yields the batches that end an imported log: they start a new epoch without an election, and name its voters.
 
     That epoch has no leader; a LeaderChange record must name one, though. `abort`: an open transaction is aborted
     first.
@@ -280,7 +280,7 @@ def opening_batches(
 
 
 def _sealed(batches: Iterable[KafkaBatch]) -> Iterator[RecordBatch]:
-    """The batches at the same offsets. One that has too many records, or is too large in our form, is cut."""
+    """Converts Kafka batches to Quorate's format at the same offsets, and splits those that exceed its limits."""
     for batch in batches:
         parts = cut_if_too_large(batch.records)
         yield from sealed(
