@@ -162,8 +162,8 @@ def position_before(path: Path, offset: int) -> int:
             break
         position = at
     with path.open("rb") as file:
-        found = next(_pieces(path, file, position, os.fstat(file.fileno()).st_size), None)
-    return position if isinstance(found, Piece) and found.batch.base_offset <= offset else 0
+        piece = next(_pieces(path, file, position, os.fstat(file.fileno()).st_size), None)
+    return position if isinstance(piece, Piece) and piece.batch.base_offset <= offset else 0
 
 
 def snapshot_pieces(path: Path) -> Iterator[Piece | UnreadableTail]:

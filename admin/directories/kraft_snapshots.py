@@ -37,8 +37,8 @@ class KafkaAllowances:
             if isinstance(record, TopicRecord):
                 self._created[record.topic_id] = record.name
             elif isinstance(record, RemoveTopicRecord):
-                known = self._start.topics.by_id(record.topic_id)
-                self._deleted.add(self._created.pop(record.topic_id, "") if known is None else known.name)
+                topic = self._start.topics.by_id(record.topic_id)
+                self._deleted.add(self._created.pop(record.topic_id, "") if topic is None else topic.name)
 
     def expected(self, log: MetadataImage, snapshot: MetadataImage) -> MetadataImage:
         """The log's image, with those differences of the snapshot that are healthy."""
@@ -72,7 +72,7 @@ def _reordered(log: Map[NodeId, _Node], snapshot: Map[NodeId, _Node]) -> Map[Nod
     """The log's nodes, with their lists in the snapshot's order where they have the same elements."""
     for node_id, node in log.items():
         for name in ("listeners", "log_dirs", "cordoned_log_dirs"):
-            ours, theirs = getattr(node, name, None), getattr(snapshot.get(node_id), name, None)
-            if ours and theirs and set(ours) == set(theirs):
-                log = log.set(node_id, attrs.evolve(log[node_id], **{name: theirs}))
+            in_log, in_snapshot = getattr(node, name, None), getattr(snapshot.get(node_id), name, None)
+            if in_log and in_snapshot and set(in_log) == set(in_snapshot):
+                log = log.set(node_id, attrs.evolve(log[node_id], **{name: in_snapshot}))
     return log

@@ -132,11 +132,11 @@ async def _last_batches(
     source: LogSource, wanted: int, count: Callable[[RecordBatch], int]
 ) -> list[RecordBatch]:
     kept: deque[tuple[RecordBatch, int]] = deque()
-    held = 0
+    record_count = 0
     while (batch := await source.next(wait=False)) is not None:
         if records := count(batch):
             kept.append((batch, records))
-            held += records
-        while kept and held - kept[0][1] >= wanted:
-            held -= kept.popleft()[1]
+            record_count += records
+        while kept and record_count - kept[0][1] >= wanted:
+            record_count -= kept.popleft()[1]
     return [batch for batch, _ in kept]

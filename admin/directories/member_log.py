@@ -71,9 +71,11 @@ class TreeBuilder:
             row = Writer()
             write_node(row, path, node)
             total += _hashed(row.done())
-        for session, one in state.sessions.items():
+        for session_id, details in state.sessions.items():
             total += _hashed(
-                repr((session, one.timeout_ms, one.password, one.attachment, one.number)).encode()
+                repr(
+                    (session_id, details.timeout_ms, details.password, details.attachment, details.number)
+                ).encode()
             )
         return (total % (1 << 8 * _DIGEST_BYTES)).to_bytes(_DIGEST_BYTES).hex()
 
@@ -96,29 +98,29 @@ def read_state(path: pathlib.Path, warn: Callable[[Iterable[str]], None] | None 
         except InvariantViolated as error:
             raise Refused("This file has no tree of znodes.", where=str(path), why=str(error)) from None
         return tree.state
-    found, tree = read_consistently(path, lambda: _read_member(path))
+    salvaged, tree = read_consistently(path, lambda: _read_member(path))
     if warn is not None:
-        warn(found.damage)
+        warn(salvaged.damage)
     return tree.state
 
 
 def _read_member(path: pathlib.Path) -> tuple[Salvage, TreeBuilder]:
-    found = salvage(path) if path.is_dir() else None
-    if found is None or not found.is_member:
+    salvaged = salvage(path) if path.is_dir() else None
+    if salvaged is None or not salvaged.is_member:
         raise Refused(
             "This is not the directory of a ZooKeeper member.",
             where=str(path),
             remedy="name a member's dataDir, or its dataLogDir if it has one;\n"
             "`quorate image ls --directory` reads the metadata of a controller or a broker",
         )
-    found.check_complete()
-    return found, salvaged_tree(found)
+    salvaged.check_complete()
+    return salvaged, salvaged_tree(salvaged)
 
 
-def salvaged_tree(found: Salvage) -> TreeBuilder:
+def salvaged_tree(salvaged: Salvage) -> TreeBuilder:
     """Replays the log of a member. Raises as `Salvage.replay_into`."""
     tree = TreeBuilder()
-    found.replay_into(tree)
+    salvaged.replay_into(tree)
     return tree
 
 

@@ -81,13 +81,18 @@ def node_directories(path: pathlib.Path) -> list[pathlib.Path]:
     """The metadata directories in a directory that is none itself, such as that of `quorate dev`. Controllers first."""
     if not path.is_dir() or _has_log(path):
         return []
-    found = [child for child in path.iterdir() if child.is_dir() and _has_log(child)]
-    return sorted(found, key=lambda one: (one.name.startswith("broker"), len(one.name), one.name))
+    directories = [child for child in path.iterdir() if child.is_dir() and _has_log(child)]
+    return sorted(
+        directories,
+        key=lambda directory: (directory.name.startswith("broker"), len(directory.name), directory.name),
+    )
 
 
 def names_of(directories: list[pathlib.Path]) -> str:
     more = len(directories) - _MAX_NAMES
-    return ", ".join(one.name for one in directories[:_MAX_NAMES]) + (f" and {more} more" if more > 0 else "")
+    return ", ".join(directory.name for directory in directories[:_MAX_NAMES]) + (
+        f" and {more} more" if more > 0 else ""
+    )
 
 
 def is_kafka_log(path: pathlib.Path) -> bool:
@@ -113,10 +118,10 @@ def read_consistently(directory: pathlib.Path, read: Callable[[], Read]) -> Read
         try:
             return read()
         except _TRANSIENT_ERRORS as problem:
-            place = getattr(problem, "what", str(problem)), str(getattr(problem, "where", ""))
-            if place == before or not (process or running_on(directory)):
+            failure = getattr(problem, "what", str(problem)), str(getattr(problem, "where", ""))
+            if failure == before or not (process or running_on(directory)):
                 raise
-            before = place
+            before = failure
     raise KeptChanging(directory)
 
 
@@ -272,14 +277,14 @@ class LogFiles:
         return read_consistently(self.path, lambda: LogFiles.at(self.path)._built(last))
 
     def _built(self, last: Offset | None) -> ImageBuilder:
-        wanted = None if last is None else Offset(last + 1)
+        target_end = None if last is None else Offset(last + 1)
         builder = ImageBuilder()
         if (own := snapshot_id_of(self.path.name)) is not None and own.offset > 0:
-            if wanted not in (None, own.offset):
+            if target_end not in (None, own.offset):
                 raise self._beyond(last, f"the snapshot has only the image at offset {own.offset - 1}")
             builder.load_snapshot(own, self.snapshot_batches(own))
             return builder
-        usable = [one for one in self.snapshots if wanted is None or one.offset <= wanted]
+        usable = [one for one in self.snapshots if target_end is None or one.offset <= target_end]
         start = usable[-1] if usable else LOG_START
         if start.offset > 0:
             builder.load_snapshot(start, self.snapshot_batches(start))
@@ -287,11 +292,11 @@ class LogFiles:
         for batch in self.batches(start.offset):
             if batch.base_offset > end:
                 raise self._beyond(last, f"the log begins at offset {batch.base_offset}")
-            if wanted is not None and batch.end_offset > wanted:
+            if target_end is not None and batch.end_offset > target_end:
                 break  # batches are atomic: there is no image inside a batch
             builder.add(batch)
             end = batch.end_offset
-        if wanted is not None and end < wanted:
+        if target_end is not None and end < target_end:
             raise self._beyond(
                 last,
                 f"a batch ends at offset {end - 1}; the next one ends elsewhere, or is not written yet",

@@ -81,11 +81,11 @@ def position_before(path: pathlib.Path, offset: int) -> int:
 
 def _intact(path: pathlib.Path, file: File, base: Offset, position: int) -> Generator[Piece, None, Stop]:
     stop = Stop(position, None)
-    for found in scan(file, base, position, file.size()):
-        if isinstance(found, Stop):
-            stop = found
+    for scanned in scan(file, base, position, file.size()):
+        if isinstance(scanned, Stop):
+            stop = scanned
         else:
-            yield Piece(path, found.position, found.batch)
+            yield Piece(path, scanned.position, scanned.batch)
     return stop
 
 

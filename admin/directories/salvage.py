@@ -153,15 +153,15 @@ def salvage(directory: pathlib.Path) -> Salvage:
         StorageRefused: it is no node's directory, a later release wrote it, or nothing usable is left.
         PermissionError: this user may not read a file. That is not damage.
     """
-    found = read_consistently(directory, lambda: _salvage(directory))
+    salvaged = read_consistently(directory, lambda: _salvage(directory))
     for _ in range(_MAX_READS):
-        problems = (found.damage, found.cut_short)
-        if found.info.process is None or not any(problems):
-            return found
+        problems = (salvaged.damage, salvaged.cut_short)
+        if salvaged.info.process is None or not any(problems):
+            return salvaged
         # A running node deletes and truncates files, so only damage that shows twice is real.
-        found = read_consistently(directory, lambda: _salvage(directory))
-        if (found.damage, found.cut_short) == problems:
-            return found
+        salvaged = read_consistently(directory, lambda: _salvage(directory))
+        if (salvaged.damage, salvaged.cut_short) == problems:
+            return salvaged
     raise KeptChanging(directory)
 
 
@@ -169,12 +169,12 @@ def batches_between(files: LogFiles, start: Offset, end: Offset) -> Iterator[Rec
     """The batches from the one that holds `start` up to `end`, whatever damage lies before them."""
     bases = [segment_base(path.name) or 0 for path in files.segments]
     first = max(bisect_right(bases, start) - 1, 0)
-    wanted = start
+    next_offset = start
     for piece in _surviving_pieces(files, files.segments[first:]):
-        if wanted >= end:
+        if next_offset >= end:
             return
-        if isinstance(piece, Piece) and piece.batch.base_offset <= wanted < piece.batch.end_offset:
-            wanted = piece.batch.end_offset
+        if isinstance(piece, Piece) and piece.batch.base_offset <= next_offset < piece.batch.end_offset:
+            next_offset = piece.batch.end_offset
             yield piece.batch
 
 
@@ -195,7 +195,7 @@ def _salvage(directory: pathlib.Path) -> Salvage:
         damage[QUORUM_STATE] = "it is missing or unreadable"
     voters = walk.history.last or static_voters
     log = walk.report(tuple(intact))
-    found = Salvage(
+    salvaged = Salvage(
         files=files,
         info=DirectoryInfo(
             meta=meta or _inferred_identity(files, snapshot, voters),
@@ -212,14 +212,14 @@ def _salvage(directory: pathlib.Path) -> Salvage:
         cut_short=walk.cut_short(),
         unknown_record=walk.unknown_record,
     )
-    if found.cut_short is not None and not log.end.offset:
+    if salvaged.cut_short is not None and not log.end.offset:
         raise StorageRefused(
             "Neither a snapshot nor the beginning of the log is intact",
             where=path,
-            why="\n".join([found.cut_short, *found.damage]),
+            why="\n".join([salvaged.cut_short, *salvaged.damage]),
             remedy="use another node's directory, or restore a backup (`quorate storage restore`)",
         )
-    return found
+    return salvaged
 
 
 def _list_files(directory: pathlib.Path) -> LogFiles:
@@ -439,8 +439,8 @@ class _Walk:
         self._breaks[piece.path] = UnreadableTail(piece.path, piece.position, why)
 
     def _note_breaks_as_damage(self) -> None:
-        for one in self._breaks.values():
-            self._damage.setdefault(one.path.name, f"byte {one.position}: {one.why}")
+        for tail in self._breaks.values():
+            self._damage.setdefault(tail.path.name, f"byte {tail.position}: {tail.why}")
         self._breaks.clear()
 
     def cut_short(self) -> str | None:
@@ -449,11 +449,13 @@ class _Walk:
         for id in reversed(self._files.snapshots):
             if id.offset > end.offset or id.epoch > end.epoch:
                 return f"{ends}, but the node had snapshot {id}"
-        had = self._flushed_to
+        known_end = self._flushed_to
         if self._files.is_kafka and last is not None and last.epoch >= self._snapshot.epoch:
-            had = max(had, last.end_offset)  # Kafka does not record its flushes, so any intact batch counts
-        if had > end.offset and not self._is_replaced:
-            return f"{ends}, but the node had the records up to offset {had}"
+            known_end = max(
+                known_end, last.end_offset
+            )  # Kafka does not record its flushes, so any intact batch counts
+        if known_end > end.offset and not self._is_replaced:
+            return f"{ends}, but the node had the records up to offset {known_end}"
         return None
 
     def report(self, snapshots: tuple[OffsetAndEpoch, ...]) -> RecoveryReport:

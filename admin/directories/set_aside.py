@@ -103,9 +103,9 @@ def kept_log(directory: Path) -> Path:
     """
     if (directory / SETTING_ASIDE).is_dir() or (directory / METADATA_LOG / SETTING_ASIDE).is_dir():
         raise HalfSetAside(directory)
-    for one in (directory, *reversed(kept_folders(directory))):
-        if _has_records(one) or _has_records(one / METADATA_LOG):
-            return one
+    for candidate in (directory, *reversed(kept_folders(directory))):
+        if _has_records(candidate) or _has_records(candidate / METADATA_LOG):
+            return candidate
     return directory
 
 
@@ -206,5 +206,5 @@ def _commit(files: Files, directory: Path) -> Path:
 
 
 def _numbered(directory: Path) -> dict[int, Path]:
-    folders = {int(found[1]): path for path in _entries(directory) if (found := _KEPT.fullmatch(path.name))}
+    folders = {int(match[1]): path for path in _entries(directory) if (match := _KEPT.fullmatch(path.name))}
     return dict(sorted(folders.items()))

@@ -24,7 +24,9 @@ def has_wrong_index(batches: Iterable[RecordBatch]) -> bool:
     """Takes a snapshot in format 2 that loads."""
     reader, stored = ChunkReader(), b""
     rebuilt: dict[tuple[int, int], int] = {}
-    blocks = (one.data for batch in batches for one in batch.records() if isinstance(one, OpaqueRecord))
+    blocks = (
+        record.data for batch in batches for record in batch.records() if isinstance(record, OpaqueRecord)
+    )
     next(blocks)  # the format
     for block in blocks:
         if block[:1] == b"I":

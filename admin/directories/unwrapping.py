@@ -67,11 +67,11 @@ def unwrap_log(files: Files, directory: pathlib.Path) -> None:
     Raises:
         StorageFailed: an I/O error. The directory stays usable.
     """
-    found = survey(files, directory, "update")
+    surveyed = survey(files, directory, "update")
     try:
-        recover(files, directory, found)  # removes a torn tail, as a start would
+        recover(files, directory, surveyed)  # removes a torn tail, as a start would
     finally:
-        found.close()
+        surveyed.close()
     for name in files.names(directory):
         base = segment_base(name)
         if base is not None:
@@ -82,13 +82,13 @@ def unwrap_log(files: Files, directory: pathlib.Path) -> None:
 def _unwrap_segment(files: Files, path: pathlib.Path, base: Offset) -> None:
     temporary = path.with_name(path.name + TEMPORARY_SUFFIX)
     with contextlib.closing(files.open(path, "read")) as source:
-        if not any(found.batch.wraps_kafka_batch for found in _stored(source, base)):
+        if not any(stored.batch.wraps_kafka_batch for stored in _stored(source, base)):
             return
         with contextlib.closing(files.open(temporary, "replace")) as target:
             position = 0
-            for found in _stored(source, base):
-                for batch in _in_format_1(found.batch):
-                    prefix = pack_prefix(base, position, found.flushed_to, batch.data)
+            for stored in _stored(source, base):
+                for batch in _in_format_1(stored.batch):
+                    prefix = pack_prefix(base, position, stored.flushed_to, batch.data)
                     position = write_fully(target, [prefix, batch.data], position)
             target.fsync()
     files.rename(temporary, path)
@@ -97,11 +97,13 @@ def _unwrap_segment(files: Files, path: pathlib.Path, base: Offset) -> None:
 
 def _stored(file: File, base: Offset) -> Iterator[Found]:
     """Yields a segment's batches. Safety rule: it never ends early, or the copy would lack the rest."""
-    for found in scan(file, base, 0, file.size()):
-        if isinstance(found, Found):
-            yield found
-        elif found.bad is not None:
-            raise Refused("The log is damaged.", why=f"byte {found.position} of segment {base}: {found.bad}")
+    for stored in scan(file, base, 0, file.size()):
+        if isinstance(stored, Found):
+            yield stored
+        elif stored.bad is not None:
+            raise Refused(
+                "The log is damaged.", why=f"byte {stored.position} of segment {base}: {stored.bad}"
+            )
 
 
 def _in_format_1(batch: RecordBatch) -> list[RecordBatch]:
