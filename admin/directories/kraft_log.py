@@ -73,7 +73,7 @@ def log_directory(path: Path) -> Path:
 
 
 def is_quorate_directory(directory: Path) -> bool:
-    """The key is searched and not parsed, so that a damaged file still tells whose it is."""
+    """Returns whether meta.properties has `quorate.format`. It searches the text, so that a damaged file works too."""
     try:
         with (directory / META_PROPERTIES).open(encoding="utf-8-sig", errors="replace") as file:
             return _QUORATES_KEY.search(file.read(_META_CHARACTERS)) is not None
@@ -103,7 +103,7 @@ def _begins_with_batch(path: Path) -> bool:
 
 
 def segment_pieces(path: Path, position: int = 0) -> Iterator[Piece | UnreadableTail]:
-    """Raises: KraftDamaged: intact batches follow unreadable bytes."""
+    """Yields a segment's batches. Raises `KraftDamaged` if intact batches follow unreadable bytes."""
     with path.open("rb") as file:
         size = os.fstat(file.fileno()).st_size  # what a running node appends later is not read
         for piece in _pieces(path, file, position, size):
@@ -116,7 +116,10 @@ def segment_pieces(path: Path, position: int = 0) -> Iterator[Piece | Unreadable
 
 
 def surviving_pieces(path: Path) -> Iterator[Piece | UnreadableTail]:
-    """The checksum leaves out the offset, so a batch that does not continue its neighbour counts as unreadable."""
+    """Yields a segment's intact batches and its unreadable parts, and continues after damage.
+
+    Kafka's checksum omits the offset, so a batch that does not follow its predecessor counts as unreadable.
+    """
     expected: int | None = segment_base(path.name)
     for piece in _pieces_around_damage(path):
         if isinstance(piece, UnreadableTail):
@@ -145,12 +148,15 @@ def _pieces_around_damage(path: Path) -> Iterator[Piece | UnreadableTail]:
 
 
 def flushed_to(directory: Path) -> Offset:
-    """Kafka keeps no mark, but it had all records before its last segment."""
+    """Returns the base offset of the last segment. Kafka records no flush offset, but it had all earlier records."""
     return Offset(max((segment_base(path.name) or 0 for path in _segments(directory)), default=0))
 
 
 def position_before(path: Path, offset: int) -> int:
-    """From the segment's offset index. That has no checksum, so the batch at the position is checked."""
+    """Returns the position of a batch at or before `offset`, from the segment's offset index, or 0.
+
+    The index has no checksum, so the batch at that position is verified.
+    """
     wanted = offset - (segment_base(path.name) or 0)
     try:
         entries = struct.iter_unpack(">II", path.with_suffix(".index").read_bytes())
@@ -227,7 +233,10 @@ def node_directory(directory: Path) -> Path:
 
 
 def running_on(directory: Path) -> str | None:
-    """Only queries the lock: Kafka does not start if another process holds it for a moment."""
+    """Returns the id of the process that holds the directory's lock, if any.
+
+    It never takes the lock, because Kafka fails to start if another process holds it even briefly.
+    """
     try:
         with (node_directory(directory) / LOCK).open("rb") as file:
             holder = system.lock_holder(file.fileno())
@@ -287,7 +296,7 @@ def _int32(value: object) -> int:
 
 
 def check_votes(directory: Path, info: DirectoryInfo) -> None:
-    """Kafka starts without the file, and with one that is older than the log."""
+    """Rejects a damaged quorum-state file. Kafka does start if the file is missing or older than the log."""
     if info.election is None and (directory / QUORUM_STATE).exists():
         raise StorageRefused(
             f"The {QUORUM_STATE} file of this node of Apache Kafka is damaged",
@@ -360,7 +369,7 @@ def _survey(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
 
 
 def _out_of_order(previous: RecordBatch | None, batch: RecordBatch, snapshot: OffsetAndEpoch) -> str | None:
-    """Kafka's CRC covers neither the offset nor the epoch of a batch."""
+    """Returns why a batch is out of order, or None. Kafka's CRC covers neither the offset nor the epoch."""
     if previous is None:
         if batch.base_offset > snapshot.offset:
             return f"the log begins at offset {batch.base_offset}, and no snapshot reaches that far"

@@ -1,4 +1,4 @@
-"""How a healthy snapshot of Apache Kafka differs from the replayed log (pure).
+"""The expected differences between a Kafka snapshot and the image that its log produces (pure).
 
 - Every release writes a node's listeners in the order of a hash map, and sorts its directories.
 - Kafka 4 drops the state of the migration from ZooKeeper.
@@ -25,7 +25,7 @@ _Node = TypeVar("_Node", BrokerRegistration, ControllerRegistration)
 
 
 class KafkaAllowances:
-    """Watches the records between two snapshots, to tell which differences of the second one are Kafka's habits."""
+    """Tracks the records between two Kafka snapshots, to determine which differences in the second are expected."""
 
     def __init__(self, start: MetadataImage) -> None:
         self._start = start
@@ -41,7 +41,7 @@ class KafkaAllowances:
                 self._deleted.add(self._created.pop(record.topic_id, "") if topic is None else topic.name)
 
     def expected(self, log: MetadataImage, snapshot: MetadataImage) -> MetadataImage:
-        """The log's image, with those differences of the snapshot that are healthy."""
+        """Returns the log's image with the snapshot's expected differences applied."""
         delta = MetadataDelta(log)
         delta.replay_all(_dropped_configs(log, snapshot))
         delta.replay_all(self._left_configs(log, snapshot))

@@ -25,7 +25,7 @@ class Piece:
 
 @attrs.frozen
 class UnreadableTail:
-    """The end of the intact batches before the end of the file, and the reason."""
+    """The position in a file at which unreadable bytes begin, and the reason."""
 
     path: pathlib.Path
     position: int
@@ -36,7 +36,7 @@ class UnreadableTail:
 
 
 class LogFormat(Protocol):
-    """Reads files and never changes them. `directory` is the one that holds the segments."""
+    """Read-only access to the files of a metadata log. `directory` is the one that holds the segments."""
 
     def segment_pieces(self, path: pathlib.Path, position: int = 0) -> Iterator[Piece | UnreadableTail]:
         """The batches of a segment from a position on."""
@@ -71,7 +71,7 @@ class LogFormat(Protocol):
         ...
 
     def read_identity(self, directory: pathlib.Path) -> MetaProperties:
-        """Raises: StorageRefused: meta.properties is missing or invalid."""
+        """Reads meta.properties. Raises `StorageRefused` if it is missing or invalid."""
         ...
 
     def describe(self, directory: pathlib.Path) -> DirectoryInfo:
@@ -79,5 +79,5 @@ class LogFormat(Protocol):
         ...
 
     def check_votes(self, directory: pathlib.Path, info: DirectoryInfo) -> None:
-        """Raises: StorageRefused: the node would not start with its quorum-state file."""
+        """Raises `StorageRefused` if the node would not start with its quorum-state file."""
         ...

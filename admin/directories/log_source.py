@@ -1,4 +1,4 @@
-"""Log sources: a directory, or a running cluster."""
+"""One interface for reading batches and images from a metadata directory or from a running cluster."""
 
 import pathlib
 from collections import deque
@@ -45,7 +45,7 @@ class LogSource(Protocol):
 
 
 class DirectorySource:
-    """A directory, or one file, on this machine's disk."""
+    """A log source that reads a local directory or a single file."""
 
     def __init__(self, path: pathlib.Path) -> None:
         self._files = LogFiles.at(path)

@@ -1,4 +1,4 @@
-"""The state in the directory of a ZooKeeper member, or in the backup of an ensemble. It is a tree, not an image."""
+"""Reads the znode tree and sessions from a ZooKeeper member's directory or from an ensemble's backup."""
 
 import hashlib
 import pathlib
@@ -30,19 +30,19 @@ _DIGEST_BYTES: Final = 32
 
 
 class TreeBuilder:
-    """Replays as a member does. Raises InvariantViolated where a member would."""
+    """Builds a znode tree by replaying a snapshot and batches. Raises `InvariantViolated` where a member would."""
 
     def __init__(self) -> None:
         self.state: ServerState[Any] = ServerState()
         self.end = LOG_START
-        """Of the last batch that it has."""
+        """The end offset and epoch of what has been replayed."""
 
     def load_snapshot(self, id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
         self.state = ServerState()  # one tree in memory is enough
         self.state, self.end = finish(load_state(batches)), id
 
     def replay_until(self, files: LogFiles, offset: int) -> None:
-        """It ends earlier at a gap."""
+        """Replays the log up to `offset`, or up to the first gap."""
         for batch in files.batches(self.end.offset):
             if batch.base_offset != self.end.offset or batch.end_offset > offset:
                 return
@@ -64,7 +64,7 @@ class TreeBuilder:
         self.end = batch.end
 
     def digest(self) -> str:
-        """Of znodes and sessions, whatever their order."""
+        """Returns a digest of the znodes and sessions that does not depend on their order."""
         state = self.state
         total = _hashed(repr((state.last_zxid, state.is_founded)).encode())
         for path, node in state.tree.nodes.items():
@@ -81,7 +81,7 @@ class TreeBuilder:
 
 
 def read_state(path: pathlib.Path, warn: Callable[[Iterable[str]], None] | None = None) -> ServerState[Any]:
-    """Of a member's directory, also while it runs; of one of its snapshots; or of an ensemble's backup.
+    """Reads the server state from a member's directory (even a running one), a snapshot, or an ensemble's backup.
 
     The last records of a directory may not be committed. `warn` gets the damage that has cost no record.
 
@@ -125,7 +125,7 @@ def salvaged_tree(salvaged: Salvage) -> TreeBuilder:
 
 
 def replay_tree(path: pathlib.Path, file: BackupFile) -> TreeBuilder:
-    """Raises: Refused: it is not the backup of an ensemble, or it is damaged."""
+    """Replays an ensemble's backup. Raises `Refused` if it is damaged or is a backup of cluster metadata."""
     if not file.is_of_ensemble:
         raise Refused(
             "This is the backup of a cluster's metadata.",

@@ -1,4 +1,4 @@
-"""What recovery, restore and the conversions of Kafka's logs share to write a new metadata directory."""
+"""Creates a new metadata directory for a recovery, a restore, or a conversion of a Kafka log."""
 
 import contextlib
 import re

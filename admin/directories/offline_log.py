@@ -100,7 +100,7 @@ def is_kafka_log(path: pathlib.Path) -> bool:
 
 
 def refuse_kafka_directory(directory: pathlib.Path) -> None:
-    """For commands that work only on Quorate's directories."""
+    """Raises `Refused` for a Kafka directory, on behalf of commands that need a Quorate directory."""
     if is_kafka_log(directory):
         raise Refused(
             "This directory belongs to Apache Kafka.",
@@ -111,7 +111,7 @@ def refuse_kafka_directory(directory: pathlib.Path) -> None:
 
 
 def read_consistently(directory: pathlib.Path, read: Callable[[], Read]) -> Read:
-    """The result of `read` on a directory. If its node is running, only errors that repeat at the same place count."""
+    """Calls `read` and returns its result. While the node runs, it retries until the same error occurs twice."""
     before = None
     for _ in range(_MAX_READS):
         process = running_on(directory)
@@ -217,7 +217,10 @@ class LogFiles:
         return self.path if self.path.is_dir() else self.path.parent
 
     def refuse_member(self) -> None:
-        """For what needs an image. A file may have been copied out of its directory, so its first records decide."""
+        """Rejects the log of a ZooKeeper member, which has no metadata image.
+
+        A single file may have been copied out of its directory, so its first records are checked too.
+        """
         is_file = not self.path.is_dir()
         with contextlib.suppress(StorageRefused):
             read_meta(_FILES, self.directory, ENSEMBLE_FORMAT)
@@ -272,7 +275,7 @@ class LogFiles:
         return self.built(last).image()
 
     def built(self, last: Offset | None = None) -> ImageBuilder:
-        """As `image`, with the replay's other results."""
+        """Replays the log like `image`, but returns the builder."""
         self.refuse_member()
         return read_consistently(self.path, lambda: LogFiles.at(self.path)._built(last))
 

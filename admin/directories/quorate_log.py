@@ -56,7 +56,7 @@ def _prefixes(path: pathlib.Path, position: int) -> Iterator[tuple[int, Offset]]
 
 
 def flushed_to(directory: pathlib.Path) -> Offset:
-    """The mark and the prefix of each batch have a bound. The last written segment has the highest."""
+    """Returns the highest flushed offset in the flush mark or in the batch prefixes of the last written segment."""
     mark = bound = Offset(0)
     with contextlib.suppress(OSError):
         mark = unpack_mark(read_whole(_FILES, directory / FLUSHED)) or mark
@@ -75,7 +75,7 @@ def read_election(directory: pathlib.Path) -> tuple[ElectionState | None, VoterS
 
 
 def position_before(path: pathlib.Path, offset: int) -> int:
-    """Segments have no index on disk."""
+    """Returns 0, because Quorate's segments have no index on disk."""
     return 0
 
 
@@ -90,7 +90,10 @@ def _intact(path: pathlib.Path, file: File, base: Offset, position: int) -> Gene
 
 
 def snapshot_pieces(path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
-    """The batches of formats 2 and 3 are converted. Each has the position of the last stored batch that it needed."""
+    """Yields a snapshot's batches, converting formats 2 and 3 to format 1.
+
+    Each converted batch has the position of the last stored batch that it needed.
+    """
     begin = end = 0
     problem = None
 
@@ -127,6 +130,6 @@ def describe(directory: pathlib.Path) -> DirectoryInfo:
 
 
 def check_votes(directory: pathlib.Path, info: DirectoryInfo) -> None:
-    """A controller needs its votes; a broker has none."""
+    """Checks a controller's quorum-state file against its log. Brokers do not vote, so they are not checked."""
     if (directory / BOOTSTRAP).exists():
         check_against_log(QuorumStateFile(_FILES, directory).read(), info.log.end.epoch, directory)

@@ -1,4 +1,4 @@
-"""Reads what is left in the directory of a controller, a broker or a member, ours or Kafka's. It changes nothing.
+"""Reads the usable part of a damaged Quorate or Kafka metadata directory, or a member's, without changing it.
 
 A node refuses to start on any damage, because it must keep its promises to the quorum. A recovery or a backup needs
 only the newest intact snapshot and the log after it:
@@ -72,9 +72,11 @@ class Salvage:
     info: DirectoryInfo
     """Its `log` describes only the usable part."""
     has_identity: bool
-    """If not, `info.meta` has `UNKNOWN_CLUSTER`, and `UNKNOWN_NODE` unless other files name the node."""
+    """Whether meta.properties was readable. If not, `info.meta` has `UNKNOWN_CLUSTER`, and `UNKNOWN_NODE` unless
+    other files name the node.
+    """
     snapshot: OffsetAndEpoch
-    """The newest intact one, or `LOG_START`."""
+    """The newest intact snapshot, or `LOG_START`."""
     known_epoch: Epoch
     """The highest epoch that any file shows, also behind damage."""
     damage: tuple[str, ...]
@@ -89,7 +91,7 @@ class Salvage:
         return self.info.meta.format == ENSEMBLE_FORMAT
 
     def check_complete(self) -> None:
-        """Raises: StorageRefused: the log is cut short."""
+        """Raises `StorageRefused` if the newest records are lost or cannot be decoded."""
         if self.unknown_record is not None:
             raise StorageRefused(
                 "This release cannot replay the newest records of this log",
@@ -108,7 +110,7 @@ class Salvage:
             )
 
     def check_cluster(self, cluster_id: str | None) -> None:
-        """Raises: Refused: the operator has named a cluster, and meta.properties names another."""
+        """Raises `Refused` if `cluster_id` is given and differs from the one in meta.properties."""
         if self.has_identity and cluster_id not in (None, self.info.meta.cluster_id):
             raise Refused(
                 f"This directory does not belong to cluster {cluster_id}.",
@@ -124,7 +126,10 @@ class Salvage:
         return builder
 
     def replay_into(self, builder: Builder) -> None:
-        """Raises: StorageRefused: intact records contradict each other, or a running node has removed them."""
+        """Replays the snapshot and the usable log into a builder.
+
+        Raises `StorageRefused` if intact records contradict each other, or if a running node has removed them.
+        """
         reached, end = self.snapshot.offset, self.info.log.end.offset
         try:
             if self.snapshot.offset:
@@ -223,7 +228,7 @@ def _salvage(directory: pathlib.Path) -> Salvage:
 
 
 def _list_files(directory: pathlib.Path) -> LogFiles:
-    """Unlike `LogFiles.at`, it accepts the directory of a node that has never started."""
+    """Lists the log files. Unlike `LogFiles.at`, it accepts the directory of a node that has never started."""
     format, path = locate(directory)
     names = RealFiles().names(path) if path.is_dir() else []
     return LogFiles(
@@ -265,7 +270,7 @@ def _read_identity(files: LogFiles, damage: dict[str, str]) -> MetaProperties | 
 
 
 def _inferred_identity(files: LogFiles, snapshot: OffsetAndEpoch, voters: VoterSet) -> MetaProperties:
-    """No log holds its cluster id. But a member has myid, and a quorum of one names its only voter."""
+    """Infers a node's identity without meta.properties, from myid or a single voter. The cluster id stays unknown."""
     is_member = _has_znodes(files, snapshot)
     is_controller = not files.is_kafka and (files.path / BOOTSTRAP).exists()
     node_id = UNKNOWN_NODE
@@ -413,7 +418,10 @@ class _Walk:
             self._is_replaced = True
 
     def _has_reliable_epoch(self, batch: RecordBatch) -> bool:
-        """Kafka's checksum leaves out the epoch. But a real new epoch begins with a control batch."""
+        """Returns whether a batch's epoch can be trusted.
+
+        Kafka's checksum omits the epoch, but a real new epoch begins with a control batch.
+        """
         return batch.is_control or not self._files.is_kafka
 
     def _why_misplaced(self, batch: RecordBatch) -> str | None:

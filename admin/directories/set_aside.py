@@ -50,7 +50,9 @@ _INTERRUPTED: Final = b'"`quorate storage set-aside` was interrupted. Run it aga
 
 
 def set_aside(files: Files, directory: Path) -> Path | None:
-    """Leaves the directory unformatted. Returns the new folder, or None if there was nothing to move.
+    """Moves a node's files into a new folder, which leaves the directory unformatted.
+
+    Returns the folder, or None if there was nothing to move.
 
     Files that no node has written, such as myid and certificates, stay.
 
@@ -123,7 +125,7 @@ def _move_kafkas_log(files: Files, log: Path) -> Path:
 
 
 def _was_used(files: Files, directory: Path) -> bool:
-    """A lock counts, because a member that waits for its peers runs without any other file."""
+    """Returns whether a node has used the directory. A member that waits for its peers has only a lock file."""
     with failing_storage("Reading the directory", directory):
         names = files.names(directory)
     return any(name in (SETTING_ASIDE, layout.LOCK) or _is_of_a_node(name) for name in names)
@@ -135,7 +137,7 @@ def _is_of_a_node(name: str) -> bool:
 
 
 def _has_records(directory: Path) -> bool:
-    """A node that has fetched nothing has a first segment that is empty, or has only zeros."""
+    """Returns whether a directory has any record. A node that has fetched nothing has an empty or zeroed segment."""
     for path in _entries(directory):
         snapshot_id = layout.snapshot_id_of(path.name)
         if snapshot_id is not None and snapshot_id.offset > 0:
@@ -187,7 +189,10 @@ def _begin(files: Files, directory: Path) -> Path:
 
 
 def _move(files: Files, names: Iterable[str], source: Path, target: Path) -> None:
-    """A name that both have was written after an interruption. The first file keeps it, since it belongs to the log."""
+    """Moves files into `target`, and adds `.later` to a name that exists there.
+
+    Such a file was written after an interruption. The first file keeps the name, because it belongs to the log.
+    """
     taken = set(files.names(target))
     for name in names:
         new_name = name

@@ -21,7 +21,7 @@ _IN_SYNC, _OUT_OF_SYNC, _ELIGIBLE, _LEADERLESS, _NOT_PREFERRED, _HAS_ELR = (
 
 
 def has_wrong_index(batches: Iterable[RecordBatch]) -> bool:
-    """Takes a snapshot in format 2 that loads."""
+    """Returns whether the stored replica index differs from a rebuilt one. The snapshot must be valid format 2."""
     reader, stored = ChunkReader(), b""
     rebuilt: dict[tuple[int, int], int] = {}
     blocks = (

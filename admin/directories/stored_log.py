@@ -1,4 +1,4 @@
-"""The whole history in a directory, a snapshot file or a backup, in the form in which `LiveLog` gives a cluster's."""
+"""Reads the metadata history from a directory, a snapshot file or a backup, as `LiveLog` does from a cluster."""
 
 import pathlib
 from collections.abc import Iterator
@@ -31,7 +31,7 @@ class StoredLog:
 
     @classmethod
     def at(cls, path: pathlib.Path) -> Self:
-        """Raises: Refused: the path has no metadata, or is a damaged backup."""
+        """Opens the metadata at a path. Raises `Refused` if there is none, or if it is a damaged backup."""
         if is_backup(path):
             backup = read_backup(path)
             content = LoadedSnapshot(backup.snapshot_id, backup.batches)

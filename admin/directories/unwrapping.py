@@ -1,4 +1,4 @@
-"""Rewrites the batches that Kafka's controllers sealed (format 2) in format 1, which releases before 0.4.0 read.
+"""Converts batches written by Kafka controllers (format 2) to format 1, which releases before 0.4.0 can read.
 
 A batch keeps its offsets, its epoch, its time and its flush mark. So the node's log still matches those of its peers,
 and an uncommitted tail stays what it is: the quorum may commit it or truncate it. Each file is replaced atomically.
@@ -36,7 +36,7 @@ class Wrapped:
 
 
 def find_wrapped(directory: pathlib.Path, log: RecoveryReport) -> Wrapped:
-    """Converts every such batch on trial, and changes nothing.
+    """Finds the batches in format 2, and checks that each can be converted. It changes nothing.
 
     Raises:
         Refused: one of them cannot be converted.
