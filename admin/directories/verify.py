@@ -60,11 +60,11 @@ class Verified:
         return [
             *self.info.log.lines()[1:],
             *(
-                f"Snapshot {one.id} has a wrong index of replicas, which release 0.2.0 wrote. Its partitions are "
+                f"Snapshot {snapshot.id} has a wrong index of replicas, which release 0.2.0 wrote. Its partitions are "
                 "intact, and this release does not read the index. A controller of 0.2.0 can leave a "
                 "fenced broker as leader: upgrade all controllers."
-                for one in self.snapshots
-                if one.has_wrong_index
+                for snapshot in self.snapshots
+                if snapshot.has_wrong_index
             ),
         ]
 
@@ -132,15 +132,15 @@ def _verify_member(directory: pathlib.Path, info: DirectoryInfo) -> Verified:
 
 
 def _check_snapshots(directory: pathlib.Path, snapshots: Iterable[VerifiedSnapshot]) -> None:
-    for one in snapshots:
-        if one.agrees is False:
+    for snapshot in snapshots:
+        if snapshot.agrees is False:
             raise Refused(
-                f"Snapshot {one.id} differs from the log.",
+                f"Snapshot {snapshot.id} differs from the log.",
                 where=str(directory),
                 why="\n".join(
                     [
                         "both are intact, but the log's records give another image at the snapshot's end:",
-                        *one.differences,
+                        *snapshot.differences,
                     ]
                 ),
                 remedy="compare it with another node's directory, keep both, and report this",

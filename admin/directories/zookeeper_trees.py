@@ -43,8 +43,8 @@ def load_dumped_tree(dump: pathlib.Path, secrets: tuple[str, ...]) -> LoadedTree
     Raises:
         Refused: the file is no dump, or lacks some of Kafka's znodes.
     """
-    found = read_dump_file(dump)
-    missing = _of_kafka(found.unreadable)
+    contents = read_dump_file(dump)
+    missing = _of_kafka(contents.unreadable)
     if missing:
         raise Refused(
             "The dump lacks some of Kafka's znodes.",
@@ -53,11 +53,11 @@ def load_dumped_tree(dump: pathlib.Path, secrets: tuple[str, ...]) -> LoadedTree
             remedy="dump again, with the brokers' login in --command-config",
         )
     return LoadedTree(
-        tree=found.tree,
+        tree=contents.tree,
         source=str(dump),
         seconds=None,
         secrets=secrets,
-        changed_znodes=_of_kafka(found.changed),
+        changed_znodes=_of_kafka(contents.changed),
     )
 
 
@@ -106,13 +106,13 @@ def read_dump_file(path: pathlib.Path) -> Dump:
     return load_lines(text.split("\n"))  # `splitlines` would also split a path at U+2028
 
 
-def changed_tree_notes(found: LoadedTree) -> list[str]:
+def changed_tree_notes(loaded: LoadedTree) -> list[str]:
     """The note about a tree that changed while it was read."""
-    if not found.changed_znodes:
+    if not loaded.changed_znodes:
         return []
-    changed = plural(len(found.changed_znodes), "znode")
+    changed = plural(len(loaded.changed_znodes), "znode")
     return [
-        f"{changed} changed while it was read, first {found.changed_znodes[0]}: the result may be inconsistent."
+        f"{changed} changed while it was read, first {loaded.changed_znodes[0]}: the result may be inconsistent."
     ]
 
 
@@ -121,5 +121,5 @@ def encoder_secrets(path: pathlib.Path | None, warn: Warn) -> tuple[str, ...]:
     if path is None:
         return ()
     raw = config_providers.resolved(read(path), os.environ)
-    warn(str(one) for one in config_providers.unresolved(raw) if one.key in _SECRETS)
+    warn(str(problem) for problem in config_providers.unresolved(raw) if problem.key in _SECRETS)
     return tuple(raw.texts[key].value.strip() for key in _SECRETS if key in raw.texts)

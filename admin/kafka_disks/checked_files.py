@@ -56,13 +56,13 @@ def read_checked(path: pathlib.Path, noun: str, kind: type[_T], command: str) ->
     try:
         if len(data) > _MAX_BYTES:
             raise Mismatch(f"it is larger than {_MAX_BYTES:,} bytes")
-        found: _T = decoder(cast(Hashable, kind))(_content(json.loads(data), noun))
+        decoded: _T = decoder(cast(Hashable, kind))(_content(json.loads(data), noun))
     except Mismatch as error:
-        place = f"content{error.place}: " if error.place else ""
-        raise invalid_file(path, noun, command, place + error.why) from None
+        location = f"content{error.place}: " if error.place else ""
+        raise invalid_file(path, noun, command, location + error.why) from None
     except (ValueError, RecursionError) as error:
         raise invalid_file(path, noun, command, f"it is not JSON, or it is cut off ({error})") from None
-    return found
+    return decoded
 
 
 def _content(document: Any, noun: str) -> Any:

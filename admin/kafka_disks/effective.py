@@ -81,7 +81,7 @@ def ran_with(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]
 def is_too_far(key: str, present: str, new: str) -> bool | None:
     """Whether Kafka rejects this live change of a number of threads. None: it is no such change."""
     values = present.strip(), new.strip()
-    if base_name(key) not in _THREADS or not all(one.isdecimal() and len(one) < 10 for one in values):
+    if base_name(key) not in _THREADS or not all(count.isdecimal() and len(count) < 10 for count in values):
         return None
     return not int(present) // 2 <= int(new) <= int(present) * 2
 

@@ -38,7 +38,8 @@ class Blocked(Refused):
 
     def text(self) -> str:
         blocks = [
-            error_text("", where=one.path, why=one.words, remedy=one.remedy) for one in self.blockers[:_SHOWN]
+            error_text("", where=blocker.path, why=blocker.words, remedy=blocker.remedy)
+            for blocker in self.blockers[:_SHOWN]
         ]
         if len(self.blockers) > _SHOWN:
             blocks.append(f"\n  and {len(self.blockers) - _SHOWN:,} more; --output json lists all")
@@ -52,5 +53,5 @@ class Blocked(Refused):
 
 
 def raise_if_any(broker: int | None, blockers: Iterable[Blocker]) -> None:
-    if found := list(blockers):
-        raise Blocked(broker, found)
+    if all_blockers := list(blockers):
+        raise Blocked(broker, all_blockers)

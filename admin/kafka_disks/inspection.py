@@ -87,7 +87,9 @@ class ReplicaReader:
         topic_id = None if prepared else segments.read_topic_id(path)
         end = segments.read_log_end(path, files, recovery_point, self.up_since_ms)
         if self.drops_lost_epochs:
-            epoch = max([-1, *(one for one, start in segments.read_epochs(path) if start <= end.end_offset)])
+            epoch = max(
+                [-1, *(number for number, start in segments.read_epochs(path) if start <= end.end_offset)]
+            )
         epoch = max(epoch, end.batch_epoch)
         if epoch >= 2**31 or end.end_offset >= 2**63:
             raise Unreadable(path, f"leader epoch {epoch} or end offset {end.end_offset} is impossible")
@@ -121,8 +123,8 @@ def check_replaceable(out: pathlib.Path) -> None:
 
 
 def check_outside(out: pathlib.Path, inventory: Inventory) -> None:
-    for one in inventory.directories:
-        if out.resolve().is_relative_to(os.path.realpath(one.path)):
+    for directory in inventory.directories:
+        if out.resolve().is_relative_to(os.path.realpath(directory.path)):
             remedy = "name a file outside the log directories"
             raise Refused(
                 "--out is in a log directory.", where=str(out), why="they are only read", remedy=remedy

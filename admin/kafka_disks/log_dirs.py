@@ -78,17 +78,20 @@ class Broker:
 
     @property
     def replicas(self) -> int:
-        return sum(len(one.replicas) for one in self.directories)
+        return sum(len(log_dir.replicas) for log_dir in self.directories)
 
     @property
     def has_started(self) -> bool:
         """Whether a broker in KRaft mode has used the directories."""
-        return any(one.has_metadata_log or (one.journal and one.journal.started) for one in self.directories)
+        return any(
+            log_dir.has_metadata_log or (log_dir.journal and log_dir.journal.started)
+            for log_dir in self.directories
+        )
 
     @property
     def reverted_from(self) -> str | None:
         """The digest of a manifest under which it ran in KRaft mode before `revert`."""
-        return next((one.reverted.manifest for one in self.directories if one.reverted), None)
+        return next((log_dir.reverted.manifest for log_dir in self.directories if log_dir.reverted), None)
 
 
 def kraft_config_path(config: pathlib.Path) -> pathlib.Path:
@@ -109,11 +112,11 @@ def configured_id(settings: Mapping[str, str]) -> int | None:
 def configured_paths(config: pathlib.Path, settings: Mapping[str, str]) -> list[str]:
     """Raises: Blocked: they cannot be told from this file."""
     key = "log.dirs" if "log.dirs" in settings else "log.dir"
-    paths = [os.path.normpath(one.strip()) for one in settings.get(key, "").split(",") if one.strip()]
+    paths = [os.path.normpath(path.strip()) for path in settings.get(key, "").split(",") if path.strip()]
     why = None
     if not paths:
         why = "it sets neither log.dirs nor log.dir"
-    elif unclear := [one for one in paths if not os.path.isabs(one) or "${" in one or "\0" in one]:
+    elif unclear := [path for path in paths if not os.path.isabs(path) or "${" in path or "\0" in path]:
         why = f"{key} has {unclear[0]!r}, which is not an absolute path"
     elif len(set(map(os.path.realpath, paths))) < len(paths):
         why = f"{key} names one directory twice"
@@ -140,10 +143,10 @@ def read_broker(config: pathlib.Path, settings: Mapping[str, str], *, in_kraft: 
         _read_directory(path, configured, in_kraft) for path in configured_paths(config, settings)
     )
     id = directories[0].meta.broker_id if configured is None else configured
-    cluster_id = next((one.meta.cluster_id for one in directories if one.meta.cluster_id), None)
-    directory_ids = [one.meta.directory_id for one in directories]
-    for one in directories:
-        meta, why = one.meta, None
+    cluster_id = next((log_dir.meta.cluster_id for log_dir in directories if log_dir.meta.cluster_id), None)
+    directory_ids = [log_dir.meta.directory_id for log_dir in directories]
+    for log_dir in directories:
+        meta, why = log_dir.meta, None
         if meta.broker_id != id:
             why = f"the directory belongs to broker {meta.broker_id}"
         elif meta.cluster_id not in (None, cluster_id):
@@ -151,27 +154,29 @@ def read_broker(config: pathlib.Path, settings: Mapping[str, str], *, in_kraft: 
         elif meta.directory_id is not None and directory_ids.count(meta.directory_id) > 1:
             why = f"another directory has the id {meta.directory_id} too"
         if why is not None:
-            _block(id, "identity", f"{one.path}/{META}", why, f"check log.dirs in {config}, and the mounts")
+            _block(
+                id, "identity", f"{log_dir.path}/{META}", why, f"check log.dirs in {config}, and the mounts"
+            )
     return Broker(config=config, settings=settings, id=id, cluster_id=cluster_id, directories=directories)
 
 
 def running(broker: Broker) -> Iterable[Blocker]:
     """Only queries the locks: Kafka does not start if another process holds one for a moment."""
-    for one in broker.directories:
-        with contextlib.suppress(FileNotFoundError), open(f"{one.path}/{LOCK}", "rb") as file:
+    for log_dir in broker.directories:
+        with contextlib.suppress(FileNotFoundError), open(f"{log_dir.path}/{LOCK}", "rb") as file:
             if (holder := system.lock_holder(file.fileno())) is not None:
-                yield in_use(one.path, holder)
+                yield in_use(log_dir.path, holder)
 
 
 def read_only(paths: Iterable[str]) -> Iterable[Blocker]:
     """Root may write despite the mode, but the broker may not."""
     for path in paths:
         if os.statvfs(path).f_flag & os.ST_RDONLY or not os.stat(path).st_mode & stat.S_IWUSR:
-            words, remedy = (
+            message, remedy = (
                 "it is read-only",
                 "mount it for writing, and give its owner the permission to write",
             )
-            yield Blocker(code="read-only", path=path, words=words, remedy=remedy)
+            yield Blocker(code="read-only", path=path, words=message, remedy=remedy)
 
 
 def in_use(directory: str, holder: int | None) -> Blocker:
@@ -186,38 +191,42 @@ def in_use(directory: str, holder: int | None) -> Blocker:
 def unexpected_directories(broker: Broker) -> Iterable[Blocker]:
     """Directories with which a broker would not start, or whose fate in the other mode is unknown."""
     homes: dict[str, str] = {}
-    for one in broker.directories:
-        for name in one.replicas:
-            if homes.setdefault(name, one.path) != one.path:
-                words = f"{homes[name]} has this replica too, and Kafka does not start with both"
+    for log_dir in broker.directories:
+        for name in log_dir.replicas:
+            if homes.setdefault(name, log_dir.path) != log_dir.path:
+                message = f"{homes[name]} has this replica too, and Kafka does not start with both"
                 remedy = "move the outdated one out of the log directories"
-                yield Blocker(code="duplicate", path=f"{one.path}/{name}", words=words, remedy=remedy)
-    for one in broker.directories:
-        for name in one.unknown:
-            words, remedy = "it is not the directory of a replica", "move it out of the log directory"
-            yield Blocker(code="unknown-directory", path=f"{one.path}/{name}", words=words, remedy=remedy)
-        for name in one.futures:
+                yield Blocker(code="duplicate", path=f"{log_dir.path}/{name}", words=message, remedy=remedy)
+    for log_dir in broker.directories:
+        for name in log_dir.unknown:
+            message, remedy = "it is not the directory of a replica", "move it out of the log directory"
+            yield Blocker(
+                code="unknown-directory", path=f"{log_dir.path}/{name}", words=message, remedy=remedy
+            )
+        for name in log_dir.futures:
             remedy = "start the broker as it last ran until the move has ended"
             if (home := homes.get(replica_of(name))) is not None:
                 remedy += f", or move this partial copy out of the log directory: the replica is in {home}"
-            words = "a move of this replica between log directories has not ended"
-            yield Blocker(code="future", path=f"{one.path}/{name}", words=words, remedy=remedy)
+            message = "a move of this replica between log directories has not ended"
+            yield Blocker(code="future", path=f"{log_dir.path}/{name}", words=message, remedy=remedy)
     yield from falsely_clean(broker)
 
 
 def falsely_clean(broker: Broker) -> Iterable[Blocker]:
     """Kafka trusts the indexes after a clean stop. It does not close a stray, and a copy may be of a killed broker."""
-    for one in broker.directories:
-        replicas = one.replicas if one.clean_shutdown else ()
+    for log_dir in broker.directories:
+        replicas = log_dir.replicas if log_dir.clean_shutdown else ()
         if name := next(
-            (name for name in replicas if segments.has_untrimmed_index(f"{one.path}/{name}")), None
+            (name for name in replicas if segments.has_untrimmed_index(f"{log_dir.path}/{name}")), None
         ):
-            words = (
+            message = (
                 f"it claims a clean stop, but {name} was not closed: Kafka would date its messages to 1970, and "
                 "retention would delete them"
             )
             remedy = "delete this file, so that the broker rebuilds its indexes at the next start"
-            yield Blocker(code="not-closed", path=f"{one.path}/{CLEAN_SHUTDOWN}", words=words, remedy=remedy)
+            yield Blocker(
+                code="not-closed", path=f"{log_dir.path}/{CLEAN_SHUTDOWN}", words=message, remedy=remedy
+            )
 
 
 def unreadable(error: Unreadable) -> Blocker:
@@ -311,13 +320,15 @@ def is_of_times(fingerprint: str) -> bool:
 def metadata_end(broker: Broker) -> int | None:
     """How far the broker has fetched the metadata log; None if that is unknown."""
     ends = []
-    for one in broker.directories:
-        if one.has_metadata_log:
-            path = f"{one.path}/{METADATA_LOG}"
+    for log_dir in broker.directories:
+        if log_dir.has_metadata_log:
+            path = f"{log_dir.path}/{METADATA_LOG}"
             for last in segments.numbered(os.listdir(path), ".log")[-1:]:
                 with contextlib.suppress(Unreadable):
                     ends.append(segments.read_log_end(path, [f"{last:020}.log"], last).end_offset)
-        ends += (kept.metadata_end for kept in (one.journal, one.reverted) if kept and kept.metadata_end)
+        ends += (
+            kept.metadata_end for kept in (log_dir.journal, log_dir.reverted) if kept and kept.metadata_end
+        )
     return max(ends, default=None)
 
 
@@ -329,7 +340,7 @@ def _fingerprint_of_times(directory: LogDir) -> str:
         names = sorted(name for name in os.listdir(path) if name.endswith((".log", EPOCHS_FILE)))
         stats = [(name, os.stat(f"{path}/{name}")) for name in names]
         digest.update(
-            ascii((replica, [(name, one.st_size, one.st_mtime_ns) for name, one in stats])).encode()
+            ascii((replica, [(name, status.st_size, status.st_mtime_ns) for name, status in stats])).encode()
         )
     return digest.hexdigest()[:32]
 
@@ -384,10 +395,10 @@ def _read_directory(path: str, broker: int | None, in_kraft: bool) -> LogDir:
     )
 
 
-def _block(broker: int | None, code: str, path: str, words: str, remedy: str) -> NoReturn:
-    raise Blocked(broker, [Blocker(code=code, path=path, words=words, remedy=remedy)])
+def _block(broker: int | None, code: str, path: str, message: str, remedy: str) -> NoReturn:
+    raise Blocked(broker, [Blocker(code=code, path=path, words=message, remedy=remedy)])
 
 
 def _is_replica(name: str) -> bool:
-    found = _REPLICA.fullmatch(name)
-    return found is not None and is_topic_name(found[1])
+    match = _REPLICA.fullmatch(name)
+    return match is not None and is_topic_name(match[1])

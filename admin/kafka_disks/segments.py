@@ -119,10 +119,10 @@ def read_topic_id(replica: str) -> uuid.UUID | None:
     data = read_small(path)
     if data is None or not data.strip(b"\0"):
         return None
-    found = _TOPIC_ID.fullmatch(data)
-    if found is None:
+    match = _TOPIC_ID.fullmatch(data)
+    if match is None:
         raise Unreadable(path, "it is not the two lines `version: 0` and `topic_id: ID`")
-    return uuid_from_text(found[1].decode())
+    return uuid_from_text(match[1].decode())
 
 
 def read_checkpoint(path: str, columns: int) -> list[list[str]]:
@@ -326,7 +326,7 @@ def batch_records(file: BinaryIO, batch: Batch) -> bytes:
     return os.pread(file.fileno(), batch.size - _V2_HEADER, batch.position + _V2_HEADER)
 
 
-def _batch(file: BinaryIO, position: int, left: int) -> Batch | str:
+def _batch(file: BinaryIO, position: int, remaining: int) -> Batch | str:
     """The batch at the file's position, or why there is none."""
     head = file.read(_SMALLEST[0])
     if len(head) < _SMALLEST[0]:
@@ -335,8 +335,8 @@ def _batch(file: BinaryIO, position: int, left: int) -> Batch | str:
     size = counted + _UNCOUNTED
     if magic not in (0, 1, 2):
         return f"message format {magic} is unknown"
-    if not _SMALLEST[magic] <= size <= left:
-        return f"a batch of {size} bytes cannot be here, where {left} are left"
+    if not _SMALLEST[magic] <= size <= remaining:
+        return f"a batch of {size} bytes cannot be here, where {remaining} are left"
     if magic < 2:
         checksum, expected = zlib.crc32(head[16:]), epoch_or_crc
         batch = Batch(position, size, magic, offset + 1)  # a wrapper has the offset of its last message
@@ -364,10 +364,10 @@ def _indexed(file: BinaryIO, path: str, base: int, before: int) -> int:
             return (base + relative, position) if relative or position else (before, 0)  # zeros: preallocated
 
         entries = range(os.fstat(fd).st_size // _INDEX_ENTRY.size)
-        found = bisect.bisect_left(entries, before, key=lambda at: entry(at)[0])
-        if found == 0:
+        entries_before = bisect.bisect_left(entries, before, key=lambda at: entry(at)[0])
+        if entries_before == 0:
             return 0
-        position = entry(found - 1)[1]
+        position = entry(entries_before - 1)[1]
     finally:
         os.close(fd)
     file.seek(position)

@@ -47,7 +47,7 @@ def plain(value: Any) -> dict[str, Any]:
     if not attrs.has(type(value)):
         return dict(value)
     return attrs.asdict(
-        value, recurse=False, filter=lambda field, one: not field.metadata or one != field.default
+        value, recurse=False, filter=lambda field, current: not field.metadata or current != field.default
     )
 
 
@@ -67,10 +67,10 @@ def decoder(kind: Any) -> Decoder:
     if kind in _NAMES:
         return functools.partial(_exactly, kind)
     if issubclass(kind, enum.Enum):
-        choices = [one.value for one in kind]
+        choices = [member.value for member in kind]
         named = _narrowed(decoder(str), Rule(f"one of {', '.join(choices)}", choices.__contains__))
         return lambda value: kind(named(value))
-    fields = {name: decoder(one) for name, one in typing.get_type_hints(kind, include_extras=True).items()}
+    fields = {name: decoder(hint) for name, hint in typing.get_type_hints(kind, include_extras=True).items()}
     return _row(kind, fields) if issubclass(kind, tuple) else _object(kind, fields)
 
 
@@ -88,30 +88,30 @@ def _exactly(kind: type, value: Any) -> Any:
 
 def _narrowed(wide: Decoder, rule: Rule) -> Decoder:
     def decode(value: Any) -> Any:
-        found = wide(value)
-        if not rule.holds(found):
+        decoded = wide(value)
+        if not rule.holds(decoded):
             raise Mismatch(f"{value!r:.60} is not {rule.words}")
-        return found
+        return decoded
 
     return decode
 
 
 def _array(item: Decoder) -> Decoder:
     def decode(value: Any) -> Any:
-        given, found = _exactly(list, value), list[Any]()
+        elements, decoded = _exactly(list, value), list[Any]()
         try:
-            for one in given:
-                found.append(item(one))
+            for element in elements:
+                decoded.append(item(element))
         except Mismatch as error:
-            raise error.within(f"[{len(found)}]") from None
-        return tuple(found)
+            raise error.within(f"[{len(decoded)}]") from None
+        return tuple(decoded)
 
     return decode
 
 
 def _mapping(key: Decoder, item: Decoder) -> Decoder:
     def decode(value: Any) -> Any:
-        return {key(name): _member(name, item, one) for name, one in _exactly(dict, value).items()}
+        return {key(name): _member(name, item, element) for name, element in _exactly(dict, value).items()}
 
     return decode
 
@@ -133,13 +133,13 @@ def _row(kind: Any, fields: Mapping[str, Decoder]) -> Decoder:
 
 
 def _object(kind: Any, fields: Mapping[str, Decoder]) -> Decoder:
-    added = {one.name for one in attrs.fields(kind) if one.metadata}
+    added = {field.name for field in attrs.fields(kind) if field.metadata}
 
     def decode(value: Any) -> Any:
         for name in sorted((_exactly(dict, value).keys() ^ fields.keys()) - added):
             raise Mismatch(f"the member {name!r:.60} is {'missing' if name in fields else 'unknown'}")
         return kind(
-            **{name: _member(name, one, value[name]) for name, one in fields.items() if name in value}
+            **{name: _member(name, read, value[name]) for name, read in fields.items() if name in value}
         )
 
     return decode
