@@ -41,7 +41,7 @@ class VerifiedSnapshot:
     digest: str
     agrees: bool | None
     differences: tuple[str, ...] = ()
-    """The first few."""
+    """The first few differences from the log."""
     has_wrong_index: bool = False
 
 
@@ -56,7 +56,7 @@ class Verified:
     digest: str
 
     def findings(self) -> list[str]:
-        """What is unusual, and does not keep a node from starting."""
+        """Returns the anomalies that do not prevent a node from starting."""
         return [
             *self.info.log.lines()[1:],
             *(
@@ -70,7 +70,7 @@ class Verified:
 
 
 def verify_directory(directory: pathlib.Path) -> Verified:
-    """Reads everything, changes nothing; also works while the node is running.
+    """Verifies all files of a directory without changing them. The node may be running.
 
     Raises:
         StorageRefused: a node would not start with it.

@@ -1,4 +1,4 @@
-"""Kafka's znodes for operations that only read them: from a dump, or from a running ensemble (shell)."""
+"""Loads Kafka's znodes from a dump or a running ensemble, for read-only operations (shell)."""
 
 import gzip
 import os
@@ -26,7 +26,7 @@ _SECRETS: Final = ("password.encoder.secret", "password.encoder.old.secret")
 
 @attrs.frozen(kw_only=True)
 class LoadedTree:
-    """A tree and its source."""
+    """A tree of Kafka's znodes, with where and how it was read."""
 
     tree: Tree
     source: str
@@ -94,10 +94,7 @@ def _of_kafka(paths: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def read_dump_file(path: pathlib.Path) -> Dump:
-    """
-    Raises:
-        Refused: it is not a dump; the error names the line.
-    """
+    """Reads a dump, which may be gzipped. Raises `Refused`, naming the line, if the file is not a dump."""
     data = path.read_bytes()
     try:
         text = (gzip.decompress(data) if path.suffix == ".gz" else data).decode()

@@ -1,4 +1,4 @@
-"""Reads the disks of Apache Kafka's brokers, for the offline migration and for a recovery. It changes nothing there.
+"""Read-only access to the disks of Kafka brokers, for the offline migration and for recovery.
 
 log_dirs.py           server.properties and the log directories; read it first
 meta_properties.py    whose log directory it is

@@ -1,4 +1,4 @@
-"""The form of the files that travel between hosts, such as a broker's inventory. Each is one JSON object:
+"""The checksummed format of files that are copied between hosts, such as inventories. Each is one JSON object:
 
     {"quorate_inventory": 1, "sha256": …, "content": {…}}
 
@@ -47,7 +47,7 @@ def begins_as(path: pathlib.Path, noun: str) -> bool:
 
 
 def read_checked(path: pathlib.Path, noun: str, kind: type[_T], command: str) -> _T:
-    """Raises `Refused` unless the file is whole and of this kind. `command` is the one that writes such files."""
+    """Reads a file, and raises `Refused` unless it is intact and of this kind. `command` writes such files."""
     try:
         with path.open("rb") as file:
             data = file.read(_MAX_BYTES + 1)

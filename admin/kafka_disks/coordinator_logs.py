@@ -42,7 +42,7 @@ class TooNew(NamedTuple):
 
 
 def too_new(replica: str, topic: str, release: Release) -> TooNew | None:
-    """Of the records that the release cannot read, one that needs the newest release.
+    """Finds the record that needs the newest Kafka release, among those that `release` cannot read.
 
     Raises:
         Unreadable
@@ -98,7 +98,7 @@ def _versions(data: bytes, count: int) -> Iterator[tuple[int, int | None]]:
 
 
 def _varint(data: bytes, at: int) -> tuple[int, int]:
-    """A signed one, and the position after it."""
+    """Reads a signed varint, and returns it with the position after it."""
     value, at = read_varint(data, at, LONG_BYTES)
     return signed(value), at
 

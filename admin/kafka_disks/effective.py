@@ -1,4 +1,5 @@
-"""What a broker really ran with in ZooKeeper mode (pure). Every guard, `prepare` and `verify` judge that.
+"""Computes a broker's effective configuration in ZooKeeper mode, which the checks, `prepare` and `verify` use
+(pure).
 
 In ZooKeeper mode, dynamic configs are start values. In KRaft mode the broker starts with its file, and takes them as a
 live change. It rejects all of them together if one is no legal change: a number of threads that is not within half and
@@ -32,7 +33,7 @@ runs, and `undeletion` brings back what it has renamed.
 """
 
 UNSEEN: Final = "a JAAS file, and --override or environment variables with which the old brokers were started"
-"""What a broker may have run with besides, and no step reads."""
+"""The other sources of broker configuration, which no migration step reads."""
 
 CHOSEN: Final = "quorate.chosen."
 """The new file has CHOSEN + KEY for each `prepare --set KEY`. Brokers list unknown keys, so `verify` sees it."""
@@ -57,7 +58,7 @@ _NO_SECRETS: Final = frozenset({
 
 @attrs.frozen(kw_only=True)
 class OldConfig:
-    """The result of `ran_with`."""
+    """A broker's effective configuration in ZooKeeper mode, with its static and dynamic layers."""
 
     file: Configs = attrs.field(repr=False)
     defaults: Configs = attrs.field(repr=False)
@@ -72,7 +73,10 @@ class OldConfig:
 
 
 def ran_with(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]) -> OldConfig:
-    """`stored`: the dynamic configs by broker id; "" is the default of all. `broker_id` is None if it is unknown."""
+    """Merges a broker's static and dynamic configuration. `broker_id` is None if it is unknown.
+
+    `stored` has the dynamic configs by broker id, and the cluster defaults under the empty string.
+    """
     both = {**stored.get("", {}), **stored.get(str(broker_id), {})}
     dynamic = {key: value for key, value in both.items() if key not in ONLY_DYNAMIC}
     return OldConfig(file=file, defaults=stored.get("", {}), dynamic=dynamic, values={**file, **dynamic})
@@ -87,7 +91,7 @@ def is_too_far(key: str, present: str, new: str) -> bool | None:
 
 
 def without_secrets(settings: Mapping[str, str]) -> dict[str, str | None]:
-    """An unknown key may be a plugin's password."""
+    """Replaces the values of sensitive and unknown keys with None. An unknown key may be a plugin's password."""
 
     def is_shown(name: str) -> bool:
         key = key_for(ResourceType.BROKER, name)

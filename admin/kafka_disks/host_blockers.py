@@ -1,4 +1,4 @@
-"""Why a step does not run on a broker's host (pure)."""
+"""Blockers: the problems that prevent a step from running on a broker's host (pure)."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -1,4 +1,4 @@
-"""The inventory of a broker's disks, and its file. An offline migration and a recovery both decide by it."""
+"""The inventory of a broker's disks and its file format. Offline migration and recovery both rely on it."""
 
 import hashlib
 import pathlib
@@ -34,7 +34,7 @@ Int64OrNone = Annotated[int, Rule("between -1 and 2^63 - 1", lambda number: NONE
 
 
 class Replica(NamedTuple):
-    """The directory TOPIC-PARTITION."""
+    """The state of one replica, read from its TOPIC-PARTITION directory."""
 
     topic: TopicName
     partition: Int32
@@ -61,7 +61,7 @@ class EpochStart(NamedTuple):
 
 
 class Extent(NamedTuple):
-    """What retention and truncation look at in a replica."""
+    """The sizes, age and epoch history of a replica, which determine retention and truncation."""
 
     size_bytes: Int64
     first_segment_bytes: Int64
@@ -75,21 +75,21 @@ class Extent(NamedTuple):
 
 @attrs.frozen(kw_only=True)
 class DirectoryInventory:
-    """One of log.dirs."""
+    """The inventory of one log directory."""
 
     path: str
     directory_id: Id | None = None
     """From meta.properties; ZooKeeper-mode brokers write it since 3.7."""
     clean_shutdown: bool = True
     fingerprint: str
-    """Of the logs' content; empty while the broker runs. `prepare` does not change it."""
+    """A fingerprint of the logs' content, which `prepare` does not change. It is empty while the broker runs."""
     replicas: tuple[Replica, ...] = ()
     futures: tuple[FileName, ...] = ()
     """Directories that end in -future: unfinished moves between log directories."""
     strays: tuple[FileName, ...] = ()
     """Directories that already end in -stray."""
     start_offsets: Mapping[FileName, Int64] | None = attrs.field(default=None, metadata=ADDED)
-    """Of the replicas that do not begin at 0."""
+    """The log start offsets of the replicas that do not begin at 0."""
     extents: Mapping[FileName, Extent] | None = attrs.field(default=None, metadata=ADDED)
     """Only `storage inspect` writes them, for the replicas that have messages."""
 
@@ -128,7 +128,7 @@ class Inventory:
 
 
 def secret_mark(secret: str) -> str:
-    """Tells two secrets apart. It is too short to identify one."""
+    """Returns a short hash that tells two secrets apart, but is too short to identify either."""
     return hashlib.sha256(secret.encode()).hexdigest()[:6]
 
 
@@ -137,8 +137,5 @@ def write_inventory(path: pathlib.Path, inventory: Inventory) -> None:
 
 
 def read_inventory(path: pathlib.Path, command: str = "migrate offline inspect") -> Inventory:
-    """
-    Raises:
-        Refused: the file is missing, damaged, or not an inventory of this release.
-    """
+    """Reads an inventory. Raises `Refused` if the file is missing, damaged, or not an inventory of this release."""
     return read_checked(path, "inventory", Inventory, command)

@@ -26,7 +26,7 @@ _Size = Annotated[int, Rule("a small file's size", lambda size: ABSENT <= size <
 @attrs.frozen(kw_only=True)
 class Journal:
     manifest: str
-    """Its digest."""
+    """The manifest's digest."""
     fingerprint: str
     kraft_config: str
     """The path of the new server.properties."""
@@ -39,9 +39,9 @@ class Journal:
     started: bool = False
     """Set by `revert` before it removes the traces of a start. In `REVERTED`, `fingerprint` is of that moment."""
     directory_id: Id | None = attrs.field(default=None, metadata=ADDED)
-    """The one under which the broker has run in KRaft mode, if it is not the manifest's."""
+    """The directory id under which the broker ran in KRaft mode, if it differs from the manifest's."""
     metadata_end: Int64 | None = attrs.field(default=None, metadata=ADDED)
-    """Of the metadata log that `revert` has removed."""
+    """The end offset of the metadata log that `revert` has removed."""
 
 
 def journal_bytes(journal: Journal) -> bytes:
@@ -50,7 +50,7 @@ def journal_bytes(journal: Journal) -> bytes:
 
 
 def read_journal(directory: str, name: str = JOURNAL) -> Journal | None:
-    """Raises: Unreadable"""
+    """Reads a directory's journal, or returns None if there is none. Raises `Unreadable` if it is damaged."""
     path = f"{directory}/{name}"
     data = read_small(path)
     if data is None:

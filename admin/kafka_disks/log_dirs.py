@@ -1,4 +1,4 @@
-"""A broker's host as Apache Kafka left it: server.properties and the log directories. Nothing is written.
+"""Reads a Kafka broker's server.properties and lists its log directories, without changing them.
 
 meta.properties          the broker's id; version 0 in ZooKeeper mode, 1 in KRaft mode
 .lock                    a running broker holds an fcntl lock on it
@@ -51,7 +51,7 @@ _NUMBER: Final = re.compile(r"[0-9]{1,10}")
 
 @attrs.frozen(kw_only=True)
 class LogDir:
-    """One of log.dirs. Names are sorted."""
+    """The identity and the sorted subdirectory names of one log directory."""
 
     path: str
     meta: Meta
@@ -104,13 +104,13 @@ def read_settings(config: pathlib.Path) -> dict[str, str]:
 
 
 def configured_id(settings: Mapping[str, str]) -> int | None:
-    """None: the id is generated."""
+    """Returns the configured broker id, or None if Kafka generates it."""
     given = settings.get("broker.id", settings.get("node.id", ""))
     return int(given) if _NUMBER.fullmatch(given) else None
 
 
 def configured_paths(config: pathlib.Path, settings: Mapping[str, str]) -> list[str]:
-    """Raises: Blocked: they cannot be told from this file."""
+    """Returns the paths of the log directories. Raises `Blocked` if they are missing, not absolute or repeated."""
     key = "log.dirs" if "log.dirs" in settings else "log.dir"
     paths = [os.path.normpath(path.strip()) for path in settings.get(key, "").split(",") if path.strip()]
     why = None
@@ -161,7 +161,10 @@ def read_broker(config: pathlib.Path, settings: Mapping[str, str], *, in_kraft: 
 
 
 def running(broker: Broker) -> Iterable[Blocker]:
-    """Only queries the locks: Kafka does not start if another process holds one for a moment."""
+    """Yields a blocker for each log directory that a running broker has locked.
+
+    It never takes a lock, because Kafka fails to start if another process holds one even briefly.
+    """
     for log_dir in broker.directories:
         with contextlib.suppress(FileNotFoundError), open(f"{log_dir.path}/{LOCK}", "rb") as file:
             if (holder := system.lock_holder(file.fileno())) is not None:
@@ -169,7 +172,7 @@ def running(broker: Broker) -> Iterable[Blocker]:
 
 
 def read_only(paths: Iterable[str]) -> Iterable[Blocker]:
-    """Root may write despite the mode, but the broker may not."""
+    """Yields a blocker for each read-only path. It checks the mode, which root could ignore but the broker cannot."""
     for path in paths:
         if os.statvfs(path).f_flag & os.ST_RDONLY or not os.stat(path).st_mode & stat.S_IWUSR:
             message, remedy = (
@@ -213,7 +216,11 @@ def unexpected_directories(broker: Broker) -> Iterable[Blocker]:
 
 
 def falsely_clean(broker: Broker) -> Iterable[Blocker]:
-    """Kafka trusts the indexes after a clean stop. It does not close a stray, and a copy may be of a killed broker."""
+    """Yields a blocker for each log directory that claims a clean shutdown but has an untrimmed index.
+
+    Kafka trusts the indexes after a clean shutdown. It does not close a stray replica, though, and a copied replica
+    may come from a killed broker.
+    """
     for log_dir in broker.directories:
         replicas = log_dir.replicas if log_dir.clean_shutdown else ()
         if name := next(
@@ -238,7 +245,7 @@ def unreadable(error: Unreadable) -> Blocker:
 
 
 def checkpoint(directory: LogDir, name: str) -> dict[str, int]:
-    """Offsets by replica. Kafka takes them for 0 if it cannot read the file."""
+    """Reads a checkpoint file's offsets by replica. An unreadable file counts as empty, since Kafka then uses 0."""
     try:
         rows = segments.read_checkpoint(f"{directory.path}/{name}", 3)
     except Unreadable:
@@ -252,13 +259,13 @@ def replica_of(set_aside: str) -> str:
 
 
 def name_in_stray(replica: str) -> str:
-    """Kafka cuts the topic's name, so that the suffix fits."""
+    """Returns a replica's name as it appears in a -stray directory. Kafka truncates the topic to fit the suffix."""
     topic, dash, index = replica.rpartition("-")
     return topic[: _LONGEST_NAME - _STRAY_SUFFIX_LENGTH - len(dash + index)] + dash + index
 
 
 class Fingerprint:
-    """Covers the names and the content of a log directory's replicas: `DIGEST:EPOCHS`.
+    """Computes a fingerprint of the names and content of a log directory's replicas: `DIGEST:EPOCHS`.
 
     EPOCHS is the sum of their last leader epochs. It may fall, because a start forgets epochs without messages.
     """
@@ -286,7 +293,7 @@ class Fingerprint:
 
 
 def fingerprint_of(directory: LogDir, progress: Progress) -> str:
-    """Empty if a replica cannot be read."""
+    """Returns a log directory's fingerprint, or an empty string if a replica cannot be read."""
     fingerprint = Fingerprint(directory)
     with progress(f"Checking {directory.path}", len(directory.replicas)) as advance:
         for done, name in enumerate(directory.replicas):
@@ -301,7 +308,7 @@ def fingerprint_of(directory: LogDir, progress: Progress) -> str:
 def is_unchanged(
     directory: LogDir, fingerprint: str, progress: Progress, *, may_have_led: bool = False
 ) -> bool:
-    """`may_have_led`: only the messages count, and new leader epochs without any do not."""
+    """Returns whether a directory still matches a fingerprint. `may_have_led` ignores new, empty leader epochs."""
     if is_of_times(fingerprint):
         return fingerprint == _fingerprint_of_times(directory)
     digest, _, epochs = fingerprint.partition(":")
@@ -333,7 +340,7 @@ def metadata_end(broker: Broker) -> int | None:
 
 
 def _fingerprint_of_times(directory: LogDir) -> str:
-    """As in the inventories of release 0.2.0."""
+    """Computes the fingerprint of release 0.2.0, which is based on file sizes and modification times."""
     digest = hashlib.sha256(repr((directory.clean_shutdown, directory.futures)).encode())
     for replica in directory.replicas:
         path = f"{directory.path}/{replica}"

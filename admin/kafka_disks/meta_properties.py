@@ -25,7 +25,7 @@ _NUMBER: Final = re.compile(r"[0-9]{1,10}")
 
 @attrs.frozen(kw_only=True)
 class Meta:
-    """A meta.properties."""
+    """The parsed contents of meta.properties."""
 
     version: int
     broker_id: int
@@ -79,7 +79,7 @@ def node_id_key(values: Mapping[str, str]) -> str:
 
 
 def parse_exact_meta(path: str, data: bytes) -> Meta:
-    """Accepts only what Kafka writes, because a migration replaces the file and would drop all else.
+    """Parses meta.properties strictly, because a migration replaces the file and would drop unknown keys.
 
     Raises:
         Unreadable

@@ -84,12 +84,12 @@ class Torn(NamedTuple):
 class LogEnd:
     end_offset: int
     batch_epoch: int
-    """Of the last batch that was read; -1: none has one."""
+    """The highest leader epoch of the batches that were read, or -1."""
     producer_id: int
     """The highest in the producers' state; -1: none."""
     torn: Torn | None
     dropped_segments: int
-    """Those after `torn`, which Kafka deletes."""
+    """The number of segments after `torn`, which Kafka deletes."""
 
 
 def read_small(path: str) -> bytes | None:
@@ -114,7 +114,7 @@ def topic_id_bytes(topic_id: uuid.UUID) -> bytes:
 
 
 def read_topic_id(replica: str) -> uuid.UUID | None:
-    """None: the file is missing, or has nothing but the zeros that a power loss leaves."""
+    """Reads a replica's topic id. Returns None if the file is missing, or has only zeros after a power loss."""
     path = f"{replica}/{TOPIC_ID_FILE}"
     data = read_small(path)
     if data is None or not data.strip(b"\0"):
@@ -201,7 +201,9 @@ def _last_indexed_time_ms(segment: str) -> int:
 def read_log_end(
     replica: str, names: Sequence[str], recovery_point: int | None, up_since_ms: int | None = None
 ) -> LogEnd:
-    """`names`: the replica's files. `recovery_point`: None after a clean stop, when only the tail is read.
+    """Finds the log end that Kafka will see at its next start. `names` lists the replica's files.
+
+    `recovery_point` is None after a clean shutdown, when only the tail is read.
 
     A power loss can leave a hole anywhere after the recovery point, but a killed process tears only its last write. So
     of a segment that was written after `up_since_ms` only the tail is read too, and only its producers are seen.
@@ -295,7 +297,7 @@ def content_mark(replica: str, names: Sequence[str]) -> tuple[object, ...]:
 
 
 def oldest_format(replica: str, names: Sequence[str]) -> int:
-    """That of the first batch; -1 if there is none."""
+    """Returns the message format of the first batch, or -1 if there is none."""
     for base in numbered(names, ".log"):
         with open(segment_path(replica, base), "rb", buffering=0) as file:
             head = file.read(_PREFIX.size)

@@ -1,4 +1,4 @@
-"""Typed values as JSON, with a strict reader (pure).
+"""Converts typed values to and from JSON, with strict validation (pure).
 
 An attrs class is an object with exactly its fields. A NamedTuple is an array, which keeps long lists small.
 A field that is marked `ADDED` is left out while it has its default: files of earlier releases keep their digests.
