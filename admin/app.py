@@ -94,15 +94,15 @@ def _quorate(
     """
 
 
-def run(words: Sequence[str]) -> int:
+def run(args: Sequence[str]) -> int:
     """Parses and runs one command line. Every error is raised.
 
     `make_command` prints a command's own errors as JSON; the parser's errors are printed here.
     """
     try:
-        code = root().main(args=list(words), prog_name="quorate", standalone_mode=False)
+        code = root().main(args=list(args), prog_name="quorate", standalone_mode=False)
     except (Unparsable, UsageError) as error:
-        if wants_json(words):
+        if wants_json(args):
             from quorate.admin.cli.explain import translate  # only a failure needs it
 
             Printer(Form.JSON).show({"error": translate(error).document()})

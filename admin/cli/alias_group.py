@@ -223,21 +223,21 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
             typed = (_script_name(first), *rest)
             if _removes_throttles(typed):
                 typed = (*typed, "--remove-throttles")
-            for phrase, words in _PHRASES.items():
+            for phrase, replacement in _PHRASES.items():
                 if typed[: len(phrase)] == phrase:
-                    return [*words, *typed[len(phrase) :]]
+                    return [*replacement, *typed[len(phrase) :]]
             if first in _VERBS and rest:
                 group = f"{rest[0]}s" if f"{rest[0]}s" in self.commands else self._named(rest[0])
                 if group is not None:
                     return [group, first, *rest[1:]]
         return [self._named(first) or first, *rest]
 
-    def _named(self, word: str) -> str | None:
+    def _named(self, arg: str) -> str | None:
         """The command for a word: itself, its singular or plural, or a synonymous verb."""
-        for one in (word, f"{word}s", word.removesuffix("s")):
-            if one in self.commands:
-                return one
-        same = (verb for row in _SAME_VERBS if word in row for verb in row if verb in self.commands)
+        for candidate in (arg, f"{arg}s", arg.removesuffix("s")):
+            if candidate in self.commands:
+                return candidate
+        same = (verb for row in _SAME_VERBS if arg in row for verb in row if verb in self.commands)
         return next(same, None)
 
 
@@ -270,21 +270,23 @@ def _missing_option_remedy(error: Any) -> str | None:
 
 def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     """The words after a command, with our option names."""
-    known = _takes_value(command)
-    _reject_options_of_program(ctx, command, args, known)
+    takes_value = _takes_value(command)
+    _reject_options_of_program(ctx, command, args, takes_value)
     aliases = {
-        alias: known[name] for alias, name in _OPTION_SYNONYMS.items() if name in known and alias not in known
+        alias: takes_value[name]
+        for alias, name in _OPTION_SYNONYMS.items()
+        if name in takes_value and alias not in takes_value
     }
     first_argument = next((param.metavar or "" for param in _arguments(command)), "").strip("[]")
     argument_options = _ARGUMENT_OPTIONS.get(first_argument, ())
-    aliases |= {name: True for name in argument_options if name not in known}
+    aliases |= {name: True for name in argument_options if name not in takes_value}
     tokens: list[_Token] = []
-    for token in _tokens(args, {**known, **aliases}):
-        if token.name in known or token.name in ("", "--"):
+    for token in _tokens(args, {**takes_value, **aliases}):
+        if token.name in takes_value or token.name in ("", "--"):
             tokens.append(token)
-        elif token.words == (_JSON,) and "--output" in known:
+        elif token.words == (_JSON,) and "--output" in takes_value:
             tokens.append(_Token("--output", ("--output", "json")))
-        elif token.name == _JSON and "--output" in known:
+        elif token.name == _JSON and "--output" in takes_value:
             raise Unparsable(
                 "The option --json takes no value.", remedy="use --output json or --output table"
             )
@@ -298,7 +300,7 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
             raise Unparsable("No such option: --override", remedy=_start_remedy(args, ctx.info_name))
         elif (
             token.name in _CONFIG_OPTIONS
-            and "--command-config" in known
+            and "--command-config" in takes_value
             and ctx.info_name not in _HAVE_CONFIGS
         ):
             raise Unparsable(f"No such option: {token.name}", remedy="use --command-config FILE")
@@ -311,23 +313,25 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
             raise Unparsable(f"No such option: {token.name}", remedy=_UNSUPPORTED_OPTIONS[token.name])
         else:
             tokens.append(token)
-    are_all_known = all(token.name in ("", "--", *known) for token in tokens)
+    are_all_known = all(token.name in ("", "--", *takes_value) for token in tokens)
     if are_all_known and not _arguments(command):
         tokens = _with_subject(ctx, command, tokens)
-    return [word for token in tokens for word in token.words]
+    return [arg for token in tokens for arg in token.words]
 
 
 def _reject_options_of_program(
-    ctx: Any, command: Any, args: Sequence[str], known: Mapping[str, bool]
+    ctx: Any, command: Any, args: Sequence[str], takes_value: Mapping[str, bool]
 ) -> None:
     """`lock PATH sh -c …`: a program's options need a "--". Our own may follow the program, but -h is often its own."""
     arguments = _arguments(command)
     if not arguments or arguments[-1].metavar != "COMMAND":
         return
-    words = 0
-    for token in _tokens(args, known):
-        words += not token.name
-        if words >= len(arguments) and (token.name == "-h" or token.name not in ("", "--", *known)):
+    positional_count = 0
+    for token in _tokens(args, takes_value):
+        positional_count += not token.name
+        if positional_count >= len(arguments) and (
+            token.name == "-h" or token.name not in ("", "--", *takes_value)
+        ):
             remedy = (
                 f"if it belongs to COMMAND, put -- first: `{ctx.command_path} {command.name} PATH -- COMMAND`"
             )
@@ -344,8 +348,8 @@ def _value(token: _Token) -> tuple[str, ...]:
     return (attached.removeprefix("="),) if attached else token.words[1:]
 
 
-def _script_name(word: str) -> str:
-    return pathlib.PurePath(word).name.removesuffix(".sh")
+def _script_name(arg: str) -> str:
+    return pathlib.PurePath(arg).name.removesuffix(".sh")
 
 
 def _reject_with_remedy(first: str, rest: Sequence[str]) -> None:
@@ -361,62 +365,62 @@ def _start_remedy(args: Sequence[str], role: str | None) -> str:
     from quorate.admin.cli.node_files import start_remedy  # imports the configurations of both roles
 
     tokens = list(_tokens(args, dict.fromkeys(("--override", *_CONFIG_OPTIONS), True)))
-    files = (word for one in tokens if one.name in ("", *_CONFIG_OPTIONS) for word in _value(one))
-    pairs = (word.partition("=") for one in tokens if one.name == "--override" for word in _value(one))
+    files = (arg for token in tokens if token.name in ("", *_CONFIG_OPTIONS) for arg in _value(token))
+    pairs = (arg.partition("=") for token in tokens if token.name == "--override" for arg in _value(token))
     overrides = {key: value for key, _, value in pairs}
     return start_remedy(next(files, "CONFIG"), overrides, role, in_background="-daemon" in args)
 
 
 def _with_subject(ctx: Any, command: Any, tokens: list[_Token]) -> list[_Token]:
     """`create orders`: adjacent words are values of the option that names the group's subject."""
-    words = [at for at, token in enumerate(tokens) if not token.name]
+    positions = [at for at, token in enumerate(tokens) if not token.name]
     subject = _SUBJECTS.get(ctx.info_name or "", "--topic")
     option = next((param for param in command.params if subject in param.opts), None)
-    if not words or option is None:
+    if not positions or option is None:
         return tokens
     is_given = any(token.name in option.opts for token in tokens)
-    are_adjacent = words[-1] - words[0] == len(words) - 1
+    are_adjacent = positions[-1] - positions[0] == len(positions) - 1
     is_clear = ctx.info_name in _SUBJECTS and not is_given and are_adjacent
-    if not is_clear or (len(words) > 1 and not option.multiple):
-        word = tokens[words[-1]].words[0]
-        raise Unparsable(f"Unexpected argument {word!r}.", remedy=f"did you mean {subject} {word}?")
-    named = [_Token(subject, (subject, tokens[at].words[0])) for at in words]
-    return [*tokens[: words[0]], *named, *tokens[words[-1] + 1 :]]
+    if not is_clear or (len(positions) > 1 and not option.multiple):
+        arg = tokens[positions[-1]].words[0]
+        raise Unparsable(f"Unexpected argument {arg!r}.", remedy=f"did you mean {subject} {arg}?")
+    named = [_Token(subject, (subject, tokens[at].words[0])) for at in positions]
+    return [*tokens[: positions[0]], *named, *tokens[positions[-1] + 1 :]]
 
 
 def _takes_value(command: Any) -> dict[str, bool]:
     """The options of a command: name -> whether it takes a value."""
-    found = {"--help": False, "-h": False}
+    takes_value = {"--help": False, "-h": False}
     for param in command.params:
         if param.param_type_name == "option":
-            found.update(
+            takes_value.update(
                 dict.fromkeys((*param.opts, *param.secondary_opts), not (param.is_flag or param.count))
             )
-    return found
+    return takes_value
 
 
-def _tokens(args: Sequence[str], known: Mapping[str, bool]) -> Iterator[_Token]:
+def _tokens(args: Sequence[str], takes_value: Mapping[str, bool]) -> Iterator[_Token]:
     """Options with their values, and single words. Everything after a "--" is one piece."""
     position = 0
     while position < len(args):
-        word = args[position]
-        if word == "--":
+        arg = args[position]
+        if arg == "--":
             yield _Token("--", tuple(args[position:]), tuple(args[position:]))
             return
-        word = _DASHES.sub("--", word, count=1) if _DASHES.match(word) else word
-        name = _name(word)
-        is_alone = "=" in word if name.startswith("--") else len(word) > 2
-        end = position + (2 if known.get(name, False) and not is_alone else 1)
-        yield _Token(name, (word, *args[position + 1 : end]), tuple(args[position:end]))
+        arg = _DASHES.sub("--", arg, count=1) if _DASHES.match(arg) else arg
+        name = _name(arg)
+        is_alone = "=" in arg if name.startswith("--") else len(arg) > 2
+        end = position + (2 if takes_value.get(name, False) and not is_alone else 1)
+        yield _Token(name, (arg, *args[position + 1 : end]), tuple(args[position:end]))
         position = end
 
 
-def _name(word: str) -> str:
+def _name(arg: str) -> str:
     """The option's name; empty for anything else."""
-    if word.startswith("--"):
-        return word.partition("=")[0]
-    return word[:2] if word.startswith("-") and len(word) > 1 else ""
+    if arg.startswith("--"):
+        return arg.partition("=")[0]
+    return arg[:2] if arg.startswith("-") and len(arg) > 1 else ""
 
 
 def _typed(tokens: Sequence[_Token]) -> list[str]:
-    return [word for token in tokens for word in token.typed]
+    return [arg for token in tokens for arg in token.typed]

@@ -20,7 +20,7 @@ def topic_config_key(incomplete: str) -> Iterator[tuple[str, str]]:
 
 
 def entity_type(incomplete: str) -> list[str]:
-    return [one for one in ("topics", "brokers", "client-metrics", "groups") if one.startswith(incomplete)]
+    return [name for name in ("topics", "brokers", "client-metrics", "groups") if name.startswith(incomplete)]
 
 
 def record_type(incomplete: str) -> list[str]:

@@ -30,12 +30,12 @@ class Entry:
     def load(self) -> Any:
         """Imports the module, and converts its function or group for the parser."""
         module, _, name = self.where.partition(":")
-        found = getattr(importlib.import_module(f"quorate.admin.{self.package}.{module}"), name)
-        if not isinstance(found, typer.Typer):
+        target = getattr(importlib.import_module(f"quorate.admin.{self.package}.{module}"), name)
+        if not isinstance(target, typer.Typer):
             app = App(rich_markup_mode=None, add_completion=False)
-            app.command(self.name)(found)
-            found = app
-        command = typer.main.get_command(found)
+            app.command(self.name)(target)
+            target = app
+        command = typer.main.get_command(target)
         command.name = self.name
         return command
 

@@ -55,9 +55,17 @@ def make_command(
     The first `supplied` parameters of `function` are no options: `run` supplies them.
     """
     declared = list(inspect.signature(function, eval_str=True).parameters.values())[supplied:]
-    groups = {one.name: one.annotation for one in declared if one.annotation in OptionGroup.__subclasses__()}
+    groups = {
+        parameter.name: parameter.annotation
+        for parameter in declared
+        if parameter.annotation in OptionGroup.__subclasses__()
+    }
     fields = {name: inspect.signature(group).parameters for name, group in groups.items()}
-    own = [part for one in declared for part in (fields[one.name].values() if one.name in groups else [one])]
+    own = [
+        part
+        for parameter in declared
+        for part in (fields[parameter.name].values() if parameter.name in groups else [parameter])
+    ]
     added = [
         inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
         for name, annotation, default in common
@@ -65,13 +73,13 @@ def make_command(
 
     def command(**values: Any) -> None:
         typed = list(values.values())
-        given = {name: values.pop(name) for name, _, _ in common}
+        common_values = {name: values.pop(name) for name, _, _ in common}
         for name, group in groups.items():
             values[name] = group(**{field: values.pop(field) for field in fields[name]})
-        printer = Printer(given["output"])
+        printer = Printer(common_values["output"])
         try:
             refuse_dash(typed)
-            run(printer, given, values)
+            run(printer, common_values, values)
         except BaseException as error:
             if printer.form is Form.JSON and not printer.printed:
                 from quorate.admin.cli.explain import translate  # imports every other package's errors
@@ -79,12 +87,12 @@ def make_command(
                 printer.show({"error": translate(error).document()})
             raise
 
-    parameters = [*(one.replace(kind=inspect.Parameter.KEYWORD_ONLY) for one in own), *added]
+    parameters = [*(parameter.replace(kind=inspect.Parameter.KEYWORD_ONLY) for parameter in own), *added]
     command.__name__ = function.__name__
     command.__doc__ = function.__doc__
     command.__module__ = function.__module__
     command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
-    command.__annotations__ = {one.name: one.annotation for one in parameters}
+    command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
     return command
 
 

@@ -193,8 +193,8 @@ class MoveCommand:
         }
 
 
-def place_documents(places: Sequence[Place]) -> list[dict[str, Any]]:
-    return [{"topic": topic, "partition": partition} for topic, partition in places]
+def place_documents(partitions: Sequence[Place]) -> list[dict[str, Any]]:
+    return [{"topic": topic, "partition": partition} for topic, partition in partitions]
 
 
 def listed_ids(brokers: Sequence[int]) -> str:

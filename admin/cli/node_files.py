@@ -38,8 +38,8 @@ def load_broker(raw: RawSettings) -> BrokerConfig:
 def load_either(path: pathlib.Path) -> NodeConfig:
     """The file of a node of either role."""
     raw = read(path)
-    named = process_roles(overlay(raw, os.environ, ("process.roles",)))
-    return load_broker(raw) if named == ("broker",) else _validated(ControllerConfig, raw)
+    roles = process_roles(overlay(raw, os.environ, ("process.roles",)))
+    return load_broker(raw) if roles == ("broker",) else _validated(ControllerConfig, raw)
 
 
 def start_remedy(file: str, overrides: Mapping[str, str], role: str | None, *, in_background: bool) -> str:
@@ -72,10 +72,10 @@ def _roles(file: str, overrides: Mapping[str, str]) -> tuple[str, ...]:
     if os.path.isfile(file):
         with contextlib.suppress(InvalidSettings):
             texts = {**read(pathlib.Path(file)).texts, **texts}
-    named = process_roles(RawSettings(file=file, texts=texts))
-    if not named and "zookeeper.connect" in texts:
+    roles = process_roles(RawSettings(file=file, texts=texts))
+    if not roles and "zookeeper.connect" in texts:
         return ("broker",)
-    return tuple(one for one in named if one in ("broker", "controller"))
+    return tuple(role for role in roles if role in ("broker", "controller"))
 
 
 def warn_of_jvm_flags() -> None:

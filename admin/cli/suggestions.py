@@ -72,21 +72,21 @@ def unknown_command_remedy(ctx: Any, args: Sequence[str], synonyms: Sequence[Col
     Each row of `synonyms` has verbs with the same meaning.
     """
     group = tuple(ctx.command_path.split()[1:])
-    word = _singular(args[0])
+    typed_name = _singular(args[0])
     # A group supplies the noun. At the top level, the user has typed NOUN VERB or VERB NOUN.
     other = _singular(group[0] if group else "".join(args[1:2]))
-    if advice := _task_advice(f"{other} {word}", f"{word} {other}", word):
+    if advice := _task_advice(f"{other} {typed_name}", f"{typed_name} {other}", typed_name):
         return advice
     root = ctx.find_root().command
     matches = (
-        _with_noun_and_verb(root, other, word, synonyms)
-        or _with_noun_and_verb(root, word, other, synonyms)
+        _with_noun_and_verb(root, other, typed_name, synonyms)
+        or _with_noun_and_verb(root, typed_name, other, synonyms)
         or [
             (*group, name)
             for name in difflib.get_close_matches(args[0].lower(), ctx.command.commands, cutoff=0.75)
         ]
-        or _anywhere(root, word, synonyms if group else ())
-        or [(name,) for name in root.commands if _singular(name) in _related(word)]
+        or _anywhere(root, typed_name, synonyms if group else ())
+        or [(name,) for name in root.commands if _singular(name) in _related(typed_name)]
     )
     if 0 < len(matches) <= _MAX_SUGGESTIONS:
         return f"did you mean {' or '.join('`quorate ' + ' '.join(path) + '`' for path in matches)}?"
@@ -115,13 +115,13 @@ def _commands_of(root: Any, nouns: Collection[str]) -> Iterator[_Path]:
             yield from ((group, name) for name in getattr(root.load(group, placeholder), "commands", ()))
 
 
-def _anywhere(root: Any, word: str, general_verbs: Sequence[Collection[str]]) -> list[_Path]:
+def _anywhere(root: Any, typed_name: str, general_verbs: Sequence[Collection[str]]) -> list[_Path]:
     """Searches all groups, except for a general verb: `log delete` must not suggest `topics delete`."""
-    if any(word in row for row in general_verbs):
+    if any(typed_name in row for row in general_verbs):
         return []
     paths = [path for path, _ in walk(root)]
-    exact = [path for path in paths if _singular(path[-1]) == word]
-    return exact or [path for path in paths if word in _names(path)]
+    exact = [path for path in paths if _singular(path[-1]) == typed_name]
+    return exact or [path for path in paths if typed_name in _names(path)]
 
 
 def _names(path: _Path) -> set[str]:
@@ -133,5 +133,5 @@ def _related(noun: str) -> set[str]:
     return next((nouns for nouns in _RELATED_GROUPS if noun in nouns), set())
 
 
-def _singular(word: str) -> str:
-    return word if word == "ls" else word.lower().removesuffix("s")
+def _singular(name: str) -> str:
+    return name if name == "ls" else name.lower().removesuffix("s")

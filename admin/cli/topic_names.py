@@ -35,15 +35,15 @@ IfExists = Annotated[bool, typer.Option("--if-exists", help="Skip topics that do
 
 
 async def all_topics(session: Session) -> list[MetadataResponseTopic]:
-    found = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
-    return sorted(found.topics, key=lambda topic: topic.name or "")
+    response = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    return sorted(response.topics, key=lambda topic: topic.name or "")
 
 
 def required(topics: list[str] | None) -> list[str]:
-    wanted = parsing.names(topics or ())
-    if not wanted:
+    requested = parsing.names(topics or ())
+    if not requested:
         raise WrongUsage("No topic given.", remedy="add --topic NAME")
-    return wanted
+    return requested
 
 
 def matches(text: str, name: str) -> bool:
@@ -73,7 +73,7 @@ async def expanded(session: Session, texts: Sequence[str], *, if_exists: bool) -
     if not any(map(_PATTERN.search, texts)):
         return list(texts)
     present = [topic.name or "" for topic in await all_topics(session)]
-    found: list[str] = []
+    names: list[str] = []
     for text in texts:
         matched = [name for name in present if matches(text, name)] if _PATTERN.search(text) else [text]
         if not matched and not if_exists:
@@ -82,8 +82,8 @@ async def expanded(session: Session, texts: Sequence[str], *, if_exists: bool) -
                 why="it is read as a regular expression that must match the whole name",
                 remedy=next(globs([text]), "`quorate topics list` shows the names"),
             )
-        found += matched
-    return list(dict.fromkeys(found))
+        names += matched
+    return list(dict.fromkeys(names))
 
 
 async def literal(session: Session, command: str, topics: list[str] | None, *, if_exists: bool) -> list[str]:
@@ -92,13 +92,13 @@ async def literal(session: Session, command: str, topics: list[str] | None, *, i
     Raises:
         WrongUsage: there is a pattern, or no topic.
     """
-    wanted = required(topics)
-    found = await expanded(session, wanted, if_exists=if_exists)
-    pattern = next(filter(_PATTERN.search, wanted), None)
-    if pattern is not None and found:
+    requested = required(topics)
+    names = await expanded(session, requested, if_exists=if_exists)
+    pattern = next(filter(_PATTERN.search, requested), None)
+    if pattern is not None and names:
         raise WrongUsage(
             "Invalid --topic.",
             why=f"{pattern!r} is a pattern; commands that change topics need names",
-            remedy=f"to select all matches, run `quorate topics {command} --topic {','.join(found)}`",
+            remedy=f"to select all matches, run `quorate topics {command} --topic {','.join(names)}`",
         )
-    return found
+    return names

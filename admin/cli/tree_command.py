@@ -60,8 +60,8 @@ def tree_command(function: Callable[Concatenate[Printer, LoadedTree, P], None]) 
     """Makes a command of a function that only reads a tree."""
 
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
-        given = trio.run(load_tree_from_options, printer, common)
-        function(printer, given, **own)  # type: ignore[call-arg]  # as in cluster_command
+        tree = trio.run(load_tree_from_options, printer, common)
+        function(printer, tree, **own)  # type: ignore[call-arg]  # as in cluster_command
 
     return make_command(function, _ALONE, run, supplied=2)
 
