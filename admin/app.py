@@ -69,7 +69,7 @@ _WHERE_THE_MANUAL_IS: Final = (
 
 
 def root() -> Any:
-    """The parser of the whole command line."""
+    """Builds the parser of the whole command line."""
     app = lazy_group(
         GROUPS,
         sections=_SECTIONS,

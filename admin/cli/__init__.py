@@ -1,1 +1,1 @@
-"""What commands share because they have a terminal: the parser, options, output and exit codes."""
+"""The terminal code that all commands share: the parser, options, output and exit codes."""

@@ -49,7 +49,7 @@ _PHRASES: Final[Mapping[tuple[str, ...], tuple[str, ...]]] = {
     ("endpoint", "health"): ("quorum", "status"),
     ("status",): ("quorum", "status"),
 }
-"""The first words of another tool's command line, and ours."""
+"""Maps the first arguments of another tool's command line to the Quorate command."""
 _NO_COMMANDS: Final = {
     "kafka-server-stop": "send SIGTERM to the node; `quorate storage info CONFIG` shows its process id",
     "zookeeper-server-start": "run `quorate zookeeper start --directory DATA_DIR --listen HOST:PORT`",
@@ -67,7 +67,7 @@ _MISSING_OPTIONS: Final = {
 }
 """The remedy for a command's required option, where the user may not know how to get a value."""
 _CONFIG_OPTIONS: Final = ("--config", "-c")
-"""How Kafka's tools name a node's file, or a client's."""
+"""The options with which Kafka's tools take a node's or a client's configuration file."""
 _SUBJECTS: Final = {
     "topics": "--topic",
     "brokers": "--id",
@@ -166,7 +166,7 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
     """A group of commands that accepts other word orders and names."""
 
     def load(self, name: str, command: Any) -> Any:
-        """The command itself, if the group has only its name so far."""
+        """Returns the real command for an entry of the group. Lazy groups override this to import it."""
         return command
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
@@ -216,7 +216,7 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
         return [*_typed(own_options), first, *_typed(others[:at]), *rest]
 
     def _renamed(self, first: str, rest: list[str], *, is_root: bool) -> list[str]:
-        """The command under our name, and the rest of the command line."""
+        """Returns the command line with the command translated to its Quorate name."""
         if first == "help":
             return [*rest, "--help"]
         if is_root:
@@ -256,7 +256,7 @@ def _bare_words(args: Sequence[str]) -> list[str]:
 
 
 def _removes_throttles(typed: Sequence[str]) -> bool:
-    """Tells whether Kafka's tool removes throttles with this command line. Our own `verify` only names them."""
+    """Tells whether Kafka's tool removes throttles with this command line. Quorate's `verify` only lists them."""
     options = {token.name for token in _tokens(typed, {})}
     is_verify = typed[0] == "kafka-reassign-partitions" and "--verify" in options
     return is_verify and "--preserve-throttles" not in options
@@ -269,7 +269,7 @@ def _missing_option_remedy(error: Any) -> str | None:
 
 
 def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
-    """The words after a command, with our option names."""
+    """Returns the arguments after a command, with option aliases translated to Quorate's names."""
     takes_value = _takes_value(command)
     _reject_options_of_program(ctx, command, args, takes_value)
     aliases = {
@@ -322,7 +322,10 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
 def _reject_options_of_program(
     ctx: Any, command: Any, args: Sequence[str], takes_value: Mapping[str, bool]
 ) -> None:
-    """`lock PATH sh -c …`: a program's options need a "--". Our own may follow the program, but -h is often its own."""
+    """Rejects a program's options unless they follow "--", as in `lock PATH sh -c …`.
+
+    Quorate's options may follow the program, except -h, which is often meant for the program.
+    """
     arguments = _arguments(command)
     if not arguments or arguments[-1].metavar != "COMMAND":
         return
@@ -361,7 +364,7 @@ def _reject_with_remedy(first: str, rest: Sequence[str]) -> None:
 
 
 def _start_remedy(args: Sequence[str], role: str | None) -> str:
-    """For the arguments of kafka-server-start.sh: [-daemon] FILE [--override KEY=VALUE]…"""
+    """Returns what to run instead of `kafka-server-start.sh [-daemon] FILE [--override KEY=VALUE]…`."""
     from quorate.admin.cli.node_files import start_remedy  # imports the configurations of both roles
 
     tokens = list(_tokens(args, dict.fromkeys(("--override", *_CONFIG_OPTIONS), True)))
@@ -372,7 +375,7 @@ def _start_remedy(args: Sequence[str], role: str | None) -> str:
 
 
 def _with_subject(ctx: Any, command: Any, tokens: list[_Token]) -> list[_Token]:
-    """`create orders`: adjacent words are values of the option that names the group's subject."""
+    """Turns adjacent positional arguments into the group's subject option: `create orders` gets --topic."""
     positions = [at for at, token in enumerate(tokens) if not token.name]
     subject = _SUBJECTS.get(ctx.info_name or "", "--topic")
     option = next((param for param in command.params if subject in param.opts), None)
@@ -400,7 +403,9 @@ def _takes_value(command: Any) -> dict[str, bool]:
 
 
 def _tokens(args: Sequence[str], takes_value: Mapping[str, bool]) -> Iterator[_Token]:
-    """Options with their values, and single words. Everything after a "--" is one piece."""
+    """Splits a command line into options with their values, and positional arguments. "--" and the rest are one
+    token.
+    """
     position = 0
     while position < len(args):
         arg = args[position]

@@ -78,7 +78,7 @@ def cluster_command(
 async def command_session(
     printer: Printer, common: dict[str, Any], defaults: ClientSettings | None = None
 ) -> AsyncIterator[CommandSession]:
-    """Opens a session with the values of `CLUSTER_OPTIONS`. `defaults` has the servers and the login that they omit.
+    """Opens a session with the values of `CLUSTER_OPTIONS`. `defaults` supplies missing servers and credentials.
 
     Raises:
         WrongUsage: no cluster is given, or its address is invalid.
@@ -117,7 +117,7 @@ def _client_settings(command_config: pathlib.Path | None) -> ClientSettings:
 
 
 def _servers(text: str | None, configured: tuple[Address, ...] | None) -> tuple[Address, ...]:
-    """The command line takes precedence over the file."""
+    """Returns the bootstrap servers. The command line takes precedence over the client settings file."""
     if text is None:
         if configured is None:
             raise NoClusterGiven(

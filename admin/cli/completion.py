@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 
 def topic_config(incomplete: str) -> Iterator[tuple[str, str]]:
-    """`ret` -> `retention.ms=`, with the first sentence of what it means."""
+    """Completes a topic config, such as `ret` to `retention.ms=`, with the first sentence of its documentation."""
     # Imports the definitions, so only on completion.
     from quorate.metadata.configs.keys import TOPIC_KEYS
 
@@ -14,7 +14,7 @@ def topic_config(incomplete: str) -> Iterator[tuple[str, str]]:
 
 
 def topic_config_key(incomplete: str) -> Iterator[tuple[str, str]]:
-    """As `topic_config`, but only the key."""
+    """Completes a topic config key, without the `=`."""
     for text, meaning in topic_config(incomplete):
         yield text.removesuffix("="), meaning
 
@@ -24,7 +24,7 @@ def entity_type(incomplete: str) -> list[str]:
 
 
 def record_type(incomplete: str) -> list[str]:
-    """In lower case if the typed prefix is: shells compare case-sensitively."""
+    """Completes a record type, in lower case if the typed prefix is, because shells compare case-sensitively."""
     from quorate.admin.text.record_text import type_names
 
     names = type_names()

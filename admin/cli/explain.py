@@ -22,7 +22,7 @@ def translate(error: BaseException) -> ExplainedError:
 
 
 def _usage(error: Any) -> ExplainedError:
-    """The parser's own text. Without a command, that is the help."""
+    """Converts a parser error to `WrongUsage` with the same text. If no command was given, that text is the help."""
     if type(error).__name__ == "NoArgsIsHelpError":
         return WrongUsage(error.format_message().strip())
     path = error.ctx.command_path if error.ctx is not None else "quorate"

@@ -38,5 +38,5 @@ def initial_voters(text: str | None) -> Sequence[InitialVoter]:
 
 
 def warn_about_voters(initial: Sequence[InitialVoter], node: NodeConfig) -> None:
-    """Warns on stderr about an accepted list."""
+    """Prints warnings about a valid list of initial voters to stderr."""
     warn(initial_voter_warnings(initial, node.node_id, controller_endpoint(node)))

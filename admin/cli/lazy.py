@@ -43,14 +43,14 @@ class Entry:
 def lazy_group(
     entries: Sequence[Entry], *, sections: Mapping[str, Sequence[Entry]] | None = None, **settings: Any
 ) -> typer.Typer:
-    """Returns the `app` of such a group; `settings` are typer's.
+    """Returns a typer app that imports its commands on demand. `settings` are passed to typer.
 
     With `sections`, the help lists the entries under these headings.
     """
     by_name = {entry.name: entry for entry in entries}
 
     class LazyGroup(AliasGroup):
-        """Lists placeholders; the command that is called replaces its own."""
+        """A group of placeholder commands, each of which is replaced by the real command when it is called."""
 
         def load(self, name: str, command: Any) -> Any:
             return by_name[name].load() if name in by_name else command
@@ -77,4 +77,4 @@ def _format_sections(sections: Mapping[str, Sequence[Entry]], formatter: Any) ->
 
 
 def _placeholder() -> None:
-    """Never called."""
+    """Represents a command that is not imported yet. It is never called."""

@@ -1,4 +1,4 @@
-"""How a function becomes a command: its common options, and its error as a document.
+"""Turns a function into a command: adds the common options, and prints its errors as JSON on request.
 
     @app.command("info")
     @offline_command
@@ -50,7 +50,7 @@ def make_command(
     *,
     supplied: int = 1,
 ) -> Callable[..., None]:
-    """A function with the signature for the parser: the command's own options, then the common ones.
+    """Wraps `function` with the signature that the parser needs: the command's own options, then the common ones.
 
     The first `supplied` parameters of `function` are no options: `run` supplies them.
     """
@@ -97,7 +97,10 @@ def make_command(
 
 
 def refuse_dash(values: Iterable[object]) -> None:
-    """Many programs take `-` for stdout. Here `save - > FILE` would succeed, and leave only the summary in FILE."""
+    """Rejects the path `-`, which many programs take for stdout.
+
+    Otherwise `save - > FILE` would succeed, and leave only the summary in FILE.
+    """
     if pathlib.Path("-") in values:
         raise WrongUsage(
             "The path - does not stand for stdin or stdout.",
@@ -106,7 +109,7 @@ def refuse_dash(values: Iterable[object]) -> None:
 
 
 def check_can_confirm() -> None:
-    """Raises: WrongUsage: stdin is not a terminal."""
+    """Raises `WrongUsage` if the user cannot be asked for confirmation, because stdin is not a terminal."""
     if not sys.stdin.isatty():
         raise WrongUsage(
             "Confirmation is needed, and stdin is not a terminal.",

@@ -1,4 +1,4 @@
-"""The course of a command that moves replicas: plan, confirm, run or cancel, and print."""
+"""The steps of a command that moves replicas: plan, confirm, run or cancel, and print the result."""
 
 import contextlib
 import pathlib
@@ -31,7 +31,7 @@ from quorate.admin.text.wording import plural
 
 @attrs.frozen(kw_only=True)
 class MoveCommand:
-    """One call of such a command."""
+    """One invocation of a command that moves replicas."""
 
     session: CommandSession
     goal: Goal
@@ -45,7 +45,7 @@ class MoveCommand:
         return self.options.state_file or pathlib.Path(self.default_file)
 
     async def perform(self, success: str, *, dry_run: bool, yes: bool) -> None:
-        """Does all that the options ask for. `success` is the sentence for a goal that is reached."""
+        """Plans, cancels or runs the move, as the options say. `success` is printed when the goal is reached."""
         if dry_run:
             await self.show_plan()
         elif self.options.cancel:

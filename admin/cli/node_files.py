@@ -22,7 +22,7 @@ Kind = TypeVar("Kind", bound=NodeConfig)
 
 
 def load_controller(path: pathlib.Path) -> ControllerConfig:
-    """A controller's file, with the environment; warnings go to stderr.
+    """Loads a controller's configuration, with overrides from the environment. Warnings go to stderr.
 
     Raises:
         InvalidSettings: lists all errors in the file.
@@ -31,19 +31,19 @@ def load_controller(path: pathlib.Path) -> ControllerConfig:
 
 
 def load_broker(raw: RawSettings) -> BrokerConfig:
-    """As `load_controller`, for a file that is already read."""
+    """Validates a broker's configuration, with overrides from the environment. Warnings go to stderr."""
     return _validated(BrokerConfig, raw)
 
 
 def load_either(path: pathlib.Path) -> NodeConfig:
-    """The file of a node of either role."""
+    """Loads a broker's or a controller's configuration, depending on its process.roles."""
     raw = read(path)
     roles = process_roles(overlay(raw, os.environ, ("process.roles",)))
     return load_broker(raw) if roles == ("broker",) else _validated(ControllerConfig, raw)
 
 
 def start_remedy(file: str, overrides: Mapping[str, str], role: str | None, *, in_background: bool) -> str:
-    """What to type in place of kafka-server-start.sh. `role`: None takes it from the file. Secrets are left out."""
+    """Returns what to run instead of kafka-server-start.sh, without secrets. If `role` is None, the file decides."""
     roles = (role,) if role else _roles(file, overrides)
     if len(roles) > 1:
         return (
@@ -67,7 +67,7 @@ def start_remedy(file: str, overrides: Mapping[str, str], role: str | None, *, i
 
 
 def _roles(file: str, overrides: Mapping[str, str]) -> tuple[str, ...]:
-    """Empty if the file does not tell."""
+    """Returns the node's roles according to its configuration and overrides, or nothing if they do not say."""
     texts = RawSettings.of(overrides).texts
     if os.path.isfile(file):
         with contextlib.suppress(InvalidSettings):
@@ -79,7 +79,7 @@ def _roles(file: str, overrides: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def warn_of_jvm_flags() -> None:
-    """Call it before the validation, because an ignored JAAS file may be the cause of a refusal."""
+    """Warns about ignored JVM flags. Call it before validation, which an ignored JAAS file may cause to fail."""
     remedy = "If it is meant for this node, use the keys in docs/security.md, such as sasl.jaas.config"
     warn(unused_jvm_flags(os.environ, remedy))
 

@@ -14,7 +14,7 @@ BOOTSTRAP_VARIABLE: Final = "QUORATE_BOOTSTRAP"
 
 
 def command_group(help: str) -> typer.Typer:
-    """The `app` of a group's module."""
+    """Creates the typer app for a group of commands."""
     return App(cls=AliasGroup, no_args_is_help=True, rich_markup_mode=None, add_completion=False, help=help)
 
 

@@ -28,7 +28,7 @@ class Form(enum.StrEnum):
 
 @attrs.define
 class Printer:
-    """The output of one command. `printed`: whether the document has been printed."""
+    """Prints a command's result as text or JSON. `printed` is set once a result has been printed."""
 
     form: Form
     printed: bool = False

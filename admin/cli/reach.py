@@ -1,6 +1,6 @@
-"""Prints the reach of a command that destroys something, before the command does it.
+"""Prints the impact of a destructive command before the command runs.
 
-The reach never stops a real run: a login may have the right to destroy what it may not describe.
+A failure to read the impact never stops a real run: a principal may be allowed to delete what it may not describe.
 """
 
 from collections.abc import Awaitable, Callable
@@ -24,7 +24,7 @@ DryRunOption = Annotated[
 async def show_reach(
     session: CommandSession, read: Callable[[], Awaitable[Reach]], *, dry_run: bool = False
 ) -> Reach | None:
-    """Prints the reach as the result of a dry run, or else its warnings. Returns None if it cannot be read."""
+    """Prints the impact in a dry run, and otherwise only its warnings. Returns None if it cannot be read."""
     if dry_run:
         reach = await read()
         show_dry_run(session.printer, reach)

@@ -1,4 +1,4 @@
-"""The note of commands that read the directory of a running node."""
+"""Tells the user when a command reads the data directory of a running node."""
 
 import pathlib
 

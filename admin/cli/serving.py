@@ -34,7 +34,7 @@ _STDIN: Final = 0
 _YOUNG_OBJECTS: Final = 50_000
 """More than the records of one batch take. These are freed before a garbage collection would visit them."""
 _YOUNG_COLLECTIONS: Final = 1
-"""Between two of the next older generation. They are few, because that one is collected in one step too."""
+"""Young collections per collection of the next generation. It is low, because that one is also a single pause."""
 
 
 def serve(run: Callable[[trio.Event], Awaitable[None]], *, stop_at_eof: bool) -> None:

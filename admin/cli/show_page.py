@@ -32,5 +32,5 @@ async def show(site: Site, *, port: int = 0, browser: bool = True, fragment: str
 
 
 def _has_browser() -> bool:
-    """Without a display, `webbrowser` would start a text browser in the terminal."""
+    """Tells whether to open a browser. Without a display, `webbrowser` would start a text browser in the terminal."""
     return system.has_display() or bool(os.environ.get("BROWSER"))

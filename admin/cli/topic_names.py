@@ -1,4 +1,4 @@
-"""The topics of a command: names and patterns."""
+"""Resolves the topic names and patterns that a command is given with --topic."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -47,7 +47,7 @@ def required(topics: list[str] | None) -> list[str]:
 
 
 def matches(text: str, name: str) -> bool:
-    """As in kafka-topics, except for the dots of a plain name."""
+    """Tells whether a name or pattern matches a topic, as in kafka-topics, but dots in a plain name are literal."""
     if not _PATTERN.search(text):
         return text == name
     try:

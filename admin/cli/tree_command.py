@@ -67,7 +67,7 @@ def tree_command(function: Callable[Concatenate[Printer, LoadedTree, P], None]) 
 
 
 async def load_tree_from_options(printer: Printer, common: Mapping[str, Any]) -> LoadedTree:
-    """Reads the tree that the options name. --dump takes precedence, since QUORATE_ZOOKEEPER may be set in every shell.
+    """Loads the znode tree that the options name. --dump wins, since QUORATE_ZOOKEEPER may be set in every shell.
 
     Raises:
         WrongUsage: no tree was given.
