@@ -56,18 +56,18 @@ async def wait_until_stable(
     reported: Sequence[str] = ()
     while True:
         began = trio.current_time()
-        seen = await look()
-        if seen.obstacles:
+        observation = await look()
+        if observation.obstacles:
             clear_since = None
             if trio.current_time() >= deadline:
-                return seen
-            if seen.obstacles != reported:
-                report(f"Waiting: {'; '.join(seen.obstacles)}.")
+                return observation
+            if observation.obstacles != reported:
+                report(f"Waiting: {'; '.join(observation.obstacles)}.")
         else:
             clear_since = began if clear_since is None else clear_since
             if began - clear_since >= stable_s:
-                return seen
-        reported = seen.obstacles
+                return observation
+        reported = observation.obstacles
         await trio.sleep(_POLL_S)
 
 
@@ -130,33 +130,37 @@ async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Addres
 def replica_obstacles(partitions: _Partitions, adding: Mapping[Place, Collection[int]]) -> Iterator[str]:
     """Every broker's replicas count, because any may stop next. Those that a reassignment is adding do not."""
     behind: defaultdict[int, list[Place]] = defaultdict(list)
-    for place, partition in partitions.items():
-        for replica in {*partition.replica_nodes} - {*partition.isr_nodes, *adding.get(place, ())}:
-            behind[replica].append(place)
-    for replica, places in sorted(behind.items()):
-        yield f"broker {replica} is not in sync in {partition_names(places)}"
-    if leaderless := [place for place, partition in partitions.items() if partition.leader_id < 0]:
+    for topic_partition, partition in partitions.items():
+        for replica in {*partition.replica_nodes} - {*partition.isr_nodes, *adding.get(topic_partition, ())}:
+            behind[replica].append(topic_partition)
+    for replica, topic_partitions in sorted(behind.items()):
+        yield f"broker {replica} is not in sync in {partition_names(topic_partitions)}"
+    if leaderless := [
+        topic_partition for topic_partition, partition in partitions.items() if partition.leader_id < 0
+    ]:
         yield f"there is no leader in {partition_names(leaderless)}"
 
 
-async def lasting_risks(session: Session, seen: Look) -> list[str]:
+async def lasting_risks(session: Session, observation: Look) -> list[str]:
     """Returns warnings of what no waiting mends."""
-    if seen.address is None or seen.obstacles:
+    if observation.address is None or observation.obstacles:
         return []
     minimums: dict[str, int] = {}
-    topics = sorted({topic for topic, _ in seen.partitions})
+    topics = sorted({topic for topic, _ in observation.partitions})
     with contextlib.suppress(NoResponse):
         for part in in_parts(topics):
-            response = await session.client.call_at(seen.address, _min_isr_request(part), session.timeout_ms)
+            response = await session.client.call_at(
+                observation.address, _min_isr_request(part), session.timeout_ms
+            )
             minimums |= {
                 result.resource_name: int(config.value)
                 for result in response.results
                 for config in result.configs
             }
     tight = [
-        place
-        for place, partition in seen.partitions.items()
-        if len(partition.isr_nodes) <= minimums.get(place[0], 1)
+        topic_partition
+        for topic_partition, partition in observation.partitions.items()
+        if len(partition.isr_nodes) <= minimums.get(topic_partition[0], 1)
     ]
     warnings = await hidden_topic_warnings(session)
     if len(minimums) < len(topics):

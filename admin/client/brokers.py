@@ -26,7 +26,9 @@ class BrokerList:
 
     @property
     def running(self) -> dict[int, Address]:
-        return {id: Address(one.host, one.port) for id, one in self.by_id.items() if not one.is_fenced}
+        return {
+            id: Address(broker.host, broker.port) for id, broker in self.by_id.items() if not broker.is_fenced
+        }
 
     @property
     def running_with_data(self) -> dict[int, Address]:
@@ -41,12 +43,18 @@ async def read_brokers(session: Session) -> BrokerList:
     check_response("Could not list the brokers.", response.error_code, response.error_message)
     controllers = await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))
     # None from a broker, which rejects this request.
-    others = {(one.broker_id, one.host, one.port) for one in controllers.brokers}
+    controller_keys = {
+        (controller.broker_id, controller.host, controller.port) for controller in controllers.brokers
+    }
     by_id = {
-        one.broker_id: one for one in response.brokers if (one.broker_id, one.host, one.port) not in others
+        broker.broker_id: broker
+        for broker in response.brokers
+        if (broker.broker_id, broker.host, broker.port) not in controller_keys
     }
     return BrokerList(
-        by_id=dict(sorted(by_id.items())), has_fenced=has_fenced, is_complete=has_fenced and bool(others)
+        by_id=dict(sorted(by_id.items())),
+        has_fenced=has_fenced,
+        is_complete=has_fenced and bool(controller_keys),
     )
 
 

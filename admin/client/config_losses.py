@@ -61,16 +61,16 @@ def altered(own: Values, changes: Iterable[IncrementalAlterableConfig]) -> dict[
     values = dict(own)
     for change in changes:
         present = _items(values.get(change.name, TOPIC_KEYS[_POLICY].default or ""))
-        given = change.value or ""
+        operand = change.value or ""
         match change.config_operation:
             case AlterOperation.DELETE:
                 values.pop(change.name, None)
             case AlterOperation.APPEND:
-                values[change.name] = ",".join(sorted(present | _items(given)))
+                values[change.name] = ",".join(sorted(present | _items(operand)))
             case AlterOperation.SUBTRACT:
-                values[change.name] = ",".join(sorted(present - _items(given)))
+                values[change.name] = ",".join(sorted(present - _items(operand)))
             case _:
-                values[change.name] = given
+                values[change.name] = operand
     return values
 
 

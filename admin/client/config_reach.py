@@ -58,15 +58,17 @@ async def of_topic_configs(session: Session, names: Sequence[str], changes: _Cha
     fallbacks = [inherited(layers) for layers in brokers.values()]
     assumed = {} if fallbacks else inherited(await _cluster_defaults(session))
     deleted = {change.name for change in changes if change.config_operation == AlterOperation.DELETE}
-    hit: defaultdict[str, set[str]] = defaultdict(set)
+    topics_by_loss: defaultdict[str, set[str]] = defaultdict(set)
     for name, topic in topics.items():
         if not is_complete and deleted & topic.own.keys():
             warnings.append(_UNKNOWN_FILES)
         described = {key: text for key, text in topic.effective.items() if key not in topic.own}
         for fallback in fallbacks or [assumed | described]:
             for loss in losses({**fallback, **topic.own}, fallback | altered(topic.own, changes)):
-                hit[loss].add(name)
-    return Reach(warnings=[*warnings, *(f"{_named(losers)}: {loss}" for loss, losers in hit.items())])
+                topics_by_loss[loss].add(name)
+    return Reach(
+        warnings=[*warnings, *(f"{_named(losers)}: {loss}" for loss, losers in topics_by_loss.items())]
+    )
 
 
 async def of_broker_configs(session: Session, names: Sequence[str], changes: _Changes) -> Reach:
@@ -76,16 +78,16 @@ async def of_broker_configs(session: Session, names: Sequence[str], changes: _Ch
         return Reach()
     brokers, is_complete = await _brokers(session)
     warnings = [] if is_complete else [_UNKNOWN_FILES]
-    held: defaultdict[str, set[str]] = defaultdict(set)
+    topics_by_broker: defaultdict[str, set[str]] = defaultdict(set)
     for (topic, _), partition in (await read_partitions(session)).items():
         for holder in (_ALL_BROKERS, *map(str, partition.replica_nodes)):
-            held[holder].add(topic)
-    topics, unread = await _topics(session, sorted(held[_ALL_BROKERS]))
+            topics_by_broker[holder].add(topic)
+    topics, unread = await _topics(session, sorted(topics_by_broker[_ALL_BROKERS]))
     warnings += [*unread, *await hidden_topic_warnings(session)]
     assumed = dict.fromkeys(names, await _cluster_defaults(session))
     if is_complete:
         assumed.pop(_ALL_BROKERS, None)
-    hit: dict[str, set[str]] = {}
+    topics_by_loss: dict[str, set[str]] = {}
     for broker, layers in (assumed | brokers).items():
         changed = dict(layers)
         for name, source in (
@@ -96,12 +98,14 @@ async def of_broker_configs(session: Session, names: Sequence[str], changes: _Ch
                 changed[source] = altered(layers.get(source, {}), changes)
         before, after = inherited(layers), inherited(changed)
         for loss in losses(before, after):
-            hit.setdefault(loss, set())
-        for topic in held[broker] & topics.keys():
+            topics_by_loss.setdefault(loss, set())
+        for topic in topics_by_broker[broker] & topics.keys():
             own = topics[topic].own
             for loss in losses({**before, **own}, {**after, **own}):
-                hit.setdefault(loss, set()).add(topic)
-    return Reach(warnings=[*warnings, *(f"{_named(losers)}: {loss}" for loss, losers in hit.items())])
+                topics_by_loss.setdefault(loss, set()).add(topic)
+    return Reach(
+        warnings=[*warnings, *(f"{_named(losers)}: {loss}" for loss, losers in topics_by_loss.items())]
+    )
 
 
 def _named(topics: Collection[str]) -> str:
@@ -127,13 +131,13 @@ async def _topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _To
 async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
     """Returns the configs of the running brokers that tell them, and whether all do."""
     addresses = await _addresses(session)
-    found = {}
+    configs = {}
     for part in in_parts(sorted(addresses), _AT_ONCE):
         requests = {id: (addresses[id], _request(ResourceType.BROKER, [id], broker_keys())) for id in part}
         for id, response in (await call_nodes(requests, session.request_options)).items():
             if not isinstance(response, Failure) and response.results[0].error_code is ErrorCode.none:
-                found[id] = _layers(response.results[0])
-    return found, bool(found) and len(found) == len(addresses)
+                configs[id] = _layers(response.results[0])
+    return configs, bool(configs) and len(configs) == len(addresses)
 
 
 async def _addresses(session: Session) -> Mapping[str, Address]:

@@ -29,33 +29,37 @@ async def elect_all(session: Session, election_type: int) -> Outcomes:
     if response.error_code is not ErrorCode.policy_violation:
         return _outcomes(response, "No leader was elected.")
     partitions = await read_partitions(session)
-    in_need = [place for place, partition in partitions.items() if _needs(election_type, partition)]
+    in_need = [
+        topic_partition
+        for topic_partition, partition in partitions.items()
+        if _needs(election_type, partition)
+    ]
     return await elect(session, election_type, in_need)
 
 
-async def elect(session: Session, election_type: int, places: Sequence[Place]) -> Outcomes:
+async def elect(session: Session, election_type: int, topic_partitions: Sequence[Place]) -> Outcomes:
     """Returns an outcome for each of these partitions."""
     outcomes: Outcomes = {}
     batch_size = _BATCH_SIZE
     done = 0
     failure = "No leader was elected."
-    while done < len(places):
-        batch = places[done : done + batch_size]
+    while done < len(topic_partitions):
+        batch = topic_partitions[done : done + batch_size]
         response = await _request(session, election_type, batch)
         if response.error_code is ErrorCode.policy_violation and len(batch) > 1:
             batch_size = len(batch) // 2  # the controller's limit is configured lower
             continue
         outcomes |= _outcomes(response, failure)
         done += len(batch)
-        failure = f"The elections stopped after {done:,} of {len(places):,} partitions."
+        failure = f"The elections stopped after {done:,} of {len(topic_partitions):,} partitions."
     return outcomes
 
 
-async def elect_preferred(session: Session, places: Sequence[Place]) -> dict[Place, ItemError]:
+async def elect_preferred(session: Session, topic_partitions: Sequence[Place]) -> dict[Place, ItemError]:
     """Elects the preferred leaders, and returns the errors. A topic that was deleted meanwhile is not an error."""
     return {
         (topic, index): ItemError(item=f"partition {topic}-{index}", code=code, message=message)
-        for (topic, index), (code, message) in (await elect(session, PREFERRED, places)).items()
+        for (topic, index), (code, message) in (await elect(session, PREFERRED, topic_partitions)).items()
         if code not in (*SUCCESSES, ErrorCode.unknown_topic_or_partition)
     }
 
@@ -67,11 +71,11 @@ def _needs(election_type: int, partition: MetadataResponsePartition) -> bool:
 
 
 async def _request(
-    session: Session, election_type: int, places: Sequence[Place] | None
+    session: Session, election_type: int, topic_partitions: Sequence[Place] | None
 ) -> ElectLeadersResponse:
     named = None
-    if places is not None:
-        topics = by_topic(places).items()
+    if topic_partitions is not None:
+        topics = by_topic(topic_partitions).items()
         named = tuple(TopicPartitions(topic=topic, partitions=tuple(indexes)) for topic, indexes in topics)
     response: ElectLeadersResponse = await session.write(
         ElectLeadersRequest(

@@ -58,9 +58,9 @@ async def require_topics(session: Session, topics: Iterable[str]) -> None:
         check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
 
 
-def by_topic(places: Iterable[Place]) -> dict[str, list[int]]:
+def by_topic(topic_partitions: Iterable[Place]) -> dict[str, list[int]]:
     """Groups partitions as requests list them."""
-    found: dict[str, list[int]] = {}
-    for topic, partition in places:
-        found.setdefault(topic, []).append(partition)
-    return found
+    indexes_by_topic: dict[str, list[int]] = {}
+    for topic, partition in topic_partitions:
+        indexes_by_topic.setdefault(topic, []).append(partition)
+    return indexes_by_topic

@@ -162,35 +162,37 @@ class QuorumView:
 
     @property
     def voters(self) -> list[Replica]:
-        return [one for one in self.replicas if one.role == "voter"]
+        return [replica for replica in self.replicas if replica.role == "voter"]
 
     @property
     def is_reachable(self) -> bool:
-        return self.leader_id is not None or any(one.error is None for one in self.replicas)
+        return self.leader_id is not None or any(replica.error is None for replica in self.replicas)
 
     def problems(self) -> list[str]:
         """Problems for the operator; empty: the quorum is healthy."""
-        found = [] if (several := describe_conflict(self.quorums)) is None else [several]
+        problems = [] if (several := describe_conflict(self.quorums)) is None else [several]
         if self.leader_id is None and self.is_reachable:
-            found += ["there is no active controller", *self._votes()]
-        found += self.remarks
-        for one in self.replicas:
-            role = "controller" if one.role == "asked" else one.role
-            name = f"{role} {one.id}" if one.id is not None else f"{one.address}"
-            if one.no_vote is not None:  # this comes first, because it may be why the node does not respond
-                found.append(f"{name} has no vote: {one.no_vote}")
-            elif one.error is not None:
-                found.append(f"{name} does not respond: {one.error}")
-            elif one.role == "voter" and one.caught_up_ms_ago is None and not one.leaderless:
-                found.append(f"{name} has not caught up since this leader was elected")
-            elif one.role == "voter" and (one.caught_up_ms_ago or 0) > LAGGING_MS:
-                found.append(
-                    f"{name} lags by {one.lag} records, for {(one.caught_up_ms_ago or 0) / 1000:.1f} s"
+            problems += ["there is no active controller", *self._votes()]
+        problems += self.remarks
+        for replica in self.replicas:
+            role = "controller" if replica.role == "asked" else replica.role
+            name = f"{role} {replica.id}" if replica.id is not None else f"{replica.address}"
+            if (
+                replica.no_vote is not None
+            ):  # this comes first, because it may be why the node does not respond
+                problems.append(f"{name} has no vote: {replica.no_vote}")
+            elif replica.error is not None:
+                problems.append(f"{name} does not respond: {replica.error}")
+            elif replica.role == "voter" and replica.caught_up_ms_ago is None and not replica.leaderless:
+                problems.append(f"{name} has not caught up since this leader was elected")
+            elif replica.role == "voter" and (replica.caught_up_ms_ago or 0) > LAGGING_MS:
+                problems.append(
+                    f"{name} lags by {replica.lag} records, for {(replica.caught_up_ms_ago or 0) / 1000:.1f} s"
                 )
-            taken, slow_ms = one.flush_median_ms, one.flush_slow_ms
-            if taken is not None and slow_ms is not None and is_slow(taken, slow_ms):
-                found.append(f"{name} has a slow disk: {verdict(taken, slow_ms)}")
-        return found
+            median_ms, slow_ms = replica.flush_median_ms, replica.flush_slow_ms
+            if median_ms is not None and slow_ms is not None and is_slow(median_ms, slow_ms):
+                problems.append(f"{name} has a slow disk: {verdict(median_ms, slow_ms)}")
+        return problems
 
     @property
     def _needed(self) -> int:
@@ -199,11 +201,11 @@ class QuorumView:
     @property
     def _has_lost_majority(self) -> bool:
         """Even all the voters that are stopped or cut off would not make one."""
-        return 0 < len(self.voters) < self._needed + sum(one.is_replaced for one in self.voters)
+        return 0 < len(self.voters) < self._needed + sum(voter.is_replaced for voter in self.voters)
 
     def _votes(self) -> list[str]:
         """How many votes are needed, and how many there are."""
-        total, votes = len(self.voters), sum(one.can_vote for one in self.voters)
+        total, votes = len(self.voters), sum(voter.can_vote for voter in self.voters)
         if total == 0:
             return [_NO_VOTERS] if self.has_no_voters else []
         outcome = "a leader should be elected soon" if votes >= self._needed else "there is no majority"
@@ -211,7 +213,7 @@ class QuorumView:
             outcome = "that is a majority, but the nodes report other problems"
         if self._has_lost_majority:
             outcome = "no leader can be elected"
-        counted = "can vote" if any(one.no_vote for one in self.voters) else "are reachable"
+        counted = "can vote" if any(voter.no_vote for voter in self.voters) else "are reachable"
         return [f"{votes} of {total} voters {counted}, {self._needed} are needed: {outcome}"]
 
     @property
@@ -220,9 +222,9 @@ class QuorumView:
         if len(self.quorums) > 1:
             return _SEVERAL_ENSEMBLES_REMEDY if self.is_ensemble else SEVERAL_QUORUMS_REMEDY
         if self.leader_id is not None:
-            replaced = [one.id for one in self.voters if one.is_replaced]
+            replaced = [voter.id for voter in self.voters if voter.is_replaced]
             if replaced and not self.is_ensemble:  # a member asks for its vote by itself
-                is_mixed = any(one.kind is Kind.KAFKA for one in self.replicas)
+                is_mixed = any(replica.kind is Kind.KAFKA for replica in self.replicas)
                 condition = (
                     "to give the new controller the vote" if is_mixed else "if its former disk is lost"
                 )
@@ -238,9 +240,9 @@ class QuorumView:
         if self._has_lost_majority:
             then = "then format the others with --no-initial-controllers, and add them as voters"
             return _RECOVER.format(nodes="controllers", then=then)
-        if not self.voters or sum(one.can_vote for one in self.voters) >= self._needed:
+        if not self.voters or sum(voter.can_vote for voter in self.voters) >= self._needed:
             return None
-        if any(one.no_vote and not one.is_replaced for one in self.voters):
+        if any(voter.no_vote and not voter.is_replaced for voter in self.voters):
             return "start each voter on its own directory, at its own address"
         return "start the voters that do not respond, or repair the network to them"
 
@@ -255,7 +257,7 @@ class QuorumView:
             "healthy": not problems,
             "problems": problems,
             "warnings": list(self.warnings),
-            "nodes": [one.document() for one in self.replicas],
+            "nodes": [replica.document() for replica in self.replicas],
             "quorums": [
                 {
                     "leader_id": quorum.leader_id,

@@ -91,7 +91,7 @@ async def quorum_view(session: Session) -> QuorumView:
         response, partition = await describe_quorum(session, patience_ms)
     except NoResponse:
         view = await _leaderless(session)
-        if not any(one.leads and one.error is None for one in view.replicas):
+        if not any(replica.leads and replica.error is None for replica in view.replicas):
             return view
         # A leader has responded after all. Slow DNS or an election used up the first attempt.
         try:
@@ -99,7 +99,7 @@ async def quorum_view(session: Session) -> QuorumView:
         except NoResponse:
             return view
     addresses = _addresses(response)
-    voters = [one.replica_id for one in partition.current_voters]
+    voters = [voter.replica_id for voter in partition.current_voters]
     requests = {id: (addresses[id], flush_times_request(id)) for id in voters if id in addresses}
     of_voters = [address for address, _ in requests.values()]
     responses = await call_nodes(
@@ -107,10 +107,10 @@ async def quorum_view(session: Session) -> QuorumView:
     )
     unreachable = {id: unreachable_reason(responses[id], has_leader=True) for id in requests}
     replicas = [
-        _with_vote(with_flushes(one, responses[one.id]), addresses[one.id], responses)
-        if one.role == "voter" and one.id in requests
-        else one
-        for one in replicas_of(partition, addresses, unreachable)
+        _with_vote(with_flushes(replica, responses[replica.id]), addresses[replica.id], responses)
+        if replica.role == "voter" and replica.id in requests
+        else replica
+        for replica in replicas_of(partition, addresses, unreachable)
     ]
     return QuorumView(
         cluster_id=await session.cluster_id(),
@@ -136,7 +136,12 @@ def _about(addresses: Iterable[Address]) -> dict[Any, tuple[Address, Any]]:
 
 def has_members(responses: Iterable[Any]) -> bool:
     """Whether a response to ApiVersions among these is from a member of a ZooKeeper ensemble."""
-    offered = [api for one in responses if isinstance(one, ApiVersionsResponse) for api in one.api_keys]
+    offered = [
+        api
+        for response in responses
+        if isinstance(response, ApiVersionsResponse)
+        for api in response.api_keys
+    ]
     return any(api.api_key == DescribeMemberRequest.api_key for api in offered)
 
 
@@ -238,7 +243,7 @@ def with_identity(
         voter,
         no_vote=f"{process} has the directory id {uuid_to_text(directory)}, not {uuid_to_text(voter.directory_id)}",
         is_replaced=not isinstance(quorum, Failure)
-        and all(one.directory_id != directory for one, _ in its_voters),
+        and all(known_voter.directory_id != directory for known_voter, _ in its_voters),
     )
 
 
@@ -250,18 +255,20 @@ def _quorums(session: Session, responses: Mapping[Any, Any]) -> dict[ReportedQuo
 
 def remarks(responses: Collection[Any]) -> tuple[str, ...]:
     """The problems that these responses report, each once. Failures are skipped."""
-    texts = [one.remarks for one in responses if isinstance(one, DescribeQuorumResponse)]
+    texts = [response.remarks for response in responses if isinstance(response, DescribeQuorumResponse)]
     if has_members(responses):  # members before release 0.5.0 give the advice for controllers
         texts = [
-            re.sub(r"format (\w+ directory[\w ]*?) again", r"run `quorate storage set-aside` for \1", one)
-            for one in texts
+            re.sub(r"format (\w+ directory[\w ]*?) again", r"run `quorate storage set-aside` for \1", text)
+            for text in texts
         ]
     return _distinct_lines(texts)
 
 
 def warnings(responses: Iterable[Any]) -> tuple[str, ...]:
     """The same for their warnings."""
-    return _distinct_lines(one.warnings for one in responses if isinstance(one, DescribeQuorumResponse))
+    return _distinct_lines(
+        response.warnings for response in responses if isinstance(response, DescribeQuorumResponse)
+    )
 
 
 def _distinct_lines(texts: Iterable[str]) -> tuple[str, ...]:
@@ -313,25 +320,25 @@ def replicas_of(
 ) -> tuple[Replica, ...]:
     """The leader's report, with addresses and the errors of the nodes that were asked."""
     states = [*partition.current_voters, *partition.observers]
-    leader = next((one for one in states if one.replica_id == partition.leader_id), None)
+    leader = next((state for state in states if state.replica_id == partition.leader_id), None)
     # The leader's own entry has its clock and log end. The others are compared with these, not with our clock.
     now_ms = leader.last_caught_up_timestamp if leader else -1
     end = leader.log_end_offset if leader else partition.high_watermark
     replicas = (
         Replica(
-            id=one.replica_id,
+            id=state.replica_id,
             role=role,
-            address=str(addresses[one.replica_id]) if one.replica_id in addresses else None,
-            directory_id=one.replica_directory_id if one.replica_directory_id != ZERO_UUID else None,
-            leads=one.replica_id == partition.leader_id,
-            log_end_offset=one.log_end_offset if one.log_end_offset >= 0 else None,
-            lag=max(0, end - one.log_end_offset) if one.log_end_offset >= 0 else None,
-            fetched_ms_ago=_ago(now_ms, one.last_fetch_timestamp),
-            caught_up_ms_ago=_ago(now_ms, one.last_caught_up_timestamp),
-            error=unreachable.get(one.replica_id),
+            address=str(addresses[state.replica_id]) if state.replica_id in addresses else None,
+            directory_id=state.replica_directory_id if state.replica_directory_id != ZERO_UUID else None,
+            leads=state.replica_id == partition.leader_id,
+            log_end_offset=state.log_end_offset if state.log_end_offset >= 0 else None,
+            lag=max(0, end - state.log_end_offset) if state.log_end_offset >= 0 else None,
+            fetched_ms_ago=_ago(now_ms, state.last_fetch_timestamp),
+            caught_up_ms_ago=_ago(now_ms, state.last_caught_up_timestamp),
+            error=unreachable.get(state.replica_id),
         )
         for role, group in (("voter", partition.current_voters), ("observer", partition.observers))
-        for one in _by_id(group)
+        for state in _by_id(group)
     )
     return tuple(map(_without_dead_address, replicas))
 
@@ -344,7 +351,7 @@ def _without_dead_address(replica: Replica) -> Replica:
 
 
 def _by_id(states: Sequence[DescribeQuorumReplicaState]) -> list[DescribeQuorumReplicaState]:
-    return sorted(states, key=lambda one: one.replica_id)
+    return sorted(states, key=lambda state: state.replica_id)
 
 
 def _ago(now_ms: int, then_ms: int) -> int | None:
@@ -359,7 +366,7 @@ async def _leaderless(session: Session) -> QuorumView:
     controllers, of_kafka = await _kafka_controllers(session, responses)
     responses |= of_kafka
     received = [responses[address] for address in requests if failure_text(responses[address]) is None]
-    of_voters = {one.address for one, _ in voters}
+    of_voters = {voter.address for voter, _ in voters}
     versions = {str(address): responses[address, API_VERSIONS] for address in session.servers}
     denying = {
         address
@@ -374,10 +381,10 @@ async def _leaderless(session: Session) -> QuorumView:
         replicas=(
             *(
                 attrs.evolve(
-                    _with_vote(one, where, responses),
+                    _with_vote(voter, where, responses),
                     error=unreachable_reason(responses[where], has_leader=False),
                 )
-                for one, where in voters
+                for voter, where in voters
             ),
             *(
                 Replica(
@@ -421,18 +428,23 @@ async def _find_voters(session: Session, responses: dict[Any, Any]) -> list[tupl
     """
 
     def known() -> list[tuple[Replica, Address]]:
-        return voters_known([one for one in responses.values() if isinstance(one, DescribeQuorumResponse)])
+        return voters_known(
+            [response for response in responses.values() if isinstance(response, DescribeQuorumResponse)]
+        )
 
     async def ask(addresses: Iterable[Address]) -> None:
         responses.update(
             await call_nodes(
-                _about(one for one in addresses if one not in responses), session.request_options
+                _about(address for address in addresses if address not in responses), session.request_options
             )
         )
 
     if not known() and has_members(responses.values()):
         listed = [
-            node for one in responses.values() if isinstance(one, MetadataResponse) for node in one.brokers
+            node
+            for response in responses.values()
+            if isinstance(response, MetadataResponse)
+            for node in response.brokers
         ]
         await ask(Address(node.host, node.port) for node in listed)
     await ask(where for _, where in known())
@@ -446,22 +458,22 @@ async def _kafka_controllers(
 ) -> tuple[dict[str, int], dict[str, Any]]:
     """The ids and responses of Kafka's registered controllers, by address. Only Kafka's leader names the voters."""
     request = DescribeClusterRequest(endpoint_type=CONTROLLERS)
-    given = {
+    requests = {
         str(address): (address, request)
         for address in session.servers
         if isinstance(response := responses[str(address)], Failure)
         and response.kind is FailureKind.UNSUPPORTED_VERSION
     }
-    found = await call_nodes(given, session.request_options)
+    descriptions = await call_nodes(requests, session.request_options)
     registered = {
         Address(node.host, node.port): node.broker_id
-        for response in found.values()
+        for response in descriptions.values()
         if failure_text(response) is None
         for node in response.brokers
     }
     others = {str(address): (address, request) for address in registered if address not in session.servers}
-    found |= await call_nodes(others, session.request_options)
-    return {str(address): id for address, id in registered.items()}, found
+    descriptions |= await call_nodes(others, session.request_options)
+    return {str(address): id for address, id in registered.items()}, descriptions
 
 
 def voters_known(responses: Sequence[DescribeQuorumResponse]) -> list[tuple[Replica, Address]]:
@@ -477,7 +489,9 @@ def voters_known(responses: Sequence[DescribeQuorumResponse]) -> list[tuple[Repl
     addresses = _addresses(newest)
     replicas = replicas_of(newest.topics[0].partitions[0], addresses, {})
     return [
-        (attrs.evolve(one, leaderless=True), addresses[one.id]) for one in replicas if one.id in addresses
+        (attrs.evolve(replica, leaderless=True), addresses[replica.id])
+        for replica in replicas
+        if replica.id in addresses
     ]
 
 
@@ -503,11 +517,11 @@ def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) 
     """With the flush time that it reports. Nodes with few flushes so far, and older releases, report none."""
     if isinstance(response, Failure):
         return replica if replica.error else attrs.evolve(replica, not_asked=response.text)
-    values = {one.name: one.value for result in response.results for one in result.configs}
-    taken, slow = values.get(OBSERVED_FLUSH), values.get(SLOW_FLUSH)
+    values = {config.name: config.value for result in response.results for config in result.configs}
+    median, slow = values.get(OBSERVED_FLUSH), values.get(SLOW_FLUSH)
     return attrs.evolve(
         replica,
-        flush_median_ms=int(taken) if taken else None,
+        flush_median_ms=int(median) if median else None,
         flush_slow_ms=int(slow) if slow else None,
         disk_stalled=OBSERVED_OVERDUE in values,
     )

@@ -137,7 +137,9 @@ async def describe_voters(session: Session) -> VoterReport:
     """Raises: TimedOut (the client's): no leader in time."""
     response, partition = await describe_quorum(session, session.timeout_ms)
     listeners = {
-        node.node_id: tuple(Endpoint(one.name, one.host, one.port) for one in node.listeners)
+        node.node_id: tuple(
+            Endpoint(listener.name, listener.host, listener.port) for listener in node.listeners
+        )
         for node in response.nodes
         if node.listeners
     }
@@ -149,9 +151,12 @@ async def describe_voters(session: Session) -> VoterReport:
     return VoterReport(
         leader_id=partition.leader_id,
         voters={
-            one.replica_id: _key(one.replica_id, one.replica_directory_id) for one in partition.current_voters
+            voter.replica_id: _key(voter.replica_id, voter.replica_directory_id)
+            for voter in partition.current_voters
         },
-        observers=tuple(_key(one.replica_id, one.replica_directory_id) for one in partition.observers),
+        observers=tuple(
+            _key(observer.replica_id, observer.replica_directory_id) for observer in partition.observers
+        ),
         endpoints={node_id: endpoints[0] for node_id, endpoints in listeners.items()},
         listeners=listeners,
         fetching=frozenset(key for key, replica in replicas.items() if _is_recent(replica.fetched_ms_ago)),
@@ -205,8 +210,8 @@ async def describe_for_change(session: Session, node_id: int, *, adds: bool) -> 
 async def _is_only_broker(session: Session, report: VoterReport, node_id: int) -> bool:
     """False if that is unknown. A node of Kafka in combined mode is both broker and controller."""
     try:
-        found, _ = await session.brokers()
-        is_broker = any(one.broker_id == node_id for one in found.brokers)
+        response, _ = await session.brokers()
+        is_broker = any(broker.broker_id == node_id for broker in response.brokers)
         return is_broker and node_id not in await registered_controllers(session, report)
     except (cluster_client.NoResponse, RequestRejected):
         return False
@@ -215,12 +220,12 @@ async def _is_only_broker(session: Session, report: VoterReport, node_id: int) -
 async def registered_controllers(session: Session, report: VoterReport) -> dict[int, Endpoint]:
     leader = report.endpoints[report.leader_id]
     request = DescribeClusterRequest(endpoint_type=_CONTROLLERS)
-    found = await session.client.call_at(Address(leader.host, leader.port), request, session.timeout_ms)
-    if found.error_code is not ErrorCode.none:
+    response = await session.client.call_at(Address(leader.host, leader.port), request, session.timeout_ms)
+    if response.error_code is not ErrorCode.none:
         raise RequestRejected(
-            found.error_code, found.error_message or "the leader did not list the controllers"
+            response.error_code, response.error_message or "the leader did not list the controllers"
         )
-    return {node.broker_id: Endpoint(report.listener, node.host, node.port) for node in found.brokers}
+    return {node.broker_id: Endpoint(report.listener, node.host, node.port) for node in response.brokers}
 
 
 async def plan_to_add(
@@ -231,13 +236,13 @@ async def plan_to_add(
     address: Address | None,
 ) -> tuple[Step, ...]:
     """The step that adds the voter."""
-    known = report.voters.get(node_id)
-    if known is not None and directory_id in (None, known.directory_id):
-        return (Step(adds=True, key=known, endpoint=report.endpoints[node_id], already=True),)
-    if known is not None:
+    voter = report.voters.get(node_id)
+    if voter is not None and directory_id in (None, voter.directory_id):
+        return (Step(adds=True, key=voter, endpoint=report.endpoints[node_id], already=True),)
+    if voter is not None:
         raise Refused(
             f"Node {node_id} is already a voter, with another directory id.",
-            where=f"{known}",
+            where=f"{voter}",
             why="two directories of one node must never vote at the same time",
             remedy=f"if its disk is lost, run `quorate quorum replace-controller {node_id}`",
         )
@@ -247,13 +252,13 @@ async def plan_to_add(
 
 def plan_to_remove(report: VoterReport, node_id: int, directory_id: uuid.UUID | None) -> tuple[Step, ...]:
     """The step that removes the voter; empty if it is not a voter."""
-    known = report.voters.get(node_id)
-    if known is None:
+    voter = report.voters.get(node_id)
+    if voter is None:
         return ()
-    if directory_id is not None and directory_id != known.directory_id:
+    if directory_id is not None and directory_id != voter.directory_id:
         raise Refused(
             f"Voter {node_id} has another directory id.",
-            where=f"{known}",
+            where=f"{voter}",
             why=f"--directory-id is {uuid_to_text(directory_id)}",
             remedy="omit --directory-id, or see `quorate quorum describe`",
         )
@@ -263,7 +268,7 @@ def plan_to_remove(report: VoterReport, node_id: int, directory_id: uuid.UUID | 
             why="without a voter the quorum could not commit anything",
             remedy="add another controller first, with `quorate quorum add-controller`",
         )
-    return (Step(adds=False, key=known),)
+    return (Step(adds=False, key=voter),)
 
 
 def _before_replacing(report: VoterReport, voter: ReplicaKey) -> str:
@@ -291,14 +296,16 @@ async def plan_to_replace(
     address: Address | None,
 ) -> tuple[Step, ...]:
     """Removes the old directory id, then adds the new one; steps that are already done are omitted."""
-    known = report.voters.get(node_id)
-    new_directories = [one for one in report.observers if one.id == node_id and one != known]
-    if known is not None and not new_directories and directory_id in (None, known.directory_id):
+    voter = report.voters.get(node_id)
+    new_directories = [
+        observer for observer in report.observers if observer.id == node_id and observer != voter
+    ]
+    if voter is not None and not new_directories and directory_id in (None, voter.directory_id):
         raise Refused(
             f"The leader knows no new directory of node {node_id}.",
-            where=f"the current voter is {known}",
+            where=f"the current voter is {voter}",
             why="a replaced controller must first be an observer with a new directory id",
-            remedy=_before_replacing(report, known),
+            remedy=_before_replacing(report, voter),
         )
     key = _observer(report, node_id, directory_id)
     endpoint = await _endpoint(session, report, key, address)
@@ -306,21 +313,21 @@ async def plan_to_replace(
     add = Step(
         adds=True, key=key, endpoint=endpoint, other_endpoints=former[1:] if endpoint in former[:1] else ()
     )
-    return (add,) if known is None else (Step(adds=False, key=known), add)
+    return (add,) if voter is None else (Step(adds=False, key=voter), add)
 
 
 def _observer(report: VoterReport, node_id: int, directory_id: uuid.UUID | None) -> ReplicaKey:
     """The node's observer: the one with the given directory id, or the only one that still fetches."""
-    listed = [one for one in report.observers if one.id == node_id]
-    found = [one for one in listed if one in report.fetching] or listed
+    listed = [observer for observer in report.observers if observer.id == node_id]
+    candidates = [observer for observer in listed if observer in report.fetching] or listed
     if directory_id is not None:
         return ReplicaKey(NodeId(node_id), directory_id)
-    if len(found) == 1:
-        return found[0]
-    if found:
+    if len(candidates) == 1:
+        return candidates[0]
+    if candidates:
         raise Refused(
             f"Node {node_id} has observers with several directory ids.",
-            why=", ".join(map(str, found)),
+            why=", ".join(map(str, candidates)),
             remedy="add --directory-id ID (`quorate storage info` shows it)",
         )
     raise Refused(
@@ -347,10 +354,10 @@ async def _endpoint(
     if former is not None and await _found_at(session, key, [Address(former.host, former.port)]):
         return former
     registered = (await registered_controllers(session, report)).get(key.id)
-    places = [] if registered is None else [Address(registered.host, registered.port)]
-    found = await _found_at(session, key, [*places, *session.servers])
-    if found is not None:
-        return Endpoint(report.listener, found.host, found.port)
+    addresses = [] if registered is None else [Address(registered.host, registered.port)]
+    address = await _found_at(session, key, [*addresses, *session.servers])
+    if address is not None:
+        return Endpoint(report.listener, address.host, address.port)
     if registered is not None:
         return registered
     if former is not None:
@@ -398,13 +405,15 @@ async def check_majority(session: Session, steps: tuple[Step, ...]) -> None:
     """Refuses a removal if the remaining voters that respond are not a majority: it could never be committed."""
     view = await quorum_view(session)
     alive = working_voters(view)
-    for left, removed in _voters_after_removals(view, steps):
-        reachable = len(left & alive)
-        if reachable < len(left) // 2 + 1:
+    for remaining, removed in _voters_after_removals(view, steps):
+        reachable = len(remaining & alive)
+        if reachable < len(remaining) // 2 + 1:
             raise Refused(
                 f"Without controller {removed} there would be no majority.",
-                where=f"{len(left)} voters would remain, and {reachable} of them respond",
-                why="\n".join(f"{one.id}: {_failure(one)}" for one in view.voters if one.id not in alive)
+                where=f"{len(remaining)} voters would remain, and {reachable} of them respond",
+                why="\n".join(
+                    f"{voter.id}: {_failure(voter)}" for voter in view.voters if voter.id not in alive
+                )
                 or None,
                 remedy="restart the voters that do not respond, or remove one of them instead",
             )
@@ -413,7 +422,7 @@ async def check_majority(session: Session, steps: tuple[Step, ...]) -> None:
 def _voters_after_removals(
     view: QuorumView, steps: tuple[Step, ...]
 ) -> Iterator[tuple[set[int | None], int]]:
-    voters = {one.id for one in view.voters}
+    voters = {voter.id for voter in view.voters}
     for step in steps:
         if step.adds:
             voters = voters | {step.key.id}
@@ -430,30 +439,30 @@ async def apply_step(session: Session, step: Step, report: Callable[[str], None]
         RequestRejected: the leader rejected it.
     """
     deadline = trio.current_time() + session.timeout_ms / 1000
-    last = "the leader did not respond"
+    last_error = "the leader did not respond"
     while True:
         left_ms = int((deadline - trio.current_time()) * 1000)
         if left_ms <= 0:
             raise TimedOut(
                 f"Could not {step} in {session.timeout_ms / 1000:g} s.",
-                why=last,
+                why=last_error,
                 remedy="see `quorate quorum status`; you can repeat the command at any time",
             )
         try:
             response = await session.client.call_controller(step.request(left_ms), left_ms)
         except cluster_client.NoResponse as error:
-            last = str(error)
+            last_error = str(error)
         else:
             if response.error_code is ErrorCode.none:
                 return
-            last = response.error_message or response.error_code.name
+            last_error = response.error_message or response.error_code.name
             if response.error_code not in _RETRIABLE:
                 if await _is_applied(
                     session, step
                 ):  # DUPLICATE_VOTER and VOTER_NOT_FOUND refer to committed voters only
                     return
-                raise RequestRejected(response.error_code, last)
-        report(last)
+                raise RequestRejected(response.error_code, last_error)
+        report(last_error)
         await trio.sleep(_RETRY_INTERVAL_S)
 
 
@@ -495,10 +504,10 @@ async def check_stopped(session: Session, node_id: int) -> bool:
     )
     if isinstance(registered, Failure) or registered.error_code is not ErrorCode.none:
         return True
-    for one in registered.brokers:
-        if one.broker_id != node_id:
+    for controller in registered.brokers:
+        if controller.broker_id != node_id:
             continue
-        address = Address(one.host, one.port)
+        address = Address(controller.host, controller.port)
         response = await call_node(address, API_VERSIONS, request_options)
         if not isinstance(response, Failure) and response.replica_id in (node_id, _UNKNOWN_ID):
             raise Refused(
