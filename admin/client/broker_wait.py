@@ -40,7 +40,9 @@ _Partitions = Mapping[Place, MetadataResponsePartition]
 
 @attrs.frozen
 class Look:
-    """The cluster at one moment. Without obstacles, it has the awaited broker's address and metadata."""
+    """One observation of the cluster: the reasons to keep waiting or, without any, the broker's address and
+    metadata.
+    """
 
     obstacles: Sequence[str]
     partitions: _Partitions = attrs.Factory(dict)
@@ -72,7 +74,11 @@ async def wait_until_stable(
 
 
 async def look_at(session: Session, broker: int) -> Look:
-    """Silence is an obstacle and no error, because the bootstrap server may be the broker that restarts."""
+    """Checks once whether the broker is back and all replicas are in sync.
+
+    A missing response is an obstacle instead of an error, because the bootstrap server may be the restarting
+    broker.
+    """
     try:
         return await _look_at(session, broker)
     except (NoResponse, TimedOut, Refused) as error:
@@ -128,7 +134,10 @@ async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Addres
 
 
 def replica_obstacles(partitions: _Partitions, adding: Mapping[Place, Collection[int]]) -> Iterator[str]:
-    """Every broker's replicas count, because any may stop next. Those that a reassignment is adding do not."""
+    """Yields a message for each broker with out-of-sync replicas, and one for partitions without a leader.
+
+    All brokers count, because any may stop next. Replicas that a reassignment is adding are ignored.
+    """
     behind: defaultdict[int, list[Place]] = defaultdict(list)
     for topic_partition, partition in partitions.items():
         for replica in {*partition.replica_nodes} - {*partition.isr_nodes, *adding.get(topic_partition, ())}:
@@ -142,7 +151,7 @@ def replica_obstacles(partitions: _Partitions, adding: Mapping[Place, Collection
 
 
 async def lasting_risks(session: Session, observation: Look) -> list[str]:
-    """Returns warnings of what no waiting mends."""
+    """Returns warnings about risks that waiting cannot fix, such as an ISR no larger than min.insync.replicas."""
     if observation.address is None or observation.obstacles:
         return []
     minimums: dict[str, int] = {}
@@ -186,7 +195,10 @@ def _min_isr_request(topics: Sequence[str]) -> DescribeConfigsRequest:
 
 
 async def _adding_replicas(session: Session) -> dict[Place, tuple[int, ...]]:
-    """The response also shows that there is an active controller, which the next broker needs for its shutdown."""
+    """Returns the replicas that reassignments are adding, by partition.
+
+    The response also shows that there is an active controller, which the next broker needs for its shutdown.
+    """
     response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
     if response.error_code is not ErrorCode.cluster_authorization_failed:
         check_response("Could not list the reassignments.", response.error_code, response.error_message)

@@ -1,4 +1,4 @@
-"""The brokers of a running cluster."""
+"""Lists the brokers of a running cluster, and routes requests around slow ones."""
 
 from collections.abc import Collection, Mapping
 from typing import Final
@@ -37,8 +37,10 @@ class BrokerList:
 
 
 async def read_brokers(session: Session) -> BrokerList:
-    """A controller lists itself as a broker for clients that ask for brokers; here it is left out. It is recognized by
-    id and address: a broker may have the id of a present or past controller."""
+    """Returns the registered brokers, without a controller that lists itself as a broker.
+
+    Controllers are recognized by id and address, because a broker may have the id of a present or past controller.
+    """
     response, has_fenced = await session.brokers()
     check_response("Could not list the brokers.", response.error_code, response.error_message)
     controllers = await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))

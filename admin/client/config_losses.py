@@ -1,4 +1,4 @@
-"""Which changes of a topic's effective configs destroy messages (pure)."""
+"""Determines which changes to a topic's effective configs delete messages (pure)."""
 
 import math
 from collections.abc import Iterable, Iterator, Mapping
@@ -38,12 +38,12 @@ _WEAKEST_FIRST: Final = (
 
 
 def broker_keys() -> dict[str, str]:
-    """Returns the topic's key for each key of a broker that one of `KEYS` falls back on."""
+    """Maps each broker config that supplies a default for one of `KEYS` to that topic config."""
     return {synonym.name: key for key in KEYS for synonym in TOPIC_KEYS[key].synonyms}
 
 
 def inherited(layers: Layers) -> dict[str, str]:
-    """Returns what a topic without configs of its own has on this broker."""
+    """Returns the values of `KEYS` that a topic without overrides inherits on this broker."""
     merged = {name: text for source in _WEAKEST_FIRST for name, text in layers.get(source, {}).items()}
     values = {key: TOPIC_KEYS[key].default or "" for key in KEYS}
     for key in KEYS:

@@ -1,7 +1,7 @@
-"""Reads which topics lose messages by a change of configs.
+"""Finds the topics that would lose messages through a config change.
 
-The brokers themselves are asked for their defaults. A controller does not know their files, and the synonyms in Kafka's
-description of a topic can omit `log.retention.hours`.
+The brokers themselves are asked for their defaults. A controller does not know their static configuration, and the
+synonyms in Kafka's description of a topic can omit `log.retention.hours`.
 """
 
 import contextlib
@@ -46,7 +46,7 @@ _UNKNOWN_FILES: Final = (
 class _Topic:
     own: Values
     effective: Values
-    """As the responding node has them."""
+    """The effective configs, according to the node that responded."""
 
 
 async def of_topic_configs(session: Session, names: Sequence[str], changes: _Changes) -> Reach:
@@ -72,7 +72,7 @@ async def of_topic_configs(session: Session, names: Sequence[str], changes: _Cha
 
 
 async def of_broker_configs(session: Session, names: Sequence[str], changes: _Changes) -> Reach:
-    """`names` has the ids of brokers, and an empty name for the default of all."""
+    """Returns the impact of changing broker configs. `names` has broker ids, and "" for the cluster-wide default."""
     changes = [change for change in changes if change.name in broker_keys()]
     if not names or not changes:
         return Reach()
@@ -129,7 +129,7 @@ async def _topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _To
 
 
 async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
-    """Returns the configs of the running brokers that tell them, and whether all do."""
+    """Returns the configs of the running brokers that describe them, and whether all did."""
     addresses = await _addresses(session)
     configs = {}
     for part in in_parts(sorted(addresses), _AT_ONCE):
@@ -141,7 +141,7 @@ async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
 
 
 async def _addresses(session: Session) -> Mapping[str, Address]:
-    """The active controller lists itself among the brokers, and is left out."""
+    """Returns the brokers' addresses by id, without the active controller, which lists itself among them."""
     with contextlib.suppress(NeedsBroker):
         nodes = (await session.read(DescribeClusterRequest())).brokers
         controllers = (await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))).brokers

@@ -1,4 +1,4 @@
-"""The partitions of a running cluster, as its active controller has them."""
+"""Reads the topics and partitions of a running cluster, as its active controller has them."""
 
 from collections.abc import Iterable, Mapping
 
@@ -51,7 +51,7 @@ def has_leader(partition: MetadataResponsePartition) -> bool:
 
 
 async def require_topics(session: Session, topics: Iterable[str]) -> None:
-    """Raises: Refused: one of these topics does not exist, or may not be described."""
+    """Raises `Refused` if one of these topics does not exist or may not be described."""
     names = tuple(MetadataRequestTopic(name=name) for name in sorted(topics))
     response = await session.write(MetadataRequest(topics=names, allow_auto_topic_creation=False))
     for topic in response.topics:

@@ -56,7 +56,7 @@ _NO_VOTERS_REMEDY: Final = (
 
 
 class Kind(enum.StrEnum):
-    """Whose code a node runs."""
+    """The implementation that a node runs: Quorate or Apache Kafka."""
 
     QUORATE = "quorate"
     KAFKA = "kafka"
@@ -80,7 +80,7 @@ class Replica:
     flush_median_ms: int | None = None
     """The median flush time that the node reports; None: not reported."""
     flush_slow_ms: int | None = None
-    """From this time on the node considers its disk slow."""
+    """The flush time from which the node considers its disk slow."""
     disk_stalled: bool = False
     """It reports a flush that is overdue. Its remark says for how long."""
     error: str | None = None
@@ -169,7 +169,7 @@ class QuorumView:
         return self.leader_id is not None or any(replica.error is None for replica in self.replicas)
 
     def problems(self) -> list[str]:
-        """Problems for the operator; empty: the quorum is healthy."""
+        """Returns the problems to show to the operator. A healthy quorum has none."""
         problems = [] if (several := describe_conflict(self.quorums)) is None else [several]
         if self.leader_id is None and self.is_reachable:
             problems += ["there is no active controller", *self._votes()]
@@ -200,7 +200,9 @@ class QuorumView:
 
     @property
     def _has_lost_majority(self) -> bool:
-        """Even all the voters that are stopped or cut off would not make one."""
+        """Whether too many voters have new directories for a majority, even if all stopped or unreachable ones
+        return.
+        """
         return 0 < len(self.voters) < self._needed + sum(voter.is_replaced for voter in self.voters)
 
     def _votes(self) -> list[str]:

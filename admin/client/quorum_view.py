@@ -84,7 +84,7 @@ async def describe_quorum(
 
 
 async def quorum_view(session: Session) -> QuorumView:
-    """Asks the leader, then every voter. Without a leader, all known nodes."""
+    """Collects the quorum's status from the leader and every voter or, without a leader, from all known nodes."""
     # Half of the time is reserved for the other nodes, in case there is no leader.
     patience_ms = session.timeout_ms // 2
     try:
@@ -127,7 +127,7 @@ async def quorum_view(session: Session) -> QuorumView:
 
 
 def _about(addresses: Iterable[Address]) -> dict[Any, tuple[Address, Any]]:
-    """The requests for the quorum of each server, and for the replica that it is."""
+    """Builds a DescribeQuorum and an ApiVersions request for each address, to learn its quorum and its identity."""
     requests: dict[Any, tuple[Address, Any]] = {}
     for address in addresses:
         requests |= {address: (address, DESCRIBE_QUORUM), (address, API_VERSIONS): (address, API_VERSIONS)}
@@ -155,7 +155,9 @@ def kind_of(versions: ApiVersionsResponse | Failure | None) -> Kind | None:
 
 
 def _with_vote(voter: Replica, address: Address, responses: Mapping[Any, Any]) -> Replica:
-    """The process at the voter's address gives it its kind only if it is that voter."""
+    """Returns the voter with the identity of the process at its address checked. Its kind is set only if it can
+    vote.
+    """
     versions = responses[address, API_VERSIONS]
     voter = with_identity(voter, versions, responses[address])
     if kind_of(versions) is not Kind.QUORATE and is_from_another_node(responses.get(voter.id)):
@@ -167,7 +169,10 @@ def _with_vote(voter: Replica, address: Address, responses: Mapping[Any, Any]) -
 
 
 def is_from_another_node(configs: DescribeConfigsResponse | Failure | None) -> bool:
-    """Kafka's nodes do not report their id, but they reject a request for the configs of another id."""
+    """Tells whether a DescribeConfigs response came from another node than the one that the request named.
+
+    Kafka nodes do not report their id, but they reject a request for the configs of another id.
+    """
     results = configs.results if isinstance(configs, DescribeConfigsResponse) else ()
     return any(result.error_code is ErrorCode.invalid_request for result in results)
 
@@ -219,7 +224,10 @@ def _fetches(replica: Replica) -> bool:
 def with_identity(
     voter: Replica, versions: ApiVersionsResponse | Failure, quorum: DescribeQuorumResponse | Failure
 ) -> Replica:
-    """With what the process at its address says of itself. Kafka's controllers say nothing, and count."""
+    """Returns the voter with `no_vote` set if the process at its address reports that it cannot cast this vote.
+
+    Kafka controllers report no identity, and are assumed to be the voter.
+    """
     if isinstance(versions, Failure) or voter.directory_id is None:
         return voter
     process, directory = f"the process at {voter.address}", versions.replica_directory_id
@@ -265,7 +273,7 @@ def remarks(responses: Collection[Any]) -> tuple[str, ...]:
 
 
 def warnings(responses: Iterable[Any]) -> tuple[str, ...]:
-    """The same for their warnings."""
+    """Returns the warnings that these responses report, each once."""
     return _distinct_lines(
         response.warnings for response in responses if isinstance(response, DescribeQuorumResponse)
     )
@@ -359,7 +367,7 @@ def _ago(now_ms: int, then_ms: int) -> int | None:
 
 
 async def _leaderless(session: Session) -> QuorumView:
-    """Without a known leader: the status of each given address, and of each voter that one of them knows."""
+    """Collects the status without a known leader, from each bootstrap server and each voter that one of them knows."""
     requests = {str(address): (address, IDENTITY_REQUEST) for address in session.servers}
     responses = await call_nodes({**requests, **_about(session.servers)}, session.request_options)
     voters = await _find_voters(session, responses)
@@ -504,7 +512,7 @@ def _addresses(response: DescribeQuorumResponse) -> dict[int, Address]:
 
 
 def flush_times_request(node_id: int) -> DescribeConfigsRequest:
-    """Whether the node is running, and its flush time."""
+    """Builds the request for a node's flush times. A response also shows that the node is running."""
     resource = DescribeConfigsResource(
         resource_type=ResourceType.BROKER,
         resource_name=str(node_id),
@@ -514,7 +522,7 @@ def flush_times_request(node_id: int) -> DescribeConfigsRequest:
 
 
 def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) -> Replica:
-    """With the flush time that it reports. Nodes with few flushes so far, and older releases, report none."""
+    """Returns the replica with its reported flush times. Nodes with few flushes, and older releases, report none."""
     if isinstance(response, Failure):
         return replica if replica.error else attrs.evolve(replica, not_asked=response.text)
     values = {config.name: config.value for result in response.results for config in result.configs}
@@ -530,7 +538,7 @@ def with_flushes(replica: Replica, response: DescribeConfigsResponse | Failure) 
 async def call_nodes(
     requests: Mapping[Any, tuple[Address, Any]], request_options: RequestOptions | None = None
 ) -> dict[Any, Any]:
-    """Each node's response or failure, in the order of the requests."""
+    """Sends the requests concurrently, and returns each response or failure in the order of the requests."""
     request_options = request_options or RequestOptions(timeout_ms=PROBE_MS)
     request_options = attrs.evolve(
         request_options, timeout_ms=min(request_options.probe_ms, request_options.timeout_ms)

@@ -134,7 +134,7 @@ class Step:
 
 
 async def describe_voters(session: Session) -> VoterReport:
-    """Raises: TimedOut (the client's): no leader in time."""
+    """Returns the leader's report on its replicas. Raises the client's `TimedOut` if no leader responds in time."""
     response, partition = await describe_quorum(session, session.timeout_ms)
     listeners = {
         node.node_id: tuple(
@@ -187,7 +187,10 @@ def _key(node_id: int, directory_id: uuid.UUID) -> ReplicaKey:
 
 
 async def describe_for_change(session: Session, node_id: int, *, adds: bool) -> VoterReport:
-    """As `describe_voters`. Raises: Refused: the voters cannot change, or the node to add is a broker."""
+    """Returns the leader's report before a voter change.
+
+    Raises `Refused` if the voters are static, or if the node to add is a broker.
+    """
     report = await describe_voters(session)
     if (leader := report.endpoints.get(report.leader_id)) is not None:
         versions = await call_node(Address(leader.host, leader.port), API_VERSIONS, session.request_options)
@@ -208,7 +211,7 @@ async def describe_for_change(session: Session, node_id: int, *, adds: bool) -> 
 
 
 async def _is_only_broker(session: Session, report: VoterReport, node_id: int) -> bool:
-    """False if that is unknown. A node of Kafka in combined mode is both broker and controller."""
+    """Tells whether the node is known to be a broker but no controller. A Kafka node in combined mode is both."""
     try:
         response, _ = await session.brokers()
         is_broker = any(broker.broker_id == node_id for broker in response.brokers)
@@ -295,7 +298,7 @@ async def plan_to_replace(
     directory_id: uuid.UUID | None,
     address: Address | None,
 ) -> tuple[Step, ...]:
-    """Removes the old directory id, then adds the new one; steps that are already done are omitted."""
+    """Plans the removal of the old directory id and the addition of the new one, without steps that are done."""
     voter = report.voters.get(node_id)
     new_directories = [
         observer for observer in report.observers if observer.id == node_id and observer != voter
