@@ -38,9 +38,9 @@ class Reach:
     """The items that do not exist. They fail a dry run, as they would fail the command."""
 
 
-def partition_names(places: Iterable[Place]) -> str:
+def partition_names(topic_partitions: Iterable[Place]) -> str:
     """Counts partitions, and names the first ones."""
-    names = [f"{topic}-{index}" for topic, index in sorted(places)]
+    names = [f"{topic}-{index}" for topic, index in sorted(topic_partitions)]
     return f"{plural(len(names), 'partition')} ({first_names(names)})"
 
 
@@ -92,15 +92,15 @@ async def of_unregistration(session: Session, broker: int) -> Reach:
     if is_complete and all(other.broker_id != broker for other in listed.brokers):
         missing = [ItemError(item=f"broker {broker}", code=ErrorCode.broker_id_not_registered, message=None)]
     only, last_in_sync, others = [], [], []
-    for place, partition in (await read_partitions(session)).items():
+    for topic_partition, partition in (await read_partitions(session)).items():
         if partition.replica_nodes == (broker,):
-            only.append(place)
+            only.append(topic_partition)
         elif broker not in partition.replica_nodes:
             continue
         elif {*partition.isr_nodes} <= {broker}:
-            last_in_sync.append(place)
+            last_in_sync.append(topic_partition)
         else:
-            others.append(place)
+            others.append(topic_partition)
     warnings = await hidden_topic_warnings(session)
     if only:
         warnings.append(
@@ -122,18 +122,22 @@ async def of_unregistration(session: Session, broker: int) -> Reach:
     )
 
 
-async def of_election(session: Session, places: Sequence[Place] | None, *, is_unclean: bool) -> Reach:
+async def of_election(
+    session: Session, topic_partitions: Sequence[Place] | None, *, is_unclean: bool
+) -> Reach:
     """Without `places`, the election is for all partitions."""
-    partitions = await read_partitions(session, None if places is None else (topic for topic, _ in places))
-    warnings = await hidden_topic_warnings(session) if places is None else []
+    partitions = await read_partitions(
+        session, None if topic_partitions is None else (topic for topic, _ in topic_partitions)
+    )
+    warnings = await hidden_topic_warnings(session) if topic_partitions is None else []
     targets, leaderless, missing = [], [], []
-    for place in sorted(partitions if places is None else places):
-        item = f"partition {place[0]}-{place[1]}"
-        partition = partitions.get(place)
+    for topic_partition in sorted(partitions if topic_partitions is None else topic_partitions):
+        item = f"partition {topic_partition[0]}-{topic_partition[1]}"
+        partition = partitions.get(topic_partition)
         if partition is None:
             missing.append(ItemError(item=item, code=ErrorCode.unknown_topic_or_partition, message=None))
         elif is_unclean and not has_leader(partition):
-            leaderless.append(place)
+            leaderless.append(topic_partition)
             targets.append(
                 f"elect the first running replica of {item}, however short its log (see --longest-log)"
             )
@@ -144,9 +148,9 @@ async def of_election(session: Session, places: Sequence[Place] | None, *, is_un
     return Reach(targets=targets, warnings=warnings, missing=missing)
 
 
-def unclean_election_warning(places: Iterable[Place]) -> str:
+def unclean_election_warning(topic_partitions: Iterable[Place]) -> str:
     return (
-        f"an unclean election in {partition_names(places)} destroys the messages that the new leader lacks, "
+        f"an unclean election in {partition_names(topic_partitions)} destroys the messages that the new leader lacks, "
         "even if the former leader returns"
     )
 

@@ -50,16 +50,18 @@ class BrokerFindings:
 
 async def with_broker_findings(session: Session, view: QuorumView) -> QuorumView:
     """Asks only brokers that fetch from this quorum: the copy of a cluster has the original's registrations."""
-    observers = {one.id for one in view.replicas if one.role == "observer" and one.id is not None}
+    observers = {
+        replica.id for replica in view.replicas if replica.role == "observer" and replica.id is not None
+    }
     # An observer with a voter's id is that controller's former or next directory.
-    observers -= {one.id for one in view.voters}
+    observers -= {voter.id for voter in view.voters}
     if view.is_ensemble or not observers:
         return view
-    found = await check_brokers(session, observers)
+    findings = await check_brokers(session, observers)
     return attrs.evolve(
         view,
-        remarks=(*view.remarks, *(f"{words}; {REMEDY}" for words in found.rejections)),
-        warnings=(*view.warnings, *found.unasked, *found.holds),
+        remarks=(*view.remarks, *(f"{rejection}; {REMEDY}" for rejection in findings.rejections)),
+        warnings=(*view.warnings, *findings.unasked, *findings.holds),
     )
 
 
@@ -68,7 +70,7 @@ async def check_brokers(session: Session, ids: Collection[int]) -> BrokerFinding
     answers = await _ask(session, ids)
     # A broker stores a change a moment before it applies it, so a difference must show twice.
     answers |= await _ask(
-        session, [id for id, one in _described(answers).items() if any(rejected_values(one))]
+        session, [id for id, configs in _described(answers).items() if any(rejected_values(configs))]
     )
     rejections, holding = [], []
     for id, configs in _described(answers).items():
@@ -105,12 +107,14 @@ def rejected_values(configs: _Configs) -> Iterator[str]:
 
 
 def has_hold(configs: _Configs) -> bool:
-    in_file = {one.name: one.value for one in configs if one.config_source == ConfigSource.STATIC_BROKER}
+    in_file = {
+        config.name: config.value for config in configs if config.config_source == ConfigSource.STATIC_BROKER
+    }
     return all(in_file.get(key) == str(HOLD_MS) for key in HOLD)
 
 
 def _described(answers: _Answers) -> Mapping[int, _Configs]:
-    return {id: one for id, one in answers.items() if not isinstance(one, str)}
+    return {id: configs for id, configs in answers.items() if not isinstance(configs, str)}
 
 
 async def _ask(session: Session, ids: Collection[int]) -> _Answers:
@@ -124,13 +128,13 @@ async def _ask(session: Session, ids: Collection[int]) -> _Answers:
         return dict.fromkeys(
             sorted(ids), "its address is unknown, or it is a standby; name a broker with --bootstrap"
         )
-    brokers = [one for one in cluster.brokers if one.broker_id in ids]
-    answers: _Answers = {one.broker_id: "it is fenced" for one in brokers if one.is_fenced}
-    running = [one for one in brokers if not one.is_fenced]
+    brokers = [broker for broker in cluster.brokers if broker.broker_id in ids]
+    answers: _Answers = {broker.broker_id: "it is fenced" for broker in brokers if broker.is_fenced}
+    running = [broker for broker in brokers if not broker.is_fenced]
     for first in range(0, len(running), _AT_ONCE):
         requests = {
-            one.broker_id: (Address(one.host, one.port), _request(str(one.broker_id)))
-            for one in running[first : first + _AT_ONCE]
+            broker.broker_id: (Address(broker.host, broker.port), _request(str(broker.broker_id)))
+            for broker in running[first : first + _AT_ONCE]
         }
         for id, response in (await call_nodes(requests, session.request_options)).items():
             if isinstance(response, Failure):

@@ -23,8 +23,8 @@ def load_zookeeper_settings(
     """
     if path is None:
         return ConnectSettings(hosts=hosts, connect_timeout_ms=timeout_ms(timeout_s, None))
-    found = zookeeper_settings(hosts, read(path), DEFAULT_TIMEOUT_S * 1000, warn=warn)
-    return attrs.evolve(found, connect_timeout_ms=timeout_ms(timeout_s, found.connect_timeout_ms))
+    settings = zookeeper_settings(hosts, read(path), DEFAULT_TIMEOUT_S * 1000, warn=warn)
+    return attrs.evolve(settings, connect_timeout_ms=timeout_ms(timeout_s, settings.connect_timeout_ms))
 
 
 def check_hosts(hosts: str) -> None:

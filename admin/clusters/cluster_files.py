@@ -301,18 +301,18 @@ def _remove_unfinished(directory: pathlib.Path) -> None:
     unfinished = directory / _UNFINISHED
     if unfinished.exists():
         for pattern in ("controller-*", "broker-*", security_files.FOLDER, _CLIENT):
-            for left in directory.glob(pattern):
-                if left.is_dir():
-                    shutil.rmtree(left)
+            for leftover in directory.glob(pattern):
+                if leftover.is_dir():
+                    shutil.rmtree(leftover)
                 else:
-                    left.unlink()
+                    leftover.unlink()
         unfinished.unlink()
-    found = sorted(occupants(path.name for path in directory.iterdir()))
-    if found:
+    entries = sorted(occupants(path.name for path in directory.iterdir()))
+    if entries:
         raise Refused(
             "This directory is used for something else.",
             where=str(directory),
-            why=f"it holds {found[0]}{' and more' if len(found) > 1 else ''}, and no {_SUMMARY}",
+            why=f"it holds {entries[0]}{' and more' if len(entries) > 1 else ''}, and no {_SUMMARY}",
             remedy="name an empty or new directory with --dir",
         )
 

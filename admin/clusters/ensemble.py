@@ -97,9 +97,9 @@ def write_members(members: Sequence[MemberFiles], settings: Mapping[str, str] | 
     """Writes the missing files. `settings`: further keys of zoo.cfg."""
     servers = {
         # Nothing listens on the port for elections.
-        f"server.{one.id}": f"{LOOPBACK}:{one.quorum_port}:{one.quorum_port + 1};{one.address}"
-        for one in members
-        if one.quorum_port is not None
+        f"server.{member.id}": f"{LOOPBACK}:{member.quorum_port}:{member.quorum_port + 1};{member.address}"
+        for member in members
+        if member.quorum_port is not None
     }
     for member in members:
         if member.config.exists():
@@ -130,28 +130,28 @@ class MemberProcess(QuorateProcess[MemberFiles]):
     def _command(self) -> list[str]:
         return [*QUORATE, self.files.role, "start", str(self.files.config), STOP_AT_EOF]
 
-    async def ask(self, word: str) -> str:
+    async def ask(self, command: str) -> str:
         """The answer to a four letter word; empty if there is none."""
-        answer = b""
+        response = b""
         with trio.move_on_after(_WORD_WITHIN_S), contextlib.suppress(OSError, trio.BrokenResourceError):
             async with await trio.open_tcp_stream(LOOPBACK, self.files.port) as stream:
-                await stream.send_all(word.encode())
-                while len(answer) < _MAX_ANSWER_BYTES and (more := await stream.receive_some()):
-                    answer += more
-        return answer.decode(errors="replace")
+                await stream.send_all(command.encode())
+                while len(response) < _MAX_ANSWER_BYTES and (more := await stream.receive_some()):
+                    response += more
+        return response.decode(errors="replace")
 
     async def mode(self) -> str | None:
         """As `srvr` reports it; None: it does not serve."""
-        found = _MODE.search(await self.ask("srvr"))
-        return found[1] if found else None
+        match = _MODE.search(await self.ask("srvr"))
+        return match[1] if match else None
 
 
 class Ensemble:
     """The members' processes."""
 
     def __init__(self, files: Sequence[MemberFiles]) -> None:
-        self.members: Final[dict[int, MemberProcess]] = {one.id: MemberProcess(one) for one in files}
-        self.hosts: Final = ",".join(one.address for one in files)
+        self.members: Final[dict[int, MemberProcess]] = {member.id: MemberProcess(member) for member in files}
+        self.hosts: Final = ",".join(member.address for member in files)
         """The connect string."""
         self._directory = files[0].data.parent
 
@@ -176,11 +176,11 @@ class Ensemble:
         Raises:
             Refused: a member has exited, or no majority is left. TimedOut: the text says what was missing.
         """
-        found = await wait_until_ready(
+        readiness = await wait_until_ready(
             lambda: self._poll(without), within_s=within_s, directory=self._directory
         )
-        assert found.active is not None
-        return self.members[found.active]
+        assert readiness.active is not None
+        return self.members[readiness.active]
 
     def has_majority(self, without: Collection[int] = ()) -> bool:
         return 2 * len(self._running(without)) > len(self.members)
@@ -192,7 +192,11 @@ class Ensemble:
                 nursery.start_soon(member.stop)
 
     def _running(self, without: Collection[int]) -> list[MemberProcess]:
-        return [one for member_id, one in self.members.items() if one.running and member_id not in without]
+        return [
+            member
+            for member_id, member in self.members.items()
+            if member.running and member_id not in without
+        ]
 
     async def _poll(self, without: Collection[int]) -> Readiness:
         for member in self.members.values():
@@ -220,8 +224,8 @@ class Ensemble:
 
 def party_of(client_id: str) -> Party:
     """A member is known to the proxies by its id."""
-    found = _CALLER.fullmatch(client_id)
-    return Party(found[1]) if found else CLIENTS
+    match = _CALLER.fullmatch(client_id)
+    return Party(match[1]) if match else CLIENTS
 
 
 @contextlib.asynccontextmanager
@@ -229,7 +233,9 @@ async def running_proxies(members: Sequence[MemberFiles], rng: random.Random) ->
     """The network between the members that have a `hidden_port`."""
     network = Network(rng, party_of)
     async with background_tasks() as nursery:
-        for one in members:
-            if one.hidden_port is not None:
-                await nursery.start(network.serve, Party(str(one.id)), one.quorum_port, one.hidden_port)
+        for member in members:
+            if member.hidden_port is not None:
+                await nursery.start(
+                    network.serve, Party(str(member.id)), member.quorum_port, member.hidden_port
+                )
         yield network

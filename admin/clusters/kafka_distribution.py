@@ -97,9 +97,9 @@ def java() -> str:
     """
     home = os.environ.get("JAVA_HOME")
     if home:
-        found = pathlib.Path(home) / "bin" / "java"
-        if found.exists():
-            return str(found)
+        executable = pathlib.Path(home) / "bin" / "java"
+        if executable.exists():
+            return str(executable)
     on_path = shutil.which("java")
     if on_path is None:
         raise Refused(
@@ -139,9 +139,9 @@ def from_maven(version: str, announce: Announce = ignore, *, with_tools: bool = 
         project = project.replace("  </dependencies>\n", _TOOLS)
     cached = _cache() / f"kafka-{version}-{hashlib.sha256(project.encode()).hexdigest()[:12]}.classpath"
     if cached.exists():
-        found = cached.read_text().strip()
-        if all(pathlib.Path(path).exists() for path in found.split(os.pathsep)):
-            return found
+        class_path = cached.read_text().strip()
+        if all(pathlib.Path(path).exists() for path in class_path.split(os.pathsep)):
+            return class_path
     if shutil.which("mvn") is None:
         raise Refused(
             "Apache Kafka is downloaded with Maven, and mvn was not found.",
@@ -162,15 +162,17 @@ def from_maven(version: str, announce: Announce = ignore, *, with_tools: bool = 
 
 def _run_maven(command: list[str], version: str) -> None:
     try:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=_MAVEN_WITHIN_S, check=False)
+        process = subprocess.run(
+            command, capture_output=True, text=True, timeout=_MAVEN_WITHIN_S, check=False
+        )
     except subprocess.TimeoutExpired as error:
         raise TimedOut(
             "Maven timed out while it downloaded Apache Kafka.",
             why=f"it took more than {_MAVEN_WITHIN_S:g} s",
             remedy="run the command again: the download continues",
         ) from error
-    if done.returncode:
-        output = [line for line in (done.stdout + done.stderr).splitlines() if line.strip()]
+    if process.returncode:
+        output = [line for line in (process.stdout + process.stderr).splitlines() if line.strip()]
         raise Refused(
             f"Maven could not download Apache Kafka {version}.",
             why="its output:\n" + "\n".join(output[:8]),

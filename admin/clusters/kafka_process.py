@@ -60,5 +60,5 @@ def java_command(java: str, class_path: str, flags: Sequence[str]) -> list[str]:
 
 def errors_or_end(lines: Sequence[str]) -> str:
     """The last error messages in a JVM's output, or else its last lines."""
-    errors = [line for line in lines if any(word in line for word in _ERROR_WORDS)]
+    errors = [line for line in lines if any(marker in line for marker in _ERROR_WORDS)]
     return "\n".join((errors or lines)[-_LAST_LINES:])

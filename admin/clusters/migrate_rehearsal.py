@@ -125,14 +125,14 @@ async def rehearse_migration(
         if secret is not None:
             settings["password.encoder.secret"] = secret
         live = _live_brokers(tree)
-        wanted = ClusterSpec(
+        spec = ClusterSpec(
             controllers=1,
             brokers=0,
             controller_settings=settings,
             cluster_id=_cluster_id(tree),
             first_controller_id=next(free for free in itertools.count(1) if free not in live),
         )
-        files = lay_out(directory, ports, random.SystemRandom(), wanted)
+        files = lay_out(directory, ports, random.SystemRandom(), spec)
         server = EmbeddedServer(tree)
         result: list[Rehearsal] = []
         async with _controller(files, server), _client(files) as client:
@@ -222,8 +222,8 @@ class _RehearsalRun:
             )
             await self._client.call_controller(beat, _TIMEOUT_MS)
 
-    def _done(self, name: str, began: float, words: str) -> None:
-        step = Step(name=name, seconds=round(time.monotonic() - began, 2), words=words)
+    def _done(self, name: str, began: float, summary: str) -> None:
+        step = Step(name=name, seconds=round(time.monotonic() - began, 2), words=summary)
         self._steps.append(step)
         self._report(f"{step.title}: {step.words} ({step.seconds} s)")
 
@@ -233,13 +233,13 @@ class _RehearsalRun:
         )
         if response.error_code is not ErrorCode.none:
             raise Refused("The rehearsal's own controller rejected a step.", why=response.error_message)
-        found: dict[str, Any] = json.loads(response.status)
-        return found
+        status: dict[str, Any] = json.loads(response.status)
+        return status
 
     async def _until(self, is_reached: Callable[[dict[str, Any]], bool]) -> dict[str, Any]:
-        while not is_reached(found := await self._steer(STATUS)):  # noqa: ASYNC110  a remote state
+        while not is_reached(status := await self._steer(STATUS)):  # noqa: ASYNC110  a remote state
             await trio.sleep(_POLL_INTERVAL_S)
-        return found
+        return status
 
     async def _quota(self, value: float | None) -> None:
         op = OpData(key="producer_byte_rate", value=value or 0.0, remove=value is None)
@@ -259,16 +259,16 @@ class _RehearsalRun:
 
 def _in_words(changes: Changes) -> str:
     failed = changes.unexplained
-    words = f"{plural(len(failed), 'znode')} changed" if failed else "all znodes are unchanged"
+    summary = f"{plural(len(failed), 'znode')} changed" if failed else "all znodes are unchanged"
     if changes.removed:
-        words += f", except {plural(len(changes.removed), 'znode')} deleted as announced by `plan`"
+        summary += f", except {plural(len(changes.removed), 'znode')} deleted as announced by `plan`"
     if changes.states:
-        words += (
+        summary += (
             f"; {plural(len(changes.states), 'partition')} changed because brokers left or rejoined the ISR"
         )
     if changes.reassigned:
-        words += f"; {plural(len(changes.reassigned), 'reassignment')} ended"
-    return words
+        summary += f"; {plural(len(changes.reassigned), 'reassignment')} ended"
+    return summary
 
 
 def _live_brokers(tree: Tree) -> list[int]:
