@@ -45,7 +45,10 @@ def partition_names(topic_partitions: Iterable[Place]) -> str:
 
 
 async def hidden_topic_warnings(session: Session) -> list[str]:
-    """A list of all topics silently omits the forbidden ones. The error for an unused name shows such a login."""
+    """Returns a warning if the principal may not describe all topics.
+
+    A list of all topics silently omits the forbidden ones, so this asks for an unused name and checks the error.
+    """
     (topic,) = await _topics(session, [f"quorate-unused-{uuid.uuid4()}"])
     if topic.error_code is ErrorCode.topic_authorization_failed:
         return ["this login may not describe all topics, so the others were not checked"]
@@ -125,7 +128,7 @@ async def of_unregistration(session: Session, broker: int) -> Reach:
 async def of_election(
     session: Session, topic_partitions: Sequence[Place] | None, *, is_unclean: bool
 ) -> Reach:
-    """Without `places`, the election is for all partitions."""
+    """Returns the impact of a leader election in these partitions or, if None is given, in all partitions."""
     partitions = await read_partitions(
         session, None if topic_partitions is None else (topic for topic, _ in topic_partitions)
     )
@@ -158,7 +161,10 @@ def unclean_election_warning(topic_partitions: Iterable[Place]) -> str:
 async def of_passwords(
     session: Session, users: Sequence[str], added: Collection[int], removed: Mapping[int, Sequence[str]]
 ) -> Reach:
-    """`added` has the mechanisms that all users get, and `removed` the users who lose each mechanism."""
+    """Returns the impact of changing SCRAM credentials.
+
+    `added` has the mechanisms that all users get, and `removed` the users who lose each mechanism.
+    """
     response = await session.read(
         DescribeUserScramCredentialsRequest(users=tuple(UserName(name=user) for user in users))
     )

@@ -1,4 +1,4 @@
-"""Responses with an error for each item: as documents, and as the command's error."""
+"""Converts the error codes of a response and of its items to JSON documents and command errors."""
 
 from collections.abc import Sequence
 from typing import Any, Final

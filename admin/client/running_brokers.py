@@ -1,8 +1,9 @@
-"""The guards that outlast a migration: `quorum status` and `reassign execute` ask the brokers what they run with.
+"""Checks that running brokers apply their dynamic configs, for `quorum status` and `reassign execute`.
 
-A KRaft broker rejects all dynamic configs together if one is too far from its file (`kafka_disks`), and says so only
-in its own log. It then applies the retention of its file, and as a leader makes its followers delete too. `prepare`
-prevents that for the brokers of the move, but not for one that is added later, or whose file is written anew.
+A KRaft broker rejects all dynamic configs if one is too far from its static configuration (`kafka_disks`), and says
+so only in its own log. It then applies its static retention, and as a leader makes its followers delete too.
+`prepare` prevents that for the migrated brokers, but not for one that is added later, or whose configuration is
+rewritten.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -41,7 +42,7 @@ _Answers = dict[int, _Configs | str]
 
 @attrs.frozen(kw_only=True)
 class BrokerFindings:
-    """Sentences for the operator."""
+    """Messages about brokers that rejected their dynamic configs, could not be asked, or still delay log cleanup."""
 
     rejections: tuple[str, ...]
     unasked: tuple[str, ...]
@@ -49,7 +50,10 @@ class BrokerFindings:
 
 
 async def with_broker_findings(session: Session, view: QuorumView) -> QuorumView:
-    """Asks only brokers that fetch from this quorum: the copy of a cluster has the original's registrations."""
+    """Returns the quorum status with the brokers' config problems added.
+
+    Only brokers that fetch from this quorum are asked, because a copied cluster has the original's registrations.
+    """
     observers = {
         replica.id for replica in view.replicas if replica.role == "observer" and replica.id is not None
     }
@@ -66,7 +70,7 @@ async def with_broker_findings(session: Session, view: QuorumView) -> QuorumView
 
 
 async def check_brokers(session: Session, ids: Collection[int]) -> BrokerFindings:
-    """Ignores the ids that are not of a registered broker."""
+    """Checks the configs that these brokers run with. Ids of unregistered brokers are ignored."""
     answers = await _ask(session, ids)
     # A broker stores a change a moment before it applies it, so a difference must show twice.
     answers |= await _ask(
@@ -94,7 +98,10 @@ async def check_brokers(session: Session, ids: Collection[int]) -> BrokerFinding
 
 
 def rejected_values(configs: _Configs) -> Iterator[str]:
-    """Kafka describes the stored value as the first synonym, also while another one is in force."""
+    """Yields a message for each dynamic config that the broker has stored but not applied.
+
+    Kafka describes the stored value as the first synonym, even while another value is in effect.
+    """
     for config in configs:
         key = key_for(ResourceType.BROKER, config.name)
         if key is None or config.is_sensitive or not config.synonyms:
@@ -147,7 +154,7 @@ async def _ask(session: Session, ids: Collection[int]) -> _Answers:
 
 
 async def _may_have_defaults(session: Session) -> bool:
-    """Without dynamic defaults, a new broker has nothing to reject."""
+    """Tells whether the cluster may have dynamic broker defaults. Without them, a new broker has nothing to reject."""
     try:
         response = await session.read(_request(""))
     except _NO_ANSWER:

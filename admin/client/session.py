@@ -33,7 +33,7 @@ _LEADERLESS: Final = (
 
 @attrs.frozen(kw_only=True)
 class Session(Access):
-    """The access to a cluster, with the requests that many commands need."""
+    """A client session with a cluster, with the requests that many commands need."""
 
     async def brokers(self) -> tuple[Any, bool]:
         """The DescribeCluster response, and whether it has the fenced brokers: Kafka 3.9 cannot list them."""
@@ -62,7 +62,7 @@ class Session(Access):
         return responses
 
     async def refuse_ensemble(self) -> None:
-        """Raises: Refused: the servers are members of a ZooKeeper ensemble. Silent ones are not refused."""
+        """Raises `Refused` if the servers respond as members of a ZooKeeper ensemble."""
         with contextlib.suppress(NoResponse, CallFailed, RequestRejected):
             if is_member(await self.client.call_any(API_VERSIONS, self.timeout_ms)):
                 raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))

@@ -26,7 +26,7 @@ _SIGNS_CERTIFICATES: Final = x509.KeyUsage(
 
 
 def issue() -> tuple[str, str]:
-    """In PEM: a new authority's certificate, and the nodes' certificate with its key.
+    """Generates a CA certificate, and the nodes' certificate with its key, both in PEM.
 
     The authority's key is discarded, so a client that trusts the authority trusts this one certificate.
     """

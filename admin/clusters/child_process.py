@@ -1,5 +1,7 @@
-"""A child process: started, watched, killed, shut down (shell). Subclasses define what runs in it: a node
-(`cluster`), one of Kafka's own brokers (`kafka_process`)."""
+"""The base class that starts, watches and stops a child process (shell).
+
+Subclasses define what runs in it: a Quorate node (`cluster`) or a Kafka broker (`kafka_process`).
+"""
 
 import abc
 import pathlib
@@ -12,7 +14,7 @@ import trio
 
 
 class Files(Protocol):
-    """The static data of a process."""
+    """The name and the log file of a child process."""
 
     @property
     def name(self) -> str: ...
@@ -42,7 +44,7 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
     def _command(self) -> list[str]: ...
 
     def _environment(self) -> Mapping[str, str] | None:
-        """None: that of this process."""
+        """Returns the child's environment, or None to inherit that of this process."""
         return None
 
     @property
@@ -60,7 +62,7 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
 
     @property
     def ended_by_itself(self) -> bool:
-        """It was started and has ended, but not by this launcher."""
+        """Whether it has exited although this launcher did not stop it."""
         return self._process is not None and not self.running and not self._stop_requested
 
     async def start(self) -> None:
@@ -79,24 +81,24 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
             )
 
     def kill(self) -> None:
-        """SIGKILL: like a power failure."""
+        """Kills the process with SIGKILL."""
         self._stop_requested = True
         self._signal(signal.SIGKILL)
 
     def suspend(self) -> None:
-        """SIGSTOP: it hangs, with its connections open."""
+        """Pauses the process with SIGSTOP. Its connections stay open."""
         self._signal(signal.SIGSTOP)
 
     def resume(self) -> None:
         self._signal(signal.SIGCONT)
 
     def terminate(self) -> None:
-        """SIGTERM: a controlled shutdown."""
+        """Requests a graceful shutdown with SIGTERM."""
         self._stop_requested = True
         self._signal(signal.SIGTERM)
 
     async def wait(self) -> int:
-        """The exit code, or minus the signal."""
+        """Waits for the exit, and returns the exit code or the negated signal number."""
         return 0 if self._process is None else await self._process.wait()
 
     async def stop(self, within_s: float | None = None) -> int:
@@ -108,7 +110,7 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
         return await self.wait()
 
     def lines(self) -> list[str]:
-        """Its output so far."""
+        """Returns the lines that the process has printed so far."""
         try:
             return self.files.log.read_text(errors="replace").splitlines()
         except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""A cluster of real processes on loopback: started, watched, killed, restarted, shut down.
+"""Launches and controls a cluster of real processes on loopback.
 
 `quorate dev`, `quorate demo`, the end-to-end tests and the benchmarks use `running`. `quorate.testing` has its own
 launcher, which uses `NodeProcess`.
@@ -41,7 +41,7 @@ _LAST_LINES: Final = 12
 
 
 class Node(Protocol):
-    """What a launcher can do with a node, in its own process or not."""
+    """The interface through which a launcher controls a node, whether that runs as a process or as a task."""
 
     files: NodeFiles
 
@@ -58,7 +58,7 @@ class Node(Protocol):
 
     @property
     def ended_by_itself(self) -> bool:
-        """It was started and has ended, but not by this launcher."""
+        """Whether it has exited although this launcher did not stop it."""
         ...
 
     async def start(self) -> None:
@@ -74,7 +74,7 @@ class Node(Protocol):
         ...
 
     async def wait(self) -> int:
-        """The exit code, or minus the signal."""
+        """Waits for the exit, and returns the exit code or the negated signal number."""
         ...
 
     async def stop(self, within_s: float) -> int:
@@ -87,13 +87,15 @@ class Node(Protocol):
 
 
 class QuorateProcess(ChildProcess[AnyFiles]):
-    """A process of this installation. It ends with its launcher, because its stdin is a pipe."""
+    """A child process that runs this installation of Quorate. It exits with its launcher, because its stdin is a
+    pipe.
+    """
 
     stop_within_s = STOP_WITHIN_S
     _stdin = subprocess.PIPE
 
     def _environment(self) -> dict[str, str]:
-        """Without QUORATE_* variables, which would override the same key of every node."""
+        """Returns the environment without QUORATE_* variables, which would override the same key on every node."""
         return {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_")}
 
     async def start(self) -> None:
@@ -162,12 +164,12 @@ class Cluster(Generic[NodeOfCluster]):
         return await wait_until_ready(self._poll, within_s=within_s, directory=self.files.directory)
 
     async def stop(self) -> None:
-        """Brokers first, since their controlled shutdown needs a controller; then the controllers."""
+        """Stops the brokers, then the controllers, because a broker's controlled shutdown needs a controller."""
         for role in (self.brokers, self.controllers):
             await _stop_all(role)
 
     def kill_all(self) -> None:
-        """All at once, like a power failure."""
+        """Kills all nodes at once."""
         for node in self.nodes.values():
             node.kill()
 

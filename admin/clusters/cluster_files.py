@@ -78,7 +78,7 @@ class NodeFiles:
 
 @attrs.frozen(kw_only=True)
 class ClusterFiles:
-    """A cluster that can be started."""
+    """The files and addresses of a formatted local cluster."""
 
     directory: pathlib.Path
     cluster_id: str
@@ -123,7 +123,7 @@ class ClusterFiles:
 
 @attrs.frozen(kw_only=True)
 class ClusterSpec:
-    """The number of nodes, and additional settings. None: as before, or the default for a new cluster."""
+    """The requested size and settings of a local cluster. A count of None means the existing count, or the default."""
 
     controllers: int | None = None
     brokers: int | None = None
@@ -134,17 +134,17 @@ class ClusterSpec:
     secure: bool = False
     """TLS, SASL and ACLs, with generated certificates and users. An existing secure cluster stays secure."""
     metadata_version: int = DEFAULT_METADATA_VERSION
-    """Of a new cluster, with the features that go with it."""
+    """The metadata version of a new cluster, which also selects its default features."""
     cluster_id: str | None = None
-    """Of a new cluster; None: generated."""
+    """The id of a new cluster, or None to generate one."""
     first_controller_id: int = 1
-    """Of a new cluster; the others follow it."""
+    """The first of the consecutive controller ids of a new cluster."""
 
 
 def lay_out(
     directory: pathlib.Path, ports: HeldPorts, rng: random.Random, spec: ClusterSpec | None = None
 ) -> ClusterFiles:
-    """The cluster in a directory: the existing one, or a new one. Reserves the nodes' ports.
+    """Loads the cluster in a directory, or creates one there, and reserves the nodes' ports.
 
     Raises:
         Refused: the directory is used for something else, has another number of controllers, or a port is in use.
@@ -204,7 +204,7 @@ def _read(directory: pathlib.Path) -> ClusterFiles:
 
 
 def _node_of(config: pathlib.Path, role: Role) -> NodeFiles:
-    """Ids, ports and directories come from the current configuration, as the node itself reads it."""
+    """Reads a node's id, port and directory from its current configuration, as the node itself does."""
     kind = ControllerConfig if role == "controller" else BrokerConfig
     loaded, _ = kind.load(config, {})
     return NodeFiles(
@@ -222,7 +222,7 @@ def _by_id(nodes: Iterable[NodeFiles]) -> tuple[NodeFiles, ...]:
 
 
 def _check_controllers(files: ClusterFiles, spec: ClusterSpec) -> None:
-    """The voters are in the log, so their number cannot be changed here."""
+    """Rejects a different number of controllers for an existing cluster, because its voters are stored in the log."""
     existing = len(files.controllers)
     if spec.controllers not in (None, existing):
         raise Refused(
@@ -262,7 +262,7 @@ def _with_brokers(
 def with_spare_controller(
     files: ClusterFiles, ports: HeldPorts, rng: random.Random
 ) -> tuple[ClusterFiles, NodeFiles]:
-    """One more controller. It is an observer until `quorate quorum add-controller`."""
+    """Configures and formats one more controller, which is an observer until `quorate quorum add-controller`."""
     spare = _plan(files.directory, "controller", NodeId(files.controllers[-1].id + 1), ports, rng)
     _write_config(spare, files, _settings_like(files.controllers))
     format_spare(spare, files.cluster_id, rng)

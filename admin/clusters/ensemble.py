@@ -37,10 +37,12 @@ _CALLER: Final = re.compile(r"(?:raft-client|member)-(\d+)")
 
 @attrs.frozen(kw_only=True)
 class MemberFiles:
+    """The id, ports and files of one ensemble member."""
+
     id: NodeId
     data: pathlib.Path
     port: int
-    """For clients."""
+    """The client port."""
     quorum_port: int | None = None
     """Where the other members reach it. None: it is standalone."""
     hidden_port: int | None = None
@@ -118,7 +120,7 @@ def write_members(members: Sequence[MemberFiles], settings: Mapping[str, str] | 
 
 
 def _follow_directory(member: MemberFiles) -> None:
-    """A copy of the directory must not use the data of the original."""
+    """Points dataDir at the member's current directory, so that a copy does not use the original's data."""
     text, line = member.config.read_bytes(), properties_text({"dataDir": str(member.data)}).encode()
     if line not in text:
         member.config.write_bytes(line + _DATA_DIR.sub(b"", text))
@@ -141,13 +143,13 @@ class MemberProcess(QuorateProcess[MemberFiles]):
         return response.decode(errors="replace")
 
     async def mode(self) -> str | None:
-        """As `srvr` reports it; None: it does not serve."""
+        """Returns the member's mode as `srvr` reports it, or None if it does not serve clients."""
         match = _MODE.search(await self.ask("srvr"))
         return match[1] if match else None
 
 
 class Ensemble:
-    """The members' processes."""
+    """Starts, watches and stops the member processes of a local ensemble."""
 
     def __init__(self, files: Sequence[MemberFiles]) -> None:
         self.members: Final[dict[int, MemberProcess]] = {member.id: MemberProcess(member) for member in files}
@@ -223,14 +225,14 @@ class Ensemble:
 
 
 def party_of(client_id: str) -> Party:
-    """A member is known to the proxies by its id."""
+    """Maps a client id to its party in the proxy network: a member's id, or else the clients."""
     match = _CALLER.fullmatch(client_id)
     return Party(match[1]) if match else CLIENTS
 
 
 @contextlib.asynccontextmanager
 async def running_proxies(members: Sequence[MemberFiles], rng: random.Random) -> AsyncIterator[Network]:
-    """The network between the members that have a `hidden_port`."""
+    """Runs a proxy in front of each member that has a `hidden_port`, and yields their network."""
     network = Network(rng, party_of)
     async with background_tasks() as nursery:
         for member in members:

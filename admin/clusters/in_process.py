@@ -129,7 +129,7 @@ class NodeTask:
 
 @contextlib.asynccontextmanager
 async def running_in_process(files: ClusterFiles) -> AsyncIterator[Cluster[NodeTask]]:
-    """As `cluster.running`, in this event loop."""
+    """Starts all nodes as tasks of this event loop, and always shuts them down at the end."""
     with (files.directory / LOG).open("ab") as file, LogSink(file.fileno()) as sink:
         log = cast(TextIO, sink)
         async with background_tasks() as nursery:

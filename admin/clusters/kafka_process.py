@@ -1,4 +1,4 @@
-"""One of Apache Kafka's brokers as a process: started, watched, killed, shut down (shell)."""
+"""Runs an Apache Kafka broker as a child process (shell)."""
 
 import os
 from collections.abc import Sequence
@@ -54,7 +54,7 @@ class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
 
 
 def java_command(java: str, class_path: str, flags: Sequence[str]) -> list[str]:
-    """A command up to the name of the main class."""
+    """Returns the Java command line up to the name of the main class."""
     return [java, *os.environ.get(_HEAP, _DEFAULT_HEAP).split(), *_FLAGS, *flags, "-cp", class_path]
 
 

@@ -1,4 +1,4 @@
-"""Migration and rollback on a copy: a tree and a separate controller in this process (shell).
+"""Rehearses a migration and its rollback on a copy of the znode tree, with an in-process controller (shell).
 
 The controller is complete, with a directory, a port and the migration driver, and gets ordinary requests. Only
 ZooKeeper is replaced by an embedded tree with the copied data. Nothing is written to the source.
@@ -298,7 +298,7 @@ async def _session(server: EmbeddedServer) -> AsyncIterator[ZooKeeper]:
 
 @contextlib.asynccontextmanager
 async def _controller(files: ClusterFiles, server: EmbeddedServer) -> AsyncIterator[None]:
-    """A single-voter quorum."""
+    """Runs the rehearsal's single-voter quorum against the embedded ZooKeeper tree."""
     config, _ = ControllerConfig.load(files.controllers[0].config, {})
     stop = trio.Event()
     with (files.directory / "rehearsal.log").open("a", buffering=1) as log:
