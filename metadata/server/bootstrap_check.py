@@ -43,18 +43,18 @@ class KnowsLeader(Protocol):
     def leader(self) -> LeaderAndEpoch: ...
 
 
-async def warn_of_other_quorums(config: NodeConfig, login: ClientSecurity, quorum: KnowsLeader) -> None:
+async def warn_of_other_quorums(config: NodeConfig, security: ClientSecurity, quorum: KnowsLeader) -> None:
     """Waits for a leader, checks once, and logs a warning if there are several quorums."""
     while quorum.leader.leader_id is None:  # noqa: ASYNC110 - there is no event for a new leader
         await trio.sleep(_POLL_INTERVAL_S)
-    why = await check_bootstrap_servers(config, login)
-    if why is not None:
+    conflict = await check_bootstrap_servers(config, security)
+    if conflict is not None:
         _log.warning(
-            "the bootstrap servers belong to several quorums", why=why, what_to_do=SEVERAL_QUORUMS_REMEDY
+            "the bootstrap servers belong to several quorums", why=conflict, what_to_do=SEVERAL_QUORUMS_REMEDY
         )
 
 
-async def check_bootstrap_servers(config: NodeConfig, login: ClientSecurity) -> str | None:
+async def check_bootstrap_servers(config: NodeConfig, security: ClientSecurity) -> str | None:
     """Sends DescribeQuorum to each server once. Returns the conflict as text; None if the responses show none."""
     servers = config.bootstrap_servers
     if len(servers) < 2:
@@ -80,7 +80,7 @@ async def check_bootstrap_servers(config: NodeConfig, login: ClientSecurity) -> 
             return  # a server that is down proves nothing
 
     async with (
-        open_client(servers, client_id=f"{config.ROLE}-{config.node_id}", security=login) as client,
+        open_client(servers, client_id=f"{config.ROLE}-{config.node_id}", security=security) as client,
         trio.open_nursery() as nursery,
     ):
         for address in servers:

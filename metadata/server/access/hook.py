@@ -78,12 +78,16 @@ class _Job:
             client_id=self.call.client_id,
             api=APIS[self.call.api_key].name,
         )
-        result: object = self.authorizer.authorize(context, actions)
+        decisions: object = self.authorizer.authorize(context, actions)
         # Not by truth value: "DENIED" and {"allow": False} are true.
-        if isinstance(result, Sequence) and len(result) == len(actions) and {*map(type, result)} == {bool}:
-            return result
+        if (
+            isinstance(decisions, Sequence)
+            and len(decisions) == len(actions)
+            and {*map(type, decisions)} == {bool}
+        ):
+            return decisions
         raise TypeError(
-            f"authorize returned {reprlib.repr(result)}; return a list with one bool for each action ({len(actions)})"
+            f"authorize returned {reprlib.repr(decisions)}; return a list with one bool for each action ({len(actions)})"
         )
 
 
@@ -158,17 +162,17 @@ class AuthorizerHook:
         return call.verdicts is None
 
     def _has_room_for(self, call: Call) -> bool:
-        own, size = self._by_principal.get(call.principal), _charge(call)
+        usage, size = self._by_principal.get(call.principal), _charge(call)
         calls_left = MAX_WAITING - self._total.calls - 1
         bytes_left = MAX_WAITING_BYTES - self._total.size_bytes - size
         if calls_left < 0 or bytes_left < 0:
             return False
-        if own is None:
+        if usage is None:
             return True
-        is_further_large_call = size > 0 and own.size_bytes > 0
-        if is_further_large_call and own.size_bytes + size > bytes_left:
+        is_further_large_call = size > 0 and usage.size_bytes > 0
+        if is_further_large_call and usage.size_bytes + size > bytes_left:
             return False
-        return own.calls + 1 <= calls_left
+        return usage.calls + 1 <= calls_left
 
     def _count(self, call: Call, change: int) -> None:
         """`change` is 1 when the call enters the queue, and -1 when it leaves."""
@@ -180,8 +184,8 @@ class AuthorizerHook:
         self._forget_if_idle(call.principal)
 
     def _forget_if_idle(self, principal: str) -> None:
-        own = self._by_principal[principal]
-        if own.calls == 0 and own.threads.borrowed_tokens == 0:
+        usage = self._by_principal[principal]
+        if usage.calls == 0 and usage.threads.borrowed_tokens == 0:
             del self._by_principal[principal]
 
     def _enqueue(

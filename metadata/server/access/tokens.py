@@ -25,7 +25,7 @@ def check_token_request_allowed(principal: str, *, by_token: bool) -> None:
 
 
 def owns_or_renews(principal: str, token: DelegationToken) -> bool:
-    return any(one == token.owner or one in token.renewers for one in spellings(principal))
+    return any(spelling == token.owner or spelling in token.renewers for spelling in spellings(principal))
 
 
 def may_describe_token(token_id: str, token: DelegationToken, principal: str, permits: Permits) -> bool:

@@ -83,9 +83,9 @@ def read_text(path: pathlib.Path) -> str:
         InvalidSettings: it cannot be read, or has invalid bytes.
     """
     content = _content(path)
-    unknown = _INVALID_BYTE.search(content)
-    if unknown is not None:
-        line = len(_LINE_END.findall(content, 0, unknown.start())) + 1
+    invalid_byte = _INVALID_BYTE.search(content)
+    if invalid_byte is not None:
+        line = len(_LINE_END.findall(content, 0, invalid_byte.start())) + 1
         raise InvalidSettings([Problem(origin=f"{path}:{line}", key="(this line)", why=_NOT_UTF8)])
     return content
 
@@ -192,10 +192,10 @@ def _toml_lines(content: str) -> Mapping[str, int]:
         if number > first and not _MAY_END_VALUE.search(line):
             continue
         try:
-            found = tomllib.loads(table + statement)
+            tables = tomllib.loads(table + statement)
         except tomllib.TOMLDecodeError:
             continue  # the statement continues on the next line
-        lines.update(dict.fromkeys((key for key, _ in _flattened(found)), first))
+        lines.update(dict.fromkeys((key for key, _ in _flattened(tables)), first))
         if statement.lstrip().startswith("["):
             table = statement
         statement = ""
@@ -220,8 +220,8 @@ def _toml_text(value: Any) -> str | None:
             return str(value)
         case list():
             members = [_toml_text(member) for member in value if not isinstance(member, list | dict)]
-            words = [word for word in members if word is not None]
-            return ",".join(words) if len(words) == len(value) else None
+            texts = [text for text in members if text is not None]
+            return ",".join(texts) if len(texts) == len(value) else None
         case _:
             return None
 

@@ -322,10 +322,10 @@ class NodeConfig:
         security = cls.check_security(reader)
         used = cls.used_keys().union(also_used)
         has_hook = is_python_class(reader.values.get("authorizer.class.name") or "")
-        of_hook = {}
+        authorizer_configs = {}
         for key, text in raw.texts.items():
             if has_hook and key.startswith("authorizer."):
-                of_hook[key] = text.value
+                authorizer_configs[key] = text.value
             else:
                 check_unused(reader, key, used, cls.ROLE)
         reader.check()
@@ -333,7 +333,7 @@ class NodeConfig:
         return cls(
             **values,
             static=_static(reader.raw, used),
-            authorizer_configs=of_hook,
+            authorizer_configs=authorizer_configs,
             source=ConfigSource(raw),
             **security,
         ), reader.warnings
@@ -402,8 +402,8 @@ class NodeConfig:
     @property
     def quorum(self) -> QuorumSettings:
         """The part that the Raft node needs."""
-        same = attrs.fields_dict(QuorumSettings).keys() - {"listener_name"}
-        values = {name: getattr(self, name) for name in same}
+        shared_fields = attrs.fields_dict(QuorumSettings).keys() - {"listener_name"}
+        values = {name: getattr(self, name) for name in shared_fields}
         return QuorumSettings(listener_name=self.controller_listener_names[0], **values)
 
 

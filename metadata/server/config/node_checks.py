@@ -47,16 +47,16 @@ _WILDCARD_SERVER: Final = re.compile(r"(?:^|[,/\s])((?:0\.0\.0\.0|\[?::\]?)?:[0-
 def process_roles(raw: settings.RawSettings) -> tuple[str, ...]:
     """The value of process.roles, for commands that work with both roles; empty if it is not set."""
     text = raw.texts.get("process.roles")
-    words = [] if text is None else text.cleaned.split(",")
-    return tuple(sorted({word.strip() for word in words if word.strip()}))
+    roles = [] if text is None else text.cleaned.split(",")
+    return tuple(sorted({role.strip() for role in roles if role.strip()}))
 
 
 def with_rename_advice(raw: settings.RawSettings) -> settings.RawSettings:
     """Warns that the node may have used a directory with the comment in its name: a new one would lack its votes."""
     advice = "\n    If this node has run with the longer name, rename its directory, too."
     problems = [
-        attrs.evolve(one, why=one.why + advice) if one.key in _KEYS_OF_DIRECTORIES else one
-        for one in raw.problems
+        attrs.evolve(problem, why=problem.why + advice) if problem.key in _KEYS_OF_DIRECTORIES else problem
+        for problem in raw.problems
     ]
     return attrs.evolve(raw, problems=tuple(problems))
 
@@ -64,9 +64,9 @@ def with_rename_advice(raw: settings.RawSettings) -> settings.RawSettings:
 def with_synonyms(raw: settings.RawSettings) -> settings.RawSettings:
     """node.id and broker.id are synonyms, and metadata.log.dir defaults to the first of log.dirs."""
     texts = dict(raw.texts)
-    for one, other in (("node.id", "broker.id"), ("broker.id", "node.id")):
-        if other in texts:
-            texts.setdefault(one, texts[other])
+    for key, synonym in (("node.id", "broker.id"), ("broker.id", "node.id")):
+        if synonym in texts:
+            texts.setdefault(key, texts[synonym])
     directories = texts.get("log.dirs") or texts.get("log.dir")
     if directories is not None:
         first = settings.Text(directories.value.partition(",")[0].strip(), directories.origin)
@@ -86,8 +86,8 @@ def check_role(reader: Reader, role: str) -> None:
             is_cause=True,
         )
     elif roles != (role,):
-        known = roles in (("broker",), ("controller",))
-        hint = f" Start this node with `quorate {roles[0]} start`." if known else ""
+        is_valid_role = roles in (("broker",), ("controller",))
+        hint = f" Start this node with `quorate {roles[0]} start`." if is_valid_role else ""
         reader.problem("process.roles", f"Here it must be {role}.{hint}", is_cause=True)
     broker_id, node_id = reader.raw.texts.get("broker.id"), reader.raw.texts.get("node.id")
     if broker_id and node_id and _number(broker_id.value) != _number(node_id.value):
@@ -109,8 +109,10 @@ def check_inherited(reader: Reader) -> None:
         try:
             validate_topic_configs({name: text}, defaults=defaults, release=most_lenient)
         except RequestRejected as rejection:
-            given = next(synonym.name for synonym in TOPIC_KEYS[name].synonyms if synonym.name in static)
-            reader.problem(given, f"Topics inherit it, and it is not valid for a topic: {rejection.message}.")
+            broker_key = next(synonym.name for synonym in TOPIC_KEYS[name].synonyms if synonym.name in static)
+            reader.problem(
+                broker_key, f"Topics inherit it, and it is not valid for a topic: {rejection.message}."
+            )
 
 
 def check_quorum(reader: Reader) -> None:
@@ -137,8 +139,8 @@ def check_quorum(reader: Reader) -> None:
 
 def _warn_of_wildcard_servers(reader: Reader) -> None:
     key = "controller.quorum.bootstrap.servers"
-    if reader.values.get(key) and (found := _WILDCARD_SERVER.search(reader.raw.texts[key].value)):
-        reader.warn(key, f"{found[1]} is a wildcard address; it reaches only a controller on this machine")
+    if reader.values.get(key) and (wildcard := _WILDCARD_SERVER.search(reader.raw.texts[key].value)):
+        reader.warn(key, f"{wildcard[1]} is a wildcard address; it reaches only a controller on this machine")
 
 
 def check_authorizer(reader: Reader) -> None:
@@ -176,35 +178,35 @@ def check_listeners(reader: Reader, role: str, host_name: str | None) -> None:
     protocols = reader.values.get("listener.security.protocol.map")
     if names is None or listeners is None or protocols is None:
         return
-    own = [listener.name for listener in listeners]
+    listener_names = [listener.name for listener in listeners]
     if not reader.given("listener.security.protocol.map"):
-        protocols = _default_protocols(protocols, names, own)
+        protocols = _default_protocols(protocols, names, listener_names)
         reader.values["listener.security.protocol.map"] = protocols
     if role == "controller":
-        _check_controller_names(reader, own, names)
+        _check_controller_names(reader, listener_names, names)
     else:
-        _check_broker_names(reader, own, names)
-    _check_protocols(reader, [*own, *names], protocols)
+        _check_broker_names(reader, listener_names, names)
+    _check_protocols(reader, [*listener_names, *names], protocols)
     if "listeners" in reader.values:
         _check_advertised(reader, listeners, names, host_name)
 
 
 def _default_protocols(
-    protocols: Mapping[str, SecurityProtocol], controller_names: Iterable[str], own: Iterable[str]
+    protocols: Mapping[str, SecurityProtocol], controller_names: Iterable[str], listener_names: Iterable[str]
 ) -> Mapping[str, SecurityProtocol]:
     """Without a protocol map, and without TLS or SASL, controller listeners are PLAINTEXT (Kafka's rule)."""
     if any(
         protocols.get(name, 0) != SecurityProtocol.PLAINTEXT
-        for name in (*controller_names, *own)
+        for name in (*controller_names, *listener_names)
         if name in protocols
     ):
         return protocols
     return MappingProxyType({**dict.fromkeys(controller_names, SecurityProtocol.PLAINTEXT), **protocols})
 
 
-def _check_controller_names(reader: Reader, own: list[str], names: tuple[str, ...]) -> None:
-    others = [name for name in own if name not in names]
-    missing = [name for name in names if name not in own]
+def _check_controller_names(reader: Reader, listener_names: list[str], names: tuple[str, ...]) -> None:
+    others = [name for name in listener_names if name not in names]
+    missing = [name for name in names if name not in listener_names]
     if not reader.given("listeners"):
         reader.problem("listeners", f"It is missing. Add listeners = {names[0]}://:9093, or another port.")
         return
@@ -221,8 +223,8 @@ def _check_controller_names(reader: Reader, own: list[str], names: tuple[str, ..
         )
 
 
-def _check_broker_names(reader: Reader, own: list[str], names: tuple[str, ...]) -> None:
-    shared = [name for name in names if name in own]
+def _check_broker_names(reader: Reader, listener_names: list[str], names: tuple[str, ...]) -> None:
+    shared = [name for name in names if name in listener_names]
     if shared:
         reader.problem(
             "controller.listener.names",
@@ -250,25 +252,25 @@ def security_settings(reader: Reader) -> tuple[Mapping[str, ListenerSettings], C
     listeners = reader.values.get("listeners") or ()
     names = reader.values.get("controller.listener.names") or ()
     texts = {key: text.value for key, text in reader.raw.texts.items()}
-    given = SecurityValues(
+    security_values = SecurityValues(
         texts,
         lambda key, why: reader.problem(key, why, hide=is_sensitive(ResourceType.BROKER, key)),
         warn=reader.warn,
     )
-    own = {
-        one.name: listener_settings(given, one.name, protocols[one.name])
-        for one in listeners
-        if one.name in protocols
+    by_listener = {
+        listener.name: listener_settings(security_values, listener.name, protocols[listener.name])
+        for listener in listeners
+        if listener.name in protocols
     }
     _warn_of_unused_security_keys(
-        reader, {protocols[name] for name in (*own, *names[:1]) if name in protocols}
+        reader, {protocols[name] for name in (*by_listener, *names[:1]) if name in protocols}
     )
     if not names or names[0] not in protocols:
-        return own, ClientSettings()
-    client = controller_client_settings(given, names[0], protocols[names[0]])
+        return by_listener, ClientSettings()
+    client = controller_client_settings(security_values, names[0], protocols[names[0]])
     if (why := client.password_warning()) is not None:
         reader.warn("sasl.jaas.config", why)
-    return own, client
+    return by_listener, client
 
 
 def _warn_of_unused_security_keys(reader: Reader, in_use: Collection[SecurityProtocol]) -> None:
@@ -287,25 +289,33 @@ def _check_advertised(
 ) -> None:
     """Checks advertised.listeners, and derives from the listeners what it leaves out, by Kafka's rules."""
     key = "advertised.listeners"
-    given: tuple[Endpoint, ...] | None = reader.values.get(key)
-    if given is None and reader.given(key):
+    configured: tuple[Endpoint, ...] | None = reader.values.get(key)
+    if configured is None and reader.given(key):
         return
-    if given == ():
+    if configured == ():
         reader.problem(key, "It is empty. Leave it out to advertise every listener as it is.")
         return
-    own = {listener.name: listener for listener in listeners}
-    advertised = own if given is None else {one.name: one for one in given if one.name in own}
-    others = [one.name for one in given or () if one.name not in own]
-    is_controller = own.keys() <= set(controller_names)
-    why = f"{', '.join(others)} is not in listeners ({', '.join(own)})"
+    by_name = {listener.name: listener for listener in listeners}
+    advertised = (
+        by_name
+        if configured is None
+        else {listener.name: listener for listener in configured if listener.name in by_name}
+    )
+    others = [listener.name for listener in configured or () if listener.name not in by_name]
+    is_controller = by_name.keys() <= set(controller_names)
+    why = f"{', '.join(others)} is not in listeners ({', '.join(by_name)})"
     if not is_controller and not (advertised and set(others) <= set(controller_names)):
         reader.problem(key, f"{why}; only a listener can be advertised.")
         return
     if others:
         reader.warn(key, f"{why}, so it is not advertised")
     if is_controller:
-        advertised = advertised | {name: one for name, one in own.items() if name not in advertised}
-    endpoints = tuple(_reachable(reader, one, host_name, is_controller) for one in advertised.values())
+        advertised = advertised | {
+            name: listener for name, listener in by_name.items() if name not in advertised
+        }
+    endpoints = tuple(
+        _reachable(reader, listener, host_name, is_controller) for listener in advertised.values()
+    )
     if key not in {problem.key for problem in reader.problems}:
         reader.values[key] = endpoints
 

@@ -47,9 +47,9 @@ def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
         InvalidSettings: a provider is unknown, or does not have the value.
     """
     names = raw.texts.get(_NAMES)
-    found = raw if names is None else attrs.evolve(raw, texts=_provided(raw, names, environ))
-    warnings = unresolved(found)
-    return attrs.evolve(found, warnings=(*found.warnings, *warnings)) if warnings else found
+    expanded = raw if names is None else attrs.evolve(raw, texts=_provided(raw, names, environ))
+    warnings = unresolved(expanded)
+    return attrs.evolve(expanded, warnings=(*expanded.warnings, *warnings)) if warnings else expanded
 
 
 def unresolved(raw: RawSettings) -> list[SettingsWarning]:
@@ -63,20 +63,22 @@ def unresolved(raw: RawSettings) -> list[SettingsWarning]:
 
 
 def store_password_reader(
-    given: RawSettings, found: RawSettings, environ: Mapping[str, str]
+    raw: RawSettings, expanded: RawSettings, environ: Mapping[str, str]
 ) -> Callable[[], Mapping[str, str]] | None:
     """Returns what reads the passwords of TLS again from their files, or None if none comes from a file.
 
     `found` is `given` after `resolved`. The function returns the passwords by key, and raises ValueError.
     """
-    keys = {key for key, text in found.texts.items() if _STORE_PASSWORD.fullmatch(key) and _can_reread(text)}
+    keys = {
+        key for key, text in expanded.texts.items() if _STORE_PASSWORD.fullmatch(key) and _can_reread(text)
+    }
     if not keys:
         return None
-    needed = {key: text for key, text in given.texts.items() if key in keys or key.startswith(_NAMES)}
+    needed = {key: text for key, text in raw.texts.items() if key in keys or key.startswith(_NAMES)}
 
     def read_passwords() -> Mapping[str, str]:
         try:
-            texts = resolved(attrs.evolve(given, texts=needed), environ).texts
+            texts = resolved(attrs.evolve(raw, texts=needed), environ).texts
         except InvalidSettings as error:
             raise ValueError(
                 "; ".join(f"{problem.key}: {problem.why}" for problem in error.problems)
@@ -94,7 +96,7 @@ def _can_reread(text: Text) -> bool:
 def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict[str, Text]:
     problems: list[Problem] = []
     providers: dict[str, _Lookup] = {}
-    for name in filter(None, (word.strip() for word in names.cleaned.split(","))):
+    for name in filter(None, (part.strip() for part in names.cleaned.split(","))):
         try:
             providers[name] = _provider(name, raw, environ)
         except ValueError as error:
@@ -133,8 +135,8 @@ def _replaced(key: str, text: Text, providers: Mapping[str, _Lookup], problems: 
 
 
 def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Lookup:
-    given = raw.texts.get(f"{PREFIX}{name}.class")
-    kind = "" if given is None else given.cleaned.strip().removeprefix(_CLASSES)
+    class_name = raw.texts.get(f"{PREFIX}{name}.class")
+    kind = "" if class_name is None else class_name.cleaned.strip().removeprefix(_CLASSES)
     allowed = _allowed_paths(raw.texts.get(f"{PREFIX}{name}.param.allowed.paths"))
     pattern = raw.texts.get(f"{PREFIX}{name}.param.allowlist.pattern")
     match kind:
@@ -145,9 +147,9 @@ def _provider(name: str, raw: RawSettings, environ: Mapping[str, str]) -> _Looku
         case "DirectoryConfigProvider":
             return lambda path, key: _from_directory(_checked(path, allowed), key)
         case _:
-            what = "It is missing" if given is None else f"{given.value} cannot be loaded"
+            problem = "It is missing" if class_name is None else f"{class_name.value} cannot be loaded"
             raise ValueError(
-                f"{what}. Use FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider, with the prefix "
+                f"{problem}. Use FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider, with the prefix "
                 f"{_CLASSES[:-1]}"
             )
 
@@ -202,9 +204,9 @@ def _allowed_paths(text: Text | None) -> tuple[pathlib.Path, ...] | None:
 
 
 def _checked(path: str, allowed: tuple[pathlib.Path, ...] | None) -> pathlib.Path:
-    found = pathlib.Path(path)
+    location = pathlib.Path(path)
     if not path:
         raise ValueError("The placeholder has no path; write ${provider:path:key}")
-    if allowed is not None and not any(found.resolve().is_relative_to(place) for place in allowed):
+    if allowed is not None and not any(location.resolve().is_relative_to(directory) for directory in allowed):
         raise ValueError(f"{path} is outside the directories of allowed.paths")
-    return found
+    return location
