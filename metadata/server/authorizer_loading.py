@@ -10,7 +10,7 @@ from quorate.metadata.server.config.settings import InvalidSettings, Problem
 
 
 def load_hook(config: NodeConfig) -> AuthorizerHook | None:
-    """None unless `authorizer.class.name` is a Python class.
+    """Loads the Python authorizer that `authorizer.class.name` names. Returns None if it names no Python class.
 
     Raises:
         InvalidSettings: it cannot be found, created or configured.

@@ -1,10 +1,10 @@
-"""Asks an operator's authorizer in threads of its own, so that it cannot stall the node (shell).
+"""Runs a custom Python authorizer in dedicated threads, so that it cannot stall the node (shell).
 
-A call waits here before it enters any queue that it would share with super users. Python cannot end a thread, so one
-that is overdue keeps its place until it returns, and its verdicts are dropped.
+A call waits here before it enters any queue that it would share with super users. Python cannot kill a thread, so
+one that times out keeps its slot until it returns, and its decisions are discarded.
 
-No principal gets all threads, or more of the queue than it leaves free. A call that finds no place, or on which the
-authorizer fails, is rejected as a whole with a retriable error.
+No principal gets all threads, or more of the queue than it leaves free. If the queue has no room for a call, or the
+authorizer fails, the whole call is rejected with a retriable error.
 """
 
 import contextvars
@@ -32,7 +32,7 @@ THREADS: Final = 8
 THREADS_PER_PRINCIPAL: Final = 6
 MAX_WAITING: Final = 1_000
 MAX_WAITING_BYTES: Final = BUDGET_BYTES // 2
-"""Of large requests. They hold a part of their listener's budget, and the rest is left for super users."""
+"""The limit for large waiting requests. It leaves half of the listener's memory budget for super users."""
 _MAX_TRACE_CHARACTERS: Final = 4_000
 
 
@@ -93,7 +93,7 @@ class _Job:
 
 @attrs.define(eq=False)
 class _Usage:
-    """The threads and the places in the queue of one principal, or of all."""
+    """The threads and queue space in use by one principal, or by all together."""
 
     threads: trio.CapacityLimiter
     calls: int = 0
@@ -137,7 +137,7 @@ class AuthorizerHook:
         self._total = _Usage(trio.CapacityLimiter(THREADS))
         self._by_principal: dict[str, _Usage] = {}
         self._last_resumed: dict[Hashable, trio.Event] = {}
-        """Of each client's latest call. The next one waits for it, so that pipelined writes keep their order."""
+        """The event of each client's latest call. The next call waits for it, so pipelined writes keep their order."""
         self._warnings: dict[str, RateLimitedWarnings] = {}
 
     def defers(
@@ -147,7 +147,9 @@ class AuthorizerHook:
         image: Callable[[], MetadataImage | None],
         resume: Callable[[Call], None],
     ) -> bool:
-        """False: `call.verdicts` is set now. True: the hook sets it and calls `resume` later, or rejects the call.
+        """Starts authorizing a call. Returns False if `call.verdicts` is set at once.
+
+        True means that the hook rejects the call, or sets the verdicts later and then calls `resume`.
 
         `required`: the operation on the cluster that the whole API needs.
         """
@@ -175,7 +177,7 @@ class AuthorizerHook:
         return usage.calls + 1 <= calls_left
 
     def _count(self, call: Call, change: int) -> None:
-        """`change` is 1 when the call enters the queue, and -1 when it leaves."""
+        """Updates the queue usage. `change` is 1 when the call enters the queue, and -1 when it leaves."""
         if call.principal not in self._by_principal:
             self._by_principal[call.principal] = _Usage(trio.CapacityLimiter(THREADS_PER_PRINCIPAL))
         for usage in (self._total, self._by_principal[call.principal]):
@@ -220,7 +222,7 @@ class AuthorizerHook:
         trio.lowlevel.spawn_system_task(run, context=contextvars.copy_context())
 
     async def _ask(self, job: _Job, image: MetadataImage, deadline: float) -> Verdicts | _Failure:
-        """`deadline` ends the wait for a thread. The authorizer then has its whole timeout."""
+        """Runs the job in a thread. `deadline` limits the wait for one; the authorizer then gets its full timeout."""
         scope, principal = trio.move_on_at(deadline), job.call.principal
 
         def restart_timeout() -> None:

@@ -40,10 +40,10 @@ _ABOUT_ACLS: Final = frozenset(
 )
 
 MAX_DENIALS_LOGGED: Final = 20
-"""For each request, which may name a million topics."""
+"""The limit on logged denials per request, which may name a million topics."""
 
 _MAX_UNDECIDED_LOGGED: Final = 100
-"""Principals whose requests came before the metadata was loaded."""
+"""How many principals are logged for sending requests before the metadata was loaded."""
 _NOT_LOADED: Final = "this node has not loaded the metadata yet, so it serves only super users"
 
 _log = structlog.get_logger("authorizer")
@@ -121,7 +121,10 @@ class RequestAuthorizer:
         return False
 
     def _needs_metadata(self, call: Call, operation: Operation | None) -> bool:
-        """The hook needs no ACLs, but it is asked about the topics and tokens of the image."""
+        """Whether the call cannot be authorized until the metadata is loaded.
+
+        A custom authorizer needs no ACLs, but it is asked about the topics and tokens in the image.
+        """
         if isinstance(call.request, MetadataRequest) and call.request.topics == ():
             # Clients look for the active controller in this way, which needs no permission.
             return call.request.include_cluster_authorized_operations
@@ -130,7 +133,10 @@ class RequestAuthorizer:
         return operation is not None and self._hook is None
 
     def _reject_until_loaded(self, call: Call) -> None:
-        """Logs each principal once: if it is a controller's, the metadata may never be loaded."""
+        """Rejects the call with a retriable error, and logs each principal once.
+
+        If the principal is a controller's, the metadata may never be loaded.
+        """
         logged = self._undecided_logged
         if call.principal not in logged and len(logged) < _MAX_UNDECIDED_LOGGED:
             logged.add(call.principal)
@@ -205,7 +211,7 @@ class _Permissions:
         return decision.allowed
 
     def _count_denial(self) -> bool:
-        """Returns whether to log it."""
+        """Counts a denial, and returns whether it should be logged."""
         self._denials += 1
         if self._denials == MAX_DENIALS_LOGGED + 1:
             _log.info(
@@ -227,7 +233,7 @@ class _Permissions:
     def _why_former_spelling_fails(
         self, image: MetadataImage | None, operation: Operation, resource: Resource, name: str
     ) -> str | None:
-        """None: it would be denied with the rights of the former spelling too."""
+        """Explains a denial if the principal's former spelling would have been allowed; otherwise returns None."""
         if not isinstance(self._principal, RespelledPrincipal):
             return None
         granting = RespelledPrincipal(self._principal, self._principal.former, former_grants=True)

@@ -30,7 +30,7 @@ _log = structlog.get_logger("authorizer")
 
 
 class SpellingWarnings:
-    """One warning for each principal and kind of setting."""
+    """Logs one warning for each principal and kind of setting that uses the former spelling."""
 
     def __init__(self) -> None:
         self._warned: set[int] = set()

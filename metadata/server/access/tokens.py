@@ -11,7 +11,7 @@ _ANONYMOUS: Final = "User:ANONYMOUS"
 
 
 def check_token_request_allowed(principal: str, *, by_token: bool) -> None:
-    """Rejects anonymous clients, and those that logged in with a token: they could extend their access for ever.
+    """Rejects anonymous clients, and those authenticated by a token, which could extend their access forever.
 
     Raises:
         RequestRejected: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED.
@@ -38,6 +38,6 @@ def may_describe_token(token_id: str, token: DelegationToken, principal: str, pe
 
 
 def split_principal(principal: str) -> tuple[str, str]:
-    """(type, name) of `User:alice`; a name may hold colons."""
+    """Splits a principal such as `User:alice` into its type and name. The name may contain colons."""
     kind, _, name = principal.partition(":")
     return kind, name

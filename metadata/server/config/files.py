@@ -55,12 +55,12 @@ def read_properties(path: pathlib.Path) -> Mapping[str, Text]:
 
 
 def read_java_properties(path: pathlib.Path) -> RawSettings:
-    """As `read_properties`, with a warning for each key that is repeated."""
+    """Reads a `.properties` file as raw settings, with a warning for each repeated key."""
     return _SUBSTITUTES.get(path) or parse_properties(_content(path), str(path))
 
 
 def read_as_kafka(path: pathlib.Path) -> Mapping[str, Text]:
-    """As `read_properties`, for a file of Apache Kafka's: it takes each byte for a character of Latin-1."""
+    """Reads a `.properties` file as Kafka does, decoding it as Latin-1."""
     content = _content(path).encode("utf-8", "surrogateescape").decode("latin-1")
     return parse_properties(content, str(path)).texts
 
@@ -99,7 +99,7 @@ _NOT_UTF8: Final = "It contains a byte that is not valid UTF-8. Save the file as
 
 
 def _content(path: pathlib.Path) -> str:
-    """Bytes that are not UTF-8 become lone surrogates."""
+    """Reads and decodes a file. Bytes that are not valid UTF-8 become lone surrogates."""
     try:
         with path.open("rb") as file:
             data = file.read(MAX_FILE_BYTES + 1)
@@ -239,7 +239,7 @@ _ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 
 
 def parse_properties(content: str, file: str) -> RawSettings:
-    """As java.util.Properties reads it: comments, three separators, continued lines, escapes."""
+    """Parses text as java.util.Properties does, with comments, three separators, continued lines and escapes."""
     texts: dict[str, Text] = {}
     warnings: list[SettingsWarning] = []
     problems: list[Problem] = []

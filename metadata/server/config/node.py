@@ -287,7 +287,7 @@ class NodeConfig:
     def from_file(
         cls, raw: settings.RawSettings, environ: Mapping[str, str], host_name: str | None = None
     ) -> tuple[Self, tuple[SettingsWarning, ...]]:
-        """As `load`, for a file that was read already: a pipe can be read only once."""
+        """Loads the settings of a file that was already read, as `load` does. A pipe can be read only once."""
         raw = settings.overlay(raw, environ, cls.known_keys())
         return cls.from_raw(config_providers.resolved(raw, environ), host_name)
 
@@ -388,7 +388,7 @@ class NodeConfig:
 
     @property
     def authorizer(self) -> Authorizer | None:
-        """None if clients may do everything."""
+        """The built-in authorizer with this node's settings, or None if authorization is disabled."""
         if not self.has_authorizer:
             return None
         return Authorizer(super_users=self.super_users, allow_if_no_acl=self.allow_everyone_if_no_acl_found)
@@ -401,7 +401,7 @@ class NodeConfig:
 
     @property
     def quorum(self) -> QuorumSettings:
-        """The part that the Raft node needs."""
+        """The settings that the Raft node needs."""
         shared_fields = attrs.fields_dict(QuorumSettings).keys() - {"listener_name"}
         values = {name: getattr(self, name) for name in shared_fields}
         return QuorumSettings(listener_name=self.controller_listener_names[0], **values)

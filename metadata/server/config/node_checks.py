@@ -1,4 +1,4 @@
-"""The rules between the keys of a node: its role, its quorum, its directory, its listeners and their security."""
+"""Validates a node's settings against each other: role, quorum, directory, listeners and listener security."""
 
 import re
 from collections.abc import Collection, Iterable, Mapping
@@ -52,7 +52,10 @@ def process_roles(raw: settings.RawSettings) -> tuple[str, ...]:
 
 
 def with_rename_advice(raw: settings.RawSettings) -> settings.RawSettings:
-    """Warns that the node may have used a directory with the comment in its name: a new one would lack its votes."""
+    """Adds advice to rename the directory to each problem with a directory setting.
+
+    The node may have run with a trailing comment as part of the path, and a new directory would lack its votes.
+    """
     advice = "\n    If this node has run with the longer name, rename its directory, too."
     problems = [
         attrs.evolve(problem, why=problem.why + advice) if problem.key in _KEYS_OF_DIRECTORIES else problem
@@ -62,7 +65,9 @@ def with_rename_advice(raw: settings.RawSettings) -> settings.RawSettings:
 
 
 def with_synonyms(raw: settings.RawSettings) -> settings.RawSettings:
-    """node.id and broker.id are synonyms, and metadata.log.dir defaults to the first of log.dirs."""
+    """Fills in implied keys: node.id and broker.id from each other, and metadata.log.dir from the first of
+    log.dirs.
+    """
     texts = dict(raw.texts)
     for key, synonym in (("node.id", "broker.id"), ("broker.id", "node.id")):
         if synonym in texts:
@@ -101,7 +106,7 @@ def _number(text: str) -> str:
 
 
 def check_inherited(reader: Reader) -> None:
-    """Inherited values must be valid for a topic; otherwise no topic could be created without overriding them."""
+    """Checks that the defaults which topics inherit are valid, since every new topic would have to override them."""
     static = {key: text.value for key, text in reader.raw.texts.items() if key in reader.values}
     defaults = topic_defaults(NodeConfigs(static=static))
     for name, text in defaults.items():
@@ -321,7 +326,7 @@ def _check_advertised(
 
 
 def _reachable(reader: Reader, listener: Endpoint, host_name: str | None, is_controller: bool) -> Endpoint:
-    """This machine's name replaces an empty host, and at a controller every wildcard address."""
+    """Returns the endpoint to advertise. The host name replaces an empty host, and on a controller any wildcard."""
     if not addresses.is_wildcard(listener.host):
         return listener
     if host_name is not None and (is_controller or listener.host == ""):

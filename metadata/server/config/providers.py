@@ -65,9 +65,9 @@ def unresolved(raw: RawSettings) -> list[SettingsWarning]:
 def store_password_reader(
     raw: RawSettings, expanded: RawSettings, environ: Mapping[str, str]
 ) -> Callable[[], Mapping[str, str]] | None:
-    """Returns what reads the passwords of TLS again from their files, or None if none comes from a file.
+    """Returns a function that rereads the TLS passwords from their files, or None if none comes from a file.
 
-    `found` is `given` after `resolved`. The function returns the passwords by key, and raises ValueError.
+    `expanded` is `raw` after `resolved`. The function returns the passwords by key, and raises ValueError.
     """
     keys = {
         key for key, text in expanded.texts.items() if _STORE_PASSWORD.fullmatch(key) and _can_reread(text)
@@ -89,7 +89,7 @@ def store_password_reader(
 
 
 def _can_reread(text: Text) -> bool:
-    """A pipe can be read only once."""
+    """Whether the value came from regular files. A pipe can be read only once."""
     return bool(text.files) and all(file.is_file() for file in text.files)
 
 

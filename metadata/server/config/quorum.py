@@ -9,7 +9,7 @@ from quorate.metadata.ids import Endpoint, NodeId
 
 @attrs.frozen(kw_only=True)
 class QuorumSettings:
-    """`NodeConfig` documents the fields of the same names."""
+    """The settings of a Raft node. `NodeConfig` documents the fields of the same names."""
 
     node_id: NodeId
     listener_name: str
