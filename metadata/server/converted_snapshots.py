@@ -91,7 +91,7 @@ class ConvertedSnapshots:
         self,
         node: RaftNode,
         call: Call,
-        asked: FetchSnapshotRequest,
+        request: FetchSnapshotRequest,
         quorum_name: str | None,
         respond: Callable[[FetchSnapshotResponse], None],
     ) -> None:
@@ -106,9 +106,11 @@ class ConvertedSnapshots:
             elif response.converted_read is None:
                 respond(response)
             else:
-                most = min(max(response.converted_read.max_bytes, 1), node.config.observer_response_max_bytes)
+                max_bytes = min(
+                    max(response.converted_read.max_bytes, 1), node.config.observer_response_max_bytes
+                )
                 deliver = call.guard(partial(on_chunk, response))
-                self.read(asked.snapshot_id, asked.position, most, deliver, call.connected)
+                self.read(request.snapshot_id, request.position, max_bytes, deliver, call.connected)
 
         def on_chunk(response: FetchSnapshotResponse, size: int, data: bytes) -> None:
             error = ErrorCode.none
@@ -116,7 +118,7 @@ class ConvertedSnapshots:
                 error = ErrorCode.position_out_of_range if size else ErrorCode.snapshot_not_found
             respond(attrs.evolve(response, error=error, size=size, data=data))
 
-        node.receive(attrs.evolve(asked, is_converted=True), quorum_name, call.guard(on_checked))
+        node.receive(attrs.evolve(request, is_converted=True), quorum_name, call.guard(on_checked))
 
     def read(
         self,
@@ -132,7 +134,7 @@ class ConvertedSnapshots:
         if converted is not None:
             _deliver(request, converted)
             return
-        self._waiting = deque(one for one in self._waiting if one.connected())
+        self._waiting = deque(waiting for waiting in self._waiting if waiting.connected())
         self._waiting.append(request)
         self._wanted.unpark()
 

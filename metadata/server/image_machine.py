@@ -130,9 +130,9 @@ def _reads_packed(features: Mapping[str, VersionRange]) -> bool:
 
 def snapshot_source_of(image: MetadataImage, snapshot_format: int = RECORDS_FORMAT) -> SnapshotSource | None:
     """None for the empty image."""
-    at = image.provenance
-    if at.offset < 0:
+    provenance = image.provenance
+    if provenance.offset < 0:
         return None
-    end = OffsetAndEpoch(Offset(at.offset + 1), Epoch(at.epoch))
+    end = OffsetAndEpoch(Offset(provenance.offset + 1), Epoch(provenance.epoch))
     records = packed_snapshot_records(image) if snapshot_format == PACKED_FORMAT else snapshot_records(image)
-    return SnapshotSource(end, at.append_time_ms, records)
+    return SnapshotSource(end, provenance.append_time_ms, records)

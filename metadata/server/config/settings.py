@@ -43,8 +43,8 @@ class Problem:
     why: str
 
     def __str__(self) -> str:
-        what = self.key if self.value is None else f"{self.key} = {self.value}"
-        return f"{self.origin}: {what}\n    {self.why}"
+        assignment = self.key if self.value is None else f"{self.key} = {self.value}"
+        return f"{self.origin}: {assignment}\n    {self.why}"
 
 
 class InvalidSettings(ExplainedError):
@@ -142,8 +142,10 @@ class RawSettings:
 def _why_not_bare(text: Text) -> str:
     if _QUOTED.match(text.value.strip()):
         return f"The quotation marks are part of the value, as in Kafka. Write only {text.bare}"
-    if found := INVISIBLE.search(text.value):
-        return f"The value contains an invisible character (U+{ord(found[0]):04X}). Retype it: {text.bare}"
+    if invisible := INVISIBLE.search(text.value):
+        return (
+            f"The value contains an invisible character (U+{ord(invisible[0]):04X}). Retype it: {text.bare}"
+        )
     return f"A comment needs a line of its own; here it is part of the value, as in Kafka. Write only {text.bare}"
 
 
@@ -369,11 +371,11 @@ class Reader:
 
     @property
     def problems(self) -> tuple[Problem, ...]:
-        found = {problem.key: problem for problem in self.raw.problems} | self._problems
-        if found:
-            found = self._misspelt | found
-        keys = sorted(found, key=lambda key: (key not in self._causes, key))
-        return tuple(found[key] for key in keys)
+        by_key = {problem.key: problem for problem in self.raw.problems} | self._problems
+        if by_key:
+            by_key = self._misspelt | by_key
+        keys = sorted(by_key, key=lambda key: (key not in self._causes, key))
+        return tuple(by_key[key] for key in keys)
 
     @property
     def warnings(self) -> tuple[SettingsWarning, ...]:

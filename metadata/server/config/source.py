@@ -25,17 +25,17 @@ class ConfigSource:
             InvalidSettings: a provider no longer has a value.
         """
         values = {key: text.value for key, text in self.raw.texts.items()}
-        again = {
+        to_reread = {
             key: Text(text.written, text.origin)
             for key, text in self.raw.texts.items()
             if text.written is not None and is_wanted(key) and _can_be_read_again(text)
         }
-        if again:
+        if to_reread:
             providers = {
                 key: text for key, text in self.raw.texts.items() if key.startswith("config.providers")
             }
-            found = resolved(attrs.evolve(self.raw, texts=providers | again), os.environ)
-            values |= {key: found.texts[key].value for key in again}
+            reread = resolved(attrs.evolve(self.raw, texts=providers | to_reread), os.environ)
+            values |= {key: reread.texts[key].value for key in to_reread}
         return values
 
     def keys_that_need_a_restart(self, is_reloaded: Callable[[str], bool]) -> list[str]:

@@ -27,10 +27,10 @@ def fetch_max_wait_ms(fetch_timeout_ms: int, request_timeout_ms: int) -> int:
 
 def check_timeouts(reader: Reader) -> None:
     """Warns of legal values with which the node may never serve."""
-    for key, result in _IF_TOO_SHORT.items():
+    for key, consequence in _IF_TOO_SHORT.items():
         value = reader.values.get(key)
         if value is not None and 0 < value < SHORTEST_MS:
-            reader.warn(key, f"at {value} ms, {result}; set it to at least {SHORTEST_MS}")
+            reader.warn(key, f"at {value} ms, {consequence}; set it to at least {SHORTEST_MS}")
     idle = reader.values.get(_IDLE_INTERVAL)
     if idle is not None and 0 < idle < SHORTEST_IDLE_INTERVAL_MS:
         reader.warn(

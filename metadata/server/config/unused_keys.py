@@ -95,7 +95,7 @@ def _check_listener_of(reader: Reader, key: str) -> None:
     elif not uses(protocols[named[0]], base_name(key)):
         reader.warn(key, f"that listener uses {protocols[named[0]].name}, so this key has no effect")
     elif base_name(key).startswith("ssl.") and not any(
-        key == listener_prefix(one) + base_name(key) for one in named
+        key == listener_prefix(name) + base_name(key) for name in named
     ):
         reader.warn(
             key,
@@ -169,7 +169,10 @@ def _protocols_for(reader: Reader, key: str) -> Collection[SecurityProtocol]:
     listeners = reader.values.get("listeners")
     if protocols is None or listeners is None:
         return list(SecurityProtocol)
-    names = [*(one.name for one in listeners), *(reader.values.get("controller.listener.names") or ())]
+    names = [
+        *(listener.name for listener in listeners),
+        *(reader.values.get("controller.listener.names") or ()),
+    ]
     if key.startswith("listener.name."):
         names = [name for name in names if key.lower().startswith(listener_prefix(name))]
     return [protocols[name] for name in names if name in protocols]
@@ -178,5 +181,5 @@ def _protocols_for(reader: Reader, key: str) -> Collection[SecurityProtocol]:
 def _belongs_to_other_program(key: str, known: Iterable[str]) -> bool:
     """Whether the key's first word is unlike that of every known key: `confluent.license`, but not `brokr.id`."""
     first, dot, _ = key.partition(".")
-    words = {name.partition(".")[0] for name in known}
-    return bool(dot) and closest(first, words) is None
+    prefixes = {name.partition(".")[0] for name in known}
+    return bool(dot) and closest(first, prefixes) is None

@@ -75,12 +75,12 @@ def fetch_snapshot_from_kafka(request: wire.FetchSnapshotRequest) -> raft.FetchS
     """
     topics = tuple(attrs.evolve(topic, name=QUORATE_TOPIC) for topic in request.topics)
     try:
-        asked = request_from_wire(attrs.evolve(request, topics=topics))
+        converted = request_from_wire(attrs.evolve(request, topics=topics))
     except RequestRejected as rejection:
         raise RequestRejected(code_for_kafkas_raft(rejection.code), rejection.message) from None
-    if not isinstance(asked, raft.FetchSnapshotRequest):
+    if not isinstance(converted, raft.FetchSnapshotRequest):
         raise InvariantViolated("a FetchSnapshot was decoded as another request")
-    return asked
+    return converted
 
 
 class KafkaBatches:
@@ -169,23 +169,23 @@ def _as_kafka_reads(record: AnyRecord) -> AnyRecord:
     if not isinstance(record, LeaderChangeRecord) or record.version == 0:
         return record
     voters, granting = (
-        tuple([LeaderChangeVoter(voter_id=one.voter_id) for one in voters])
+        tuple([LeaderChangeVoter(voter_id=voter.voter_id) for voter in voters])
         for voters in (record.voters, record.granting_voters)
     )
     return attrs.evolve(record, version=0, voters=voters, granting_voters=granting)
 
 
 def fetched_to_kafka(
-    response: raft.FetchResponse, asked: raft.FetchRequest, batches: KafkaBatches
+    response: raft.FetchResponse, request: raft.FetchRequest, batches: KafkaBatches
 ) -> wire.FetchResponse:
     """The core's response for a Kafka broker."""
-    found, error = response.batches, code_for_kafkas_raft(response.error)
-    if found and found[0].base_offset != asked.offset:
+    fetched, error = response.batches, code_for_kafkas_raft(response.error)
+    if fetched and fetched[0].base_offset != request.offset:
         # The offset is inside a batch: the broker's log is not a copy of this one, whatever its epochs are.
-        found, error = (), ErrorCode.offset_out_of_range
-    leader = response.leader.for_kafka(asked.replica.id)
+        fetched, error = (), ErrorCode.offset_out_of_range
+    leader = response.leader.for_kafka(request.replica.id)
     response = attrs.evolve(response, leader=leader, error=error, history_id=None, is_participant=False)
-    return fetched_to_wire(response, METADATA_TOPIC_ID, b"".join(map(batches.bytes_of, found)))
+    return fetched_to_wire(response, METADATA_TOPIC_ID, b"".join(map(batches.bytes_of, fetched)))
 
 
 def snapshot_to_kafka(response: raft.FetchSnapshotResponse, replica: NodeId) -> wire.FetchSnapshotResponse:

@@ -97,10 +97,10 @@ class KafkaBrokerService:
                 if not self._later:
                     await self._wanted.park()
                     continue
-                due, call, asked, response = self._later[0]
+                due, call, request, response = self._later[0]
                 await trio.sleep_until(due)
                 self._later.popleft()
-                call.guard(self._send_fetched)(call, asked, response, ())
+                call.guard(self._send_fetched)(call, request, response, ())
 
     def handles(self, request: Any) -> bool:
         """Whether this class handles the request."""
@@ -116,46 +116,48 @@ class KafkaBrokerService:
         except RequestRejected as rejection:
             call.reject(rejection.code, rejection.message)
 
-    def _fetch(self, call: Call, asked: FetchRequest) -> None:
-        self._remember(call, asked.replica)
-        self._check_not_refused(call, asked)
+    def _fetch(self, call: Call, request: FetchRequest) -> None:
+        self._remember(call, request.replica)
+        self._check_not_refused(call, request)
         if call.request.cluster_id == self._cluster_id:
-            self.on_fetch(asked, call.connected)
+            self.on_fetch(request, call.connected)
         else:
-            self.on_other_cluster(asked.replica.id, call.request.cluster_id)
-        self._node.receive(asked, self._quorum_name(call), call.guard(partial(self._fetched, call, asked)))
+            self.on_other_cluster(request.replica.id, call.request.cluster_id)
+        self._node.receive(
+            request, self._quorum_name(call), call.guard(partial(self._fetched, call, request))
+        )
 
-    def _fetched(self, call: Call, asked: FetchRequest, response: Response | None) -> None:
+    def _fetched(self, call: Call, request: FetchRequest, response: Response | None) -> None:
         if not isinstance(response, FetchResponse):
             self._reject_cluster(call)
         elif response.error is ErrorCode.unknown_leader_epoch:
-            self._later.append((trio.current_time() + _PAUSE_S, call, asked, response))
+            self._later.append((trio.current_time() + _PAUSE_S, call, request, response))
             self._wanted.unpark()
-        elif not self._send_if_cheap(call, asked, response):
+        elif not self._send_if_cheap(call, request, response):
             # A broker that has timed out closes its connection, and asks again on another.
-            self._unconverted = deque(one for one in self._unconverted if one[0].connected())
-            if self._node.voters.last.contains(asked.replica):
-                self._unconverted.appendleft((call, asked, response))
+            self._unconverted = deque(pending for pending in self._unconverted if pending[0].connected())
+            if self._node.voters.last.contains(request.replica):
+                self._unconverted.appendleft((call, request, response))
             else:
-                self._unconverted.append((call, asked, response))
+                self._unconverted.append((call, request, response))
             self._converter.unpark()
 
-    def _send_if_cheap(self, call: Call, asked: FetchRequest, response: FetchResponse) -> bool:
+    def _send_if_cheap(self, call: Call, request: FetchRequest, response: FetchResponse) -> bool:
         """Sends the whole response, or the part of it that was converted for an earlier one."""
         batches = response.batches
         cheap = self._batches.within(batches, RECORDS_AT_ONCE)
         if len(cheap) < len(batches) and batches[0] not in self._batches:
             return False
-        self._send_fetched(call, asked, response, cheap)
+        self._send_fetched(call, request, response, cheap)
         return True
 
     async def _convert(self) -> None:
         while True:
             if self._unconverted:
-                call, asked, response = self._unconverted.popleft()
+                call, request, response = self._unconverted.popleft()
                 try:
                     if call.connected():
-                        await self._convert_and_send(call, asked, response)
+                        await self._convert_and_send(call, request, response)
                 except Exception as error:  # noqa: BLE001  `fail` decides
                     call.fail(error)
                 await in_fair_slices(self._send_converted())
@@ -166,18 +168,20 @@ class KafkaBrokerService:
                 continue
             await trio.lowlevel.checkpoint()
 
-    async def _convert_and_send(self, call: Call, asked: FetchRequest, response: FetchResponse) -> None:
+    async def _convert_and_send(self, call: Call, request: FetchRequest, response: FetchResponse) -> None:
         batches = self._batches.within(response.batches, RECORDS_PER_RESPONSE) or response.batches[:1]
         await in_fair_slices(chain.from_iterable(map(self._batches.convert, batches)))
-        self._send_fetched(call, asked, response, batches)
+        self._send_fetched(call, request, response, batches)
 
     def _send_converted(self) -> Iterator[None]:
         """Sends each waiting response whose first batch is converted by now: most brokers ask for the same one."""
-        ready = [one for one in self._unconverted if one[2].batches[0] in self._batches]
-        self._unconverted = deque(one for one in self._unconverted if one[2].batches[0] not in self._batches)
-        for call, asked, response in ready:
+        ready = [pending for pending in self._unconverted if pending[2].batches[0] in self._batches]
+        self._unconverted = deque(
+            pending for pending in self._unconverted if pending[2].batches[0] not in self._batches
+        )
+        for call, request, response in ready:
             if call.connected():
-                call.guard(self._fetched)(call, asked, response)
+                call.guard(self._fetched)(call, request, response)
             yield
 
     async def _convert_ahead(self) -> None:
@@ -187,25 +191,25 @@ class KafkaBrokerService:
             await in_fair_slices(chain.from_iterable(map(self._batches.convert, batches)))
 
     def _send_fetched(
-        self, call: Call, asked: FetchRequest, response: FetchResponse, batches: Sequence[RecordBatch]
+        self, call: Call, request: FetchRequest, response: FetchResponse, batches: Sequence[RecordBatch]
     ) -> None:
         sent = attrs.evolve(
             response, leader=leader_at(self._node, call, response.leader), batches=tuple(batches)
         )
-        call.respond(fetched_to_kafka(sent, asked, self._batches))
+        call.respond(fetched_to_kafka(sent, request, self._batches))
         if len(batches) < len(response.batches):
             self._ahead = self._batches.within(response.batches[len(batches) :], RECORDS_AHEAD)
             self._converter.unpark()
 
-    def _fetch_snapshot(self, call: Call, asked: FetchSnapshotRequest) -> None:
-        self._remember(call, asked.replica)
-        self._check_not_refused(call, asked)
-        respond = partial(self._send_chunk, call, asked)
-        self._snapshots.fetch(self._node, call, asked, self._quorum_name(call), respond)
+    def _fetch_snapshot(self, call: Call, request: FetchSnapshotRequest) -> None:
+        self._remember(call, request.replica)
+        self._check_not_refused(call, request)
+        respond = partial(self._send_chunk, call, request)
+        self._snapshots.fetch(self._node, call, request, self._quorum_name(call), respond)
 
-    def _send_chunk(self, call: Call, asked: FetchSnapshotRequest, response: FetchSnapshotResponse) -> None:
+    def _send_chunk(self, call: Call, request: FetchSnapshotRequest, response: FetchSnapshotResponse) -> None:
         chunk = attrs.evolve(response, leader=leader_at(self._node, call, response.leader))
-        call.respond(snapshot_to_kafka(chunk, asked.replica.id))
+        call.respond(snapshot_to_kafka(chunk, request.replica.id))
 
     def _quorum_name(self, call: Call) -> str | None:
         """The quorum name: Kafka's brokers send the cluster id only, without the recovery id."""
@@ -223,13 +227,13 @@ class KafkaBrokerService:
             self.replicas = set(filter(self._node.voters.last.contains, self.replicas))
         self.replicas.add(replica)
 
-    def _check_not_refused(self, call: Call, asked: FetchRequest | FetchSnapshotRequest) -> None:
+    def _check_not_refused(self, call: Call, request: FetchRequest | FetchSnapshotRequest) -> None:
         """A refused broker learns neither the leader nor the epoch, so its disk stays as it is.
 
         Raises:
             RequestRejected: BROKER_NOT_AVAILABLE, after which Kafka's broker asks again.
         """
-        if self._is_of_this_cluster(call) and (why := self._refusal(asked)) is not None:
+        if self._is_of_this_cluster(call) and (why := self._refusal(request)) is not None:
             raise RequestRejected(ErrorCode.broker_not_available, why)
 
     def _reject_cluster(self, call: Call) -> None:

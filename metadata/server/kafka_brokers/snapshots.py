@@ -69,12 +69,12 @@ class _Values:
         return chain.from_iterable(self._groups(batch))
 
     def _groups(self, batch: RecordBatch) -> Iterator[Iterable[bytes]]:
-        for one in self._content.records_and_blocks(batch):
-            if not isinstance(one, Block):
-                yield (encode_record(cast(AnyDataRecord, one)),)
+        for entry in self._content.records_and_blocks(batch):
+            if not isinstance(entry, Block):
+                yield (encode_record(cast(AnyDataRecord, entry)),)
                 continue
-            rows = self._rows(one.page)
-            for name, key, _, size in one.parts:
+            rows = self._rows(entry.page)
+            for name, key, _, size in entry.parts:
                 if name != self._topic:
                     self._topic = name
                     text = name.encode()
@@ -92,8 +92,8 @@ def _encode_topic(name: str, key: bytes, rows: bytes) -> bytes:
 
 
 def _encode_row(version: int, page: Page, slot: int) -> bytes:
-    (one,) = in_version([page.flat(slot)], version)
-    return kafka_values(one)[0] if isinstance(one, Run) else encode_record(one)
+    (record,) = in_version([page.flat(slot)], version)
+    return kafka_values(record)[0] if isinstance(record, Run) else encode_record(record)
 
 
 def _in_batches(groups: Iterable[Iterator[bytes]]) -> Iterator[list[bytes]]:

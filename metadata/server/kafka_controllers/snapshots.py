@@ -36,8 +36,8 @@ def header_from_kafka(composer: SnapshotComposer, time_ms: int, records: Sequenc
     """Returns the first batch of a snapshot, with the voters of these control records of Kafka's."""
     return composer.header(
         last_contained_log_timestamp=time_ms,
-        kraft_version=next((one for one in records if isinstance(one, KRaftVersionRecord)), None),
-        voters=next((one for one in records if isinstance(one, VotersRecord)), None),
+        kraft_version=next((record for record in records if isinstance(record, KRaftVersionRecord)), None),
+        voters=next((record for record in records if isinstance(record, VotersRecord)), None),
     )
 
 
