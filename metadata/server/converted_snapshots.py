@@ -1,4 +1,4 @@
-"""Serves snapshots in another form than the stored one: Kafka's for its brokers, format 1 for earlier releases (shell).
+"""Serves converted snapshots: Kafka's record format for Kafka brokers, and format 1 for earlier releases (shell).
 
 The first request converts the stored snapshot with the same id, in slices that do not block the event loop, into an
 unnamed file in the metadata directory: it cannot outlive the process, so a crash leaves nothing to clean up. The
@@ -42,7 +42,7 @@ from quorate.metadata.server.snapshot_formats import format_to_fetch, in_small_b
 from quorate.metadata.slices import in_fair_slices
 
 _FILES: Final = MAX_HELD + 1
-"""How many are cached, by last use: the newest one, and those that slow readers hold."""
+"""How many converted snapshots the LRU cache holds: the newest one, and those that slow readers still need."""
 _WRITE_BYTES: Final = 1024 * 1024
 """One step writes at most so much. A batch that Kafka has sealed has up to 8 MiB."""
 _RETRY_S: Final = 10.0
@@ -73,10 +73,10 @@ class _Converted:
 
 
 class ConvertedSnapshots:
-    """`run` converts; `read` only queues."""
+    """Converts snapshots on demand, caches the results, and serves chunks of them. `read` queues work for `run`."""
 
     def __init__(self, log: Log, directory: Path, space: FreeSpace, convert: Convert, readers: str) -> None:
-        """`readers` names them in log lines."""
+        """`readers` describes the snapshots' recipients in log lines."""
         self._conversion = convert
         self._readers = readers
         self._log = log
@@ -139,7 +139,7 @@ class ConvertedSnapshots:
         self._wanted.unpark()
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Converts snapshots for the queued requests, until cancelled."""
         try:
             while True:
                 if not self._waiting:
@@ -211,7 +211,7 @@ class OlderReaderService:
         return format_to_fetch(self._node.log.snapshot_records(snapshot_id))
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Converts snapshots for the queued requests, until cancelled."""
         await self._snapshots.run()
 
     def handles(self, request: Any) -> bool:

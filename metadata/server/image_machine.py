@@ -1,4 +1,4 @@
-"""What the state machines of controllers and brokers share: their state is a metadata image (pure)."""
+"""The base of the controller's and the broker's state machines, whose state is a metadata image (pure)."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
@@ -45,10 +45,10 @@ class ImageMachine(StateMachine, ABC):
 
     _host: Host | None = None
     _format: int | None = None
-    """Of the last snapshot."""
+    """The format of the last snapshot."""
 
     def run_on(self, host: Host) -> None:
-        """Names the machine's replica. Without one the voters are unknown, and it writes format 1."""
+        """Attaches the machine to its replica. Without one, the voters are unknown and snapshots use format 1."""
         self._host = host
 
     @abstractmethod
@@ -129,7 +129,7 @@ def _reads_packed(features: Mapping[str, VersionRange]) -> bool:
 
 
 def snapshot_source_of(image: MetadataImage, snapshot_format: int = RECORDS_FORMAT) -> SnapshotSource | None:
-    """None for the empty image."""
+    """Returns the source from which a snapshot of the image is written, or None if the image is empty."""
     provenance = image.provenance
     if provenance.offset < 0:
         return None

@@ -24,11 +24,11 @@ LOGGERS: Final = (
     "quorate.metadata.server.metrics.serving",
     "quorate.metadata.server.queries.read_scheduler",
 )
-"""structlog creates a logger at its first line, and an operator sets the level before that."""
+"""The known loggers. structlog creates a logger at its first line, but an operator may set its level earlier."""
 
 
 class LogLevels:
-    """The levels of one process; its nodes share them."""
+    """The log level of each logger in a process. All nodes in the process share them."""
 
     def __init__(self, loggers: Iterable[str] = ()) -> None:
         self._levels = {ROOT: "INFO"}

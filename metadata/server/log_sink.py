@@ -20,7 +20,7 @@ from typing import ClassVar, Final
 LINE_BYTES: Final = 64 * 1024
 """A longer line is truncated."""
 QUEUE_BYTES: Final = 2 * 1024 * 1024
-"""Above it the oldest lines are dropped: the newest may say why the node ends."""
+"""The queue's size limit. Beyond it the oldest lines are dropped, because the newest may say why the node exits."""
 _TRUNCATED: Final = b" [truncated]"
 _BATCH_BYTES: Final = 64 * 1024
 _WAIT_S: Final = 0.02
@@ -149,7 +149,7 @@ class LogSink(io.TextIOBase):
         return bytes(batch)
 
     def _write_fully(self, data: bytes) -> bytes:
-        """Returns what an error left unwritten."""
+        """Writes the data, and returns the bytes that an error left unwritten."""
         while data:
             try:
                 written = os.write(self._descriptor, data)

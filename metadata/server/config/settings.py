@@ -66,7 +66,7 @@ class InvalidSettings(ExplainedError):
         )
 
     def text(self) -> str:
-        """Each problem begins a line with its file and line number, where editors look for them."""
+        """Formats the error. Each problem starts with its file and line number, where editors look for them."""
         return f"{self.what.removesuffix('.')}:\n{self.why}"
 
 
@@ -87,7 +87,7 @@ class SettingsWarning:
 
 @attrs.frozen
 class Text:
-    """A value as written, and where: a line of a file, or a variable."""
+    """A setting's value as written, and its origin: a line of a file, or an environment variable."""
 
     value: str
     origin: str
@@ -116,7 +116,7 @@ class RawSettings:
 
     @classmethod
     def of(cls, values: Mapping[str, str], file: str = "settings") -> "RawSettings":
-        """As if a file of this name held these values."""
+        """Builds raw settings as if a file of this name held these values."""
         return cls(file=file, texts={key: Text(value, file) for key, value in values.items()})
 
     def cleaned(self, is_strict: Callable[[str], bool]) -> "RawSettings":
@@ -440,7 +440,7 @@ class Reader:
         self.warn(key, f"a {role} has no such key, so it is ignored{_did_you_mean(meant)}")
 
     def _unknown(self, key: str, meant: str | None, role: str) -> Problem:
-        """An unknown key has no type, so its value may be a secret."""
+        """Builds the problem for an unknown key. Its value is hidden, because it may be a secret."""
         return self._problem(key, f"A {role} has no such key{_did_you_mean(meant)}", hide=True)
 
     def check(self) -> None:

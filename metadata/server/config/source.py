@@ -1,4 +1,4 @@
-"""Finds what has changed in a running node's file and in the files of its config providers (shell)."""
+"""Detects changes in a running node's configuration file and in the files of its config providers (shell)."""
 
 import contextlib
 import os
@@ -59,7 +59,7 @@ def _edited_keys(raw: RawSettings, file: RawSettings) -> set[str]:
 
 
 def _can_be_read_again(text: Text) -> bool:
-    """The environment does not change, and a pipe can be read only once."""
+    """Whether the value came from files that can be reread, rather than from the environment or a pipe."""
     return bool(text.files) and not any(_is_stream(file) for file in text.files)
 
 

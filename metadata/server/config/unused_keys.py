@@ -1,4 +1,4 @@
-"""Decides what happens to the keys of a node's or a client's file that Quorate does not read.
+"""Reports the keys in a node's or client's configuration that Quorate does not use.
 
 A key that Kafka ignores, or that has no effect here, gets a warning; its value is not validated. These are errors:
 

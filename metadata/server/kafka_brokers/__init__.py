@@ -1,4 +1,4 @@
-"""Serves the metadata log to Apache Kafka's brokers, and to its controllers in a mixed quorum, which fetch alike.
+"""Serves the metadata log to Kafka brokers, and to Kafka controllers in a mixed quorum, which fetch the same way.
 
 Offsets, epochs and batch boundaries are those of Quorate's own format; the Raft core sees ordinary observers. A batch
 is converted at its first Fetch, and cached (12 MiB of them): twenty brokers cost one conversion.

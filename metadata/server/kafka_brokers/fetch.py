@@ -1,5 +1,5 @@
-"""Converts Fetch and FetchSnapshot for Kafka's own brokers: the core's responses in Kafka's format, at equal
-offsets (pure).
+"""Converts the Fetch and FetchSnapshot requests of Kafka brokers, and the Raft core's responses to them (pure).
+Responses use Kafka's record format, with unchanged offsets.
 
 A broker fetches topic id `AAAAAAAAAAAAAAAAAAAAAQ` (Fetch) or topic `__cluster_metadata` (FetchSnapshot). Its request
 becomes the same flat message that Quorate's observers send, so the core needs no changes; only the response differs.
@@ -146,7 +146,7 @@ class KafkaBatches:
 
 
 def in_kafkas_form(batch: RecordBatch) -> bytes:
-    """Returns a batch of any form in Kafka's, with the same offsets, epoch and time."""
+    """Returns any batch in Kafka's record format, with the same offsets, epoch and time."""
     if isinstance(batch, KafkaRecordBatch):
         return batch.data
     if batch.wraps_kafka_batch:
@@ -162,9 +162,10 @@ def _convert(batch: RecordBatch) -> Steps[bytes]:
 
 
 def _as_kafka_reads(record: AnyRecord) -> AnyRecord:
-    """Kafka parses every LeaderChange as version 0, whatever its version field (ControlRecordUtils of 3.9 to 4.4).
+    """Downgrades a LeaderChange record to version 0, and returns other records unchanged.
 
-    Version 1 ends a broker's process, and again at each start, since the record is then in its log.
+    Kafka parses it as version 0 whatever its version field says (ControlRecordUtils of 3.9 to 4.4). Version 1
+    crashes a broker, and again at each start, since the record is then in its log.
     """
     if not isinstance(record, LeaderChangeRecord) or record.version == 0:
         return record
@@ -178,7 +179,7 @@ def _as_kafka_reads(record: AnyRecord) -> AnyRecord:
 def fetched_to_kafka(
     response: raft.FetchResponse, request: raft.FetchRequest, batches: KafkaBatches
 ) -> wire.FetchResponse:
-    """The core's response for a Kafka broker."""
+    """Converts the Raft core's Fetch response for a Kafka broker."""
     fetched, error = response.batches, code_for_kafkas_raft(response.error)
     if fetched and fetched[0].base_offset != request.offset:
         # The offset is inside a batch: the broker's log is not a copy of this one, whatever its epochs are.
@@ -189,7 +190,7 @@ def fetched_to_kafka(
 
 
 def snapshot_to_kafka(response: raft.FetchSnapshotResponse, replica: NodeId) -> wire.FetchSnapshotResponse:
-    """The core's response; size and data are already those of the converted snapshot."""
+    """Converts the core's FetchSnapshot response for a Kafka broker. Its size and data must be converted already."""
     response = attrs.evolve(
         response, leader=response.leader.for_kafka(replica), error=code_for_kafkas_raft(response.error)
     )

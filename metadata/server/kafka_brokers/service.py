@@ -1,4 +1,4 @@
-"""Serves the metadata log to Kafka's own brokers: converts their requests and the core's responses (shell).
+"""Serves the metadata log to Kafka brokers, converting their requests and the Raft core's responses (shell).
 
 Kafka's controllers are served here too. A commit waits for a voter, so the responses to voters are converted first.
 
@@ -51,11 +51,11 @@ from quorate.metadata.slices import in_fair_slices
 
 _PAUSE_S: Final = 0.1
 RECORDS_AT_ONCE: Final = 256
-"""Converted inside a turn of the node: a few milliseconds."""
+"""The most records that are converted inline, within one turn of the node. They take a few milliseconds."""
 RECORDS_PER_RESPONSE: Final = 5_000
-"""Converted for one response, unless its first batch has more."""
+"""The most records that are converted for one response, unless its first batch has more."""
 RECORDS_AHEAD: Final = 3 * RECORDS_PER_RESPONSE
-"""Converted before a broker asks for them. Their bytes are a small part of the cache."""
+"""The most records that are converted before a broker fetches them. They fill a small part of the cache."""
 
 
 class KafkaBrokerService:
@@ -79,14 +79,14 @@ class KafkaBrokerService:
         self._wanted = trio.lowlevel.ParkingLot()
         self._unconverted: deque[tuple[Call, FetchRequest, FetchResponse]] = deque()
         self._ahead: Sequence[RecordBatch] = ()
-        """What follows the last response that was cut."""
+        """The batches to convert in advance: those left out of the last shortened response."""
         self._converter = trio.lowlevel.ParkingLot()
         self.on_fetch: Callable[[FetchRequest, Callable[[], bool]], None] = lambda fetch, connected: None
         """Is called for each fetch that names this quorum and goes on to Raft, with its `Call.connected`."""
         self.on_other_cluster: Callable[[int, str | None], None] = lambda replica_id, cluster_id: None
         """Is called for each fetch that does not name this cluster."""
         self.replicas: set[ReplicaKey] = set()
-        """The replicas that fetch in Kafka's form: Kafka's brokers, and its controllers."""
+        """The replicas that fetch in Kafka's record format: Kafka brokers and Kafka controllers."""
 
     async def run(self) -> None:
         """Runs until cancelled: converts batches and snapshots, and sends the delayed responses."""
@@ -143,7 +143,7 @@ class KafkaBrokerService:
             self._converter.unpark()
 
     def _send_if_cheap(self, call: Call, request: FetchRequest, response: FetchResponse) -> bool:
-        """Sends the whole response, or the part of it that was converted for an earlier one."""
+        """Sends the response if it is cheap to convert, or its cached beginning. Returns whether it sent anything."""
         batches = response.batches
         cheap = self._batches.within(batches, RECORDS_AT_ONCE)
         if len(cheap) < len(batches) and batches[0] not in self._batches:
@@ -185,7 +185,7 @@ class KafkaBrokerService:
             yield
 
     async def _convert_ahead(self) -> None:
-        """When a response waits, it finishes the present batch and drops the others."""
+        """Converts batches before they are fetched. If a response is waiting, it stops after the current batch."""
         batches, self._ahead = takewhile(lambda _: not self._unconverted, self._ahead), ()
         with suppress(Exception):  # the Fetch that asks for the batch meets the same error, and reports it
             await in_fair_slices(chain.from_iterable(map(self._batches.convert, batches)))
@@ -228,7 +228,8 @@ class KafkaBrokerService:
         self.replicas.add(replica)
 
     def _check_not_refused(self, call: Call, request: FetchRequest | FetchSnapshotRequest) -> None:
-        """A refused broker learns neither the leader nor the epoch, so its disk stays as it is.
+        """Rejects a broker that must not get the log now. It learns no leader or epoch, so its disk stays
+        unchanged.
 
         Raises:
             RequestRejected: BROKER_NOT_AVAILABLE, after which Kafka's broker asks again.

@@ -56,7 +56,7 @@ def snapshot_in_kafkas_form(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
 
 
 class _Values:
-    """Turns the stored batches of one snapshot into the values of Kafka's records, the topics by `image.stencils`."""
+    """Converts a snapshot's stored batches to Kafka record values. Topics use byte templates (`image.stencils`)."""
 
     def __init__(self, content: PackedContent) -> None:
         self._content = content
@@ -112,7 +112,7 @@ def _in_batches(groups: Iterable[Iterator[bytes]]) -> Iterator[list[bytes]]:
 
 
 def _count_admitted(values: list[bytes]) -> int:
-    """How many of the first values are one batch."""
+    """Returns how many of the leading values fit in one batch."""
     count = len(values)
     size = sum(map(len, values))
     while count > 1 and not SNAPSHOT_BATCH.admits(count, size):
@@ -122,7 +122,7 @@ def _count_admitted(values: list[bytes]) -> int:
 
 
 def _as_entries(values: list[bytes]) -> bytes:
-    """Returns `encode_entries(0, values)`. All batches have the same few heads, and reusing them gains a fifth."""
+    """Returns `encode_entries(0, values)`, a fifth faster, by reusing the few entry headers that all batches share."""
     pieces = [_NO_HEADERS] * (3 * len(values))
     pieces[0::3] = map(_ENTRY_HEADS.__getitem__, enumerate(map(len, values)))
     pieces[1::3] = values

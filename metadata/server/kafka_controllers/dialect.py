@@ -1,4 +1,4 @@
-"""The Fetch and the FetchSnapshot of a replica whose peer is one of Apache Kafka's controllers (pure)."""
+"""Translates Fetch and FetchSnapshot for a replica that fetches from a Kafka controller (pure)."""
 
 from collections.abc import Callable
 from typing import Any, Final
@@ -16,11 +16,11 @@ from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 
 _READER: Final = ReplicaKey(NodeId(-1), None)
-"""Kafka serves such a Fetch like any other, and counts it for nothing."""
+"""An anonymous replica. Kafka serves its Fetch like any other, but does not count it as an acknowledgement."""
 
 
 class KafkaDialect:
-    """Implements `peers.Dialect`.
+    """Translates fetches to a Kafka controller, and its responses. Implements `peers.Dialect`.
 
     Safety rule: a replica names itself only if Kafka cannot take it for a voter that it is not. A static quorum knows
     its voters by node id alone. Otherwise: a standby is given the id of voter B by mistake, and fetches x. Leader A
@@ -53,7 +53,7 @@ class KafkaDialect:
         return attrs.evolve(message, topics=(topic,))
 
     def response_from_wire(self, response: Any, listener: str) -> Response:
-        """Returns the core's message, with each of Kafka's batches inside one of ours.
+        """Converts a response to the core's message, wrapping each Kafka batch in a Quorate batch.
 
         Raises:
             RemoteProtocolError: the response is an error as a whole, or has batches that cannot be stored.

@@ -1,8 +1,8 @@
-"""Stores a snapshot of Apache Kafka in format 1 while its chunks arrive (pure).
+"""Stores a Kafka snapshot in format 1 while its chunks arrive (pure).
 
-It gets our header and footer. Its data batches are wrapped as they are, like those of the log, and are first decoded
-when the snapshot is loaded. So Kafka's nodes get their own bytes back. And a node that cannot decode a record has the
-snapshot and reports the record, where it would otherwise fetch the same snapshot for ever.
+The snapshot gets Quorate's header and footer. Its data batches are wrapped unchanged, like those of the log, and
+are not decoded until the snapshot is loaded. So Kafka nodes get their own bytes back. And a node that cannot decode
+a record keeps the snapshot and reports the record, instead of fetching the same snapshot forever.
 """
 
 from collections.abc import Iterator, Sequence
@@ -24,11 +24,11 @@ from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, Record
 from quorate.metadata.records.codec import MalformedRecord
 
 _MAX_KAFKA_BATCH_BYTES: Final = MAX_BATCH_BYTES * 3 // 2
-"""No more is buffered. Kafka writes up to `MAX_BATCH_BYTES`."""
+"""The largest batch that is buffered. Kafka writes up to `MAX_BATCH_BYTES`."""
 
 
 def choose_converter(snapshot_id: OffsetAndEpoch, first_chunk: bytes) -> "SnapshotFromKafka | None":
-    """Returns a converter if the snapshot is in Kafka's form."""
+    """Returns a converter if the snapshot is in Kafka's record format."""
     return SnapshotFromKafka(snapshot_id) if kafka_format.is_header(first_chunk) else None
 
 
@@ -42,13 +42,13 @@ def header_from_kafka(composer: SnapshotComposer, time_ms: int, records: Sequenc
 
 
 class SnapshotFromKafka:
-    """Implements `fetched_snapshot.SnapshotConverter`."""
+    """Converts a Kafka snapshot chunk by chunk. Implements `fetched_snapshot.SnapshotConverter`."""
 
     def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
         self._is_damaged = False
         self._id = snapshot_id
         self._buffer = bytearray()
-        """It begins with the batch that is arriving."""
+        """The received bytes from the start of the incomplete batch."""
         self._next_offset = 0
         self._composer: SnapshotComposer | None = None
         self._has_footer = False
