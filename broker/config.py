@@ -44,11 +44,11 @@ class BrokerConfig(NodeConfig):
 
     @classmethod
     def check(cls, reader: Reader) -> None:
-        beat = reader.values.get("broker.heartbeat.interval.ms")
-        session = reader.values.get("broker.session.timeout.ms")
-        if beat is not None and session is not None and beat * 2 > session:
+        heartbeat_ms = reader.values.get("broker.heartbeat.interval.ms")
+        session_ms = reader.values.get("broker.session.timeout.ms")
+        if heartbeat_ms is not None and session_ms is not None and heartbeat_ms * 2 > session_ms:
             reader.warn(
                 "broker.heartbeat.interval.ms",
-                f"at {beat} ms, two heartbeats do not fit into broker.session.timeout.ms ({session} ms, which "
+                f"at {heartbeat_ms} ms, two heartbeats do not fit into broker.session.timeout.ms ({session_ms} ms, which "
                 "counts at the controllers): one lost heartbeat fences this broker",
             )

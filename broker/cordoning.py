@@ -27,11 +27,11 @@ def check_cordoning(request: Any, own: NodeId) -> None:
     for resource in request.resources:
         if resource.resource_type != ResourceType.BROKER or not any(map(_cordons, resource.configs)):
             continue
-        named = broker_id_of(resource.resource_name)
-        if named not in (own, None):
+        target_id = broker_id_of(resource.resource_name)
+        if target_id not in (own, None):
             raise RequestRejected(
                 ErrorCode.invalid_request,
-                f"Unexpected broker id, expected {own}, but received {named}: {_KEY} is set at the broker itself, "
+                f"Unexpected broker id, expected {own}, but received {target_id}: {_KEY} is set at the broker itself, "
                 "which alone knows its directories.",
             )
 

@@ -64,14 +64,14 @@ class Lanes:
         self.waiting: Final = Waiting()
 
     def has_room_for(self, principal: Principal, size_bytes: int) -> bool:
-        places_left = MAX_WAITING - self.waiting.count - 1
+        free_slots = MAX_WAITING - self.waiting.count - 1
         bytes_left = MAX_WAITING_BYTES - self.waiting.size_bytes - size_bytes
-        if places_left < 0 or bytes_left < 0:
+        if free_slots < 0 or bytes_left < 0:
             return False
         share = self._shares.get(principal)
         if share is None or share.waiting.count == 0:
             return True
-        return share.waiting.count + 1 <= places_left and share.waiting.size_bytes + size_bytes <= bytes_left
+        return share.waiting.count + 1 <= free_slots and share.waiting.size_bytes + size_bytes <= bytes_left
 
     def admit(self, principal: Principal) -> None:
         """Counts a request until `release`. A principal without requests gets the lane that has the fewest."""

@@ -179,8 +179,8 @@ class LifecycleManager:
         if result.error_code is ErrorCode.stale_broker_epoch:
             self._driver.take(Published(ALWAYS_CAUGHT_UP, None))
         elif isinstance(result, brokers.BrokerRegistrationResponse) and result.error_code is ErrorCode.none:
-            mine = SeenRegistration(self._identity.incarnation_id, result.broker_epoch, fenced=True)
-            self._driver.take(Published(ALWAYS_CAUGHT_UP, mine))
+            registration = SeenRegistration(self._identity.incarnation_id, result.broker_epoch, fenced=True)
+            self._driver.take(Published(ALWAYS_CAUGHT_UP, registration))
             self._driver.take(RecoveryFinished())
 
 

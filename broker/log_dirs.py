@@ -20,5 +20,7 @@ def describe_log_dirs(directory: pathlib.Path | None) -> log_dirs.DescribeLogDir
         disk = shutil.disk_usage(path)
     except OSError as error:
         raise RequestRejected(ErrorCode.kafka_storage_error, f"{path}: {error.strerror}") from error
-    found = log_dirs.DescribeLogDirsResult(log_dir=str(path), total_bytes=disk.total, usable_bytes=disk.free)
-    return log_dirs.DescribeLogDirsResponse(results=(found,))
+    log_dir = log_dirs.DescribeLogDirsResult(
+        log_dir=str(path), total_bytes=disk.total, usable_bytes=disk.free
+    )
+    return log_dirs.DescribeLogDirsResponse(results=(log_dir,))

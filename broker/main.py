@@ -127,9 +127,11 @@ class _Broker:
         self._bound = bound
         self._metrics = metrics
         client_id = f"broker-{config.node_id}"
-        login = certificates.login()
-        self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", login))
-        self._forwarding = [ControllerLinks(opener(f"{client_id}-forwarding", login)) for _ in range(LANES)]
+        security = certificates.login()
+        self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", security))
+        self._forwarding = [
+            ControllerLinks(opener(f"{client_id}-forwarding", security)) for _ in range(LANES)
+        ]
         self._forwarder = Forwarder(
             self._forwarding,
             await_commit=lambda: self._parts.node.await_commit(),
@@ -156,7 +158,7 @@ class _Broker:
             self._machine,
             is_controller=False,
             rng=rng,
-            login=login,
+            login=security,
         )
         self._machine.run_on(self._parts.node)
         self._server = BrokerServer(
@@ -202,7 +204,9 @@ class _Broker:
                     stop=stop,
                 )
             )
-        _log.info("bound", node=self._config.node_id, to=[str(one.advertised) for one in self._bound])
+        _log.info(
+            "bound", node=self._config.node_id, to=[str(listener.advertised) for listener in self._bound]
+        )
 
     async def run(self, stop: trio.Event, nursery: trio.Nursery) -> None:
         """Runs until the lifecycle has ended, on request or not."""
@@ -225,7 +229,7 @@ class _Broker:
             )
 
     def _last_controller_results(self) -> str:
-        bootstrap = (Address(one.host, one.port) for one in self._config.bootstrap_endpoints)
+        bootstrap = (Address(endpoint.host, endpoint.port) for endpoint in self._config.bootstrap_endpoints)
         results = dict.fromkeys(bootstrap, "has not responded yet") | self._parts.links.last_said()
         lines = [f"{address}: {what}" for address, what in results.items()]
         return "\n".join(["the last result from each controller:", *lines])
@@ -233,9 +237,13 @@ class _Broker:
     async def _serve_when_running(self) -> None:
         await self._lifecycle.running.wait()
         async with trio.open_nursery() as nursery:
-            for listener, one in zip(self._listeners, self._bound, strict=True):
-                await nursery.start(listener.serve, one.sources)
-            _log.info("serving", node=self._config.node_id, on=[str(one.advertised) for one in self._bound])
+            for listener, bound in zip(self._listeners, self._bound, strict=True):
+                await nursery.start(listener.serve, bound.sources)
+            _log.info(
+                "serving",
+                node=self._config.node_id,
+                on=[str(listener.advertised) for listener in self._bound],
+            )
 
     async def _shut_down_on_request(self, stop: trio.Event) -> None:
         await stop.wait()
