@@ -43,7 +43,8 @@ class ClusterIdUnknown(ExplainedError):
 
 
 async def format_if_empty(config: BrokerConfig, certificates: NodeCertificates, stop: trio.Event) -> bool:
-    """Returns False if `stop` was set before the cluster id was known.
+    """Formats the metadata directory if it is empty. Returns False if `stop` was set before the cluster id was
+    known.
 
     Raises:
         ClusterIdUnknown, CannotListen, StorageRefused, StorageFailed: the broker cannot start.
@@ -68,7 +69,9 @@ async def format_if_empty(config: BrokerConfig, certificates: NodeCertificates, 
 
 
 def _is_empty(directory: Path) -> bool:
-    """The files of an interrupted format do not count. Any other file suggests that the path is wrong."""
+    """Whether the directory is empty, ignoring the files of an interrupted format. Any other file suggests that the
+    path is wrong.
+    """
     files = RealFiles()
     try:
         read_meta(files, directory)
@@ -82,7 +85,7 @@ def _is_empty(directory: Path) -> bool:
 async def _wait_for_cluster_id(
     config: BrokerConfig, certificates: NodeCertificates, stop: trio.Event
 ) -> str | None:
-    """Serves the health checks while it waits. Returns None if `stop` was set."""
+    """Waits for the cluster id, serving health checks meanwhile. Returns None if `stop` was set."""
     result: str | ClusterIdUnknown | None = None
 
     async def discover(scope: trio.CancelScope) -> None:

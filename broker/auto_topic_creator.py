@@ -21,7 +21,7 @@ MAX_IN_FLIGHT_TOPICS: Final = 100
 """Further topics are not created now; their clients retry."""
 _TIMEOUT_MS: Final = 30_000
 _VERSION: Final = 5
-"""Of CreateTopics: every controller that supports Envelope supports it."""
+"""The CreateTopics version to send. Every controller that supports Envelope supports it."""
 _LENGTH_BYTES: Final = 4
 _CONTROLLER_DEFAULT: Final = -1
 _SUCCESS: Final = frozenset({ErrorCode.none, ErrorCode.topic_already_exists})
@@ -67,7 +67,7 @@ class AutoTopicCreator:
 
 
 class _ResultLogger:
-    """Gets the response and logs errors."""
+    """Receives the response to an automatic CreateTopics request and logs its errors."""
 
     def __init__(self, name: str, in_flight: set[str]) -> None:
         self._name = name

@@ -14,7 +14,7 @@ from quorate.metadata.server.config.settings import Reader, at_least, own_settin
 
 @attrs.frozen(kw_only=True)
 class BrokerConfig(NodeConfig):
-    """Kafka's keys keep Kafka's meaning and defaults."""
+    """A broker's configuration. Settings that Kafka also has keep their meaning and defaults."""
 
     ROLE: ClassVar[str] = "broker"
 

@@ -43,7 +43,7 @@ class Sender(Protocol):
 
 
 def opener(client_id: str, security: ClientSecurity | None = None) -> Open:
-    """Connects over TCP."""
+    """Returns a function that opens a TCP connection to a controller."""
 
     async def open_connection(address: Address, timeout_ms: int) -> Connection:
         return await connect(address, timeout_ms=timeout_ms, client_id=client_id, security=security)
@@ -59,7 +59,9 @@ class _Unsent:
 
 
 class ControllerLinks:
-    """All links of one purpose. `run` owns their tasks; `send` needs it to have started."""
+    """A pool of controller connections for one purpose, such as heartbeats. Start `run`, which owns their tasks,
+    before calling `send`.
+    """
 
     def __init__(self, open_connection: Open) -> None:
         self._pool = LinkPool(

@@ -1,7 +1,7 @@
-"""`cordoned.log.dirs` (KIP-1066): only a broker itself knows its directories (pure).
+"""Rejects requests that set `cordoned.log.dirs` (KIP-1066) for another broker (pure).
 
-A controller assumes that the broker which forwards this config has validated it for itself. Kafka's brokers forward no
-config of another broker; a lightweight broker forwards all but this one.
+Only a broker knows its own directories, so the controller assumes that the forwarding broker has validated this
+config. Kafka brokers never forward another broker's configs; a lightweight broker forwards all but this one.
 """
 
 from typing import Any, Final

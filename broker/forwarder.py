@@ -80,7 +80,7 @@ class Forwarder:
         return len(self._waiting)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Handles request deadlines until cancelled."""
         await self._driver.run()
 
     def forward(self, call: Call) -> None:
@@ -122,7 +122,7 @@ class Forwarder:
         self._driver.take(ControllerChanged(controller))
 
     def published(self, publication: Publication) -> None:
-        """A publisher: releases the responses that waited for this image."""
+        """Releases the responses that were waiting for this image."""
         self._driver.take(ImagePublished(Offset(publication.image.offset)))
 
     def stop_waiting_for_images(self) -> None:

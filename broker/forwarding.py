@@ -389,7 +389,7 @@ class Forwarding:
             )
 
     def _end_attempt(self, attempt: Attempt) -> _Request | None:
-        """Ends an attempt; None if nobody waits for its result."""
+        """Ends an attempt and returns its request, or None if nobody waits for the result."""
         ticket = self._in_flight.pop(attempt, None)
         if ticket is None:
             return None
@@ -442,7 +442,9 @@ class Forwarding:
                 self._reject(ticket, ErrorCode.request_timed_out, text)
 
     def _expire_unsent(self, now_ms: int) -> None:
-        """Runs after `_send_waiting`: a request that can be sent now does not time out."""
+        """Times out queued requests. Runs after `_send_waiting`, so a request that can be sent now does not time
+        out.
+        """
         while self._unsent_deadlines and self._unsent_deadlines[0][0] <= now_ms:
             _, ticket = heapq.heappop(self._unsent_deadlines)
             if self._is_queued(ticket):
@@ -457,7 +459,7 @@ class Forwarding:
         self._reject(request.submitted.ticket, ErrorCode.request_timed_out, text)
 
     def _is_over(self, request: _Request, now_ms: int) -> bool:
-        """It timed out, or it is in flight to a former controller and `FORMER_CONTROLLER_GRACE_MS` is over."""
+        """Whether the request timed out, or is in flight to a former controller after `FORMER_CONTROLLER_GRACE_MS`."""
         if request.held is not None:
             return request.held_until_ms <= now_ms
         if request.submitted.deadline_ms <= now_ms:

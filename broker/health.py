@@ -13,7 +13,7 @@ from quorate.metadata.server.metrics.health import Checks
 def broker_checks(
     state: BrokerState, registration: BrokerRegistration | None, flush_overdue_ms: int | None = None
 ) -> Checks:
-    """`registration`: that of this broker in its own image."""
+    """Returns the results of the readiness checks. `registration` is this broker's registration in its own image."""
     return {
         "state": None if state is BrokerState.RUNNING else f"the broker's state is {state.name.lower()}",
         "registration": _registration(registration),

@@ -106,7 +106,7 @@ def become(state: BrokerState, why: Why) -> BrokerState:
 
 @attrs.frozen(kw_only=True)
 class LifecycleSettings:
-    """Kafka's settings and defaults, except for the grace, which Kafka does not configure."""
+    """Lifecycle settings. Defaults match Kafka's, except for the shutdown timeout, which Kafka does not configure."""
 
     heartbeat_interval_ms: int = 2_000
     session_timeout_ms: int = 9_000
@@ -149,7 +149,7 @@ class HeartbeatAccepted:
 
 @attrs.frozen
 class RequestFailed:
-    """An error response, or (code None) no response. `reason` is for people."""
+    """A request got an error response, or no response if `code` is None. `reason` is human-readable."""
 
     attempt: int
     reason: str
@@ -190,7 +190,7 @@ class OtherBrokerStopping:
 
 @attrs.frozen
 class ShutdownRequested:
-    """SIGTERM and the like. `at_once`: without a controlled shutdown."""
+    """A shutdown was requested, for example by SIGTERM. `at_once` skips the controlled shutdown."""
 
     at_once: bool = False
 
@@ -247,7 +247,7 @@ class Entered:
 
 @attrs.frozen(kw_only=True)
 class ShutDown:
-    """End the process. `clean`: this broker leads no partitions any more."""
+    """Exit the process. `clean` means that this broker no longer leads any partitions."""
 
     reason: str
     clean: bool
@@ -255,7 +255,7 @@ class ShutDown:
 
 @attrs.frozen
 class Note:
-    """A text for the process's log."""
+    """A message to log."""
 
     text: str
 
@@ -534,7 +534,9 @@ class BrokerLifecycle:
         )
 
     def _send_soon(self, now_ms: int) -> None:
-        """For events that may come in quick succession."""
+        """Sends the next request early, but at least `MIN_REQUEST_GAP_MS` after the last, because events may come
+        in bursts.
+        """
         self._send_by(now_ms if self._sent_ms is None else max(now_ms, self._sent_ms + MIN_REQUEST_GAP_MS))
 
     def _send_by(self, at_ms: int) -> None:

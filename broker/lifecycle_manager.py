@@ -87,16 +87,18 @@ class LifecycleManager:
 
     @property
     def lifecycle(self) -> BrokerLifecycle:
-        """For reading only."""
+        """The lifecycle state machine. Callers must not modify it."""
         return self._lifecycle
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Starts the lifecycle and drives it until cancelled."""
         self._driver.take(Started())
         await self._driver.run()
 
     def published(self, publication: Publication) -> None:
-        """A publisher: the image must be in effect, because the next heartbeat reports its offset."""
+        """Passes a new image to the lifecycle. The image must already be in effect, because the next heartbeat
+        reports its offset.
+        """
         seen = publication.image.cluster.broker(self._identity.broker_id)
         registration = (
             None if seen is None else SeenRegistration(seen.incarnation_id, seen.epoch, seen.fenced)

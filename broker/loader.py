@@ -78,7 +78,7 @@ class MetadataLoader:
 
     @property
     def transaction_open(self) -> bool:
-        """Within a transaction the image is no snapshot of the log's end."""
+        """Whether a transaction is open. If so, the image is not a valid snapshot of the log's end."""
         return self._committed.transaction_open
 
     def load(self, image: MetadataImage, end: Offset) -> Publication | None:

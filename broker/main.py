@@ -260,7 +260,9 @@ class _Broker:
         self._lifecycle.leader_changed(leader)
 
     def _versions_of_controller(self) -> ApiVersionsResponse | None:
-        """Those of the active controller; until this broker has connected to it, those of the previous one."""
+        """Returns the active controller's API versions, or the previous controller's until this broker has
+        connected to the new one.
+        """
         if self._leader_endpoint is not None:
             versions = self._heartbeats.versions(self._leader_endpoint)
             self._controller_versions = versions or self._controller_versions
