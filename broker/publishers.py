@@ -65,7 +65,7 @@ def sentences(publication: Publication) -> Iterator[str]:
     deltas = publication.deltas
     if created := sum(len(delta.created_topics) for delta in deltas):
         yield f"created {_topics(created, (name for delta in deltas for name in delta.created_topics.values()))}"
-    if deleted := [one.name for delta in deltas for one in delta.deleted_topics.values()]:
+    if deleted := [topic.name for delta in deltas for topic in delta.deleted_topics.values()]:
         yield f"deleted {_topics(len(deleted), iter(deleted))}"
     for broker_id, after in sorted(publication.changed_brokers.items()):
         before = publication.before.cluster.brokers.get(broker_id)
