@@ -44,7 +44,7 @@ _DATA_CLIENT_APIS: Final = frozenset(
 
 
 class BrokerServer:
-    """A `call.Service`."""
+    """Handles the requests that reach a broker. Implements `call.Service`."""
 
     def __init__(
         self,
@@ -142,7 +142,9 @@ class BrokerServer:
         return describe_log_dirs(self._config.metadata_log_dir)
 
     def _list_groups(self, call: Call, image: MetadataImage) -> Any:
-        """Empty: this broker coordinates no group. Kafka's kafka-configs lists groups before it describes them."""
+        """Returns no groups, because this broker coordinates none. kafka-configs lists groups before it describes
+        them.
+        """
         return groups.ListGroupsResponse()
 
     def _find_coordinator(self, call: Call, image: MetadataImage) -> Any:
@@ -154,5 +156,5 @@ class BrokerServer:
         return response
 
     def _list_transactions(self, call: Call, image: MetadataImage) -> Any:
-        """Empty: clients ask every broker. Only coordinators validate the names of states."""
+        """Returns no transactions. Clients ask every broker, and only coordinators validate state names."""
         return coordinators.ListTransactionsResponse()

@@ -17,11 +17,13 @@ Event = TypeVar("Event")
 Effect = TypeVar("Effect")
 
 _PAUSE_MS: Final = 100
-"""After a failed step, which may have left its deadline in the past."""
+"""The pause after a failed step, which may have left its deadline in the past."""
 
 
 class StepDriver(Generic[Event, Effect]):
-    """`take` is synchronous; `run` only handles the deadlines."""
+    """Feeds events to a state machine and executes its effects. `take` is synchronous; `run` only handles the
+    deadlines.
+    """
 
     def __init__(
         self,
@@ -57,7 +59,9 @@ class StepDriver(Generic[Event, Effect]):
             self._earlier.unpark()
 
     def _process(self, event: Event) -> None:
-        """The caller may be a turn of the Raft node, or another request: an error here must not reach it."""
+        """Runs one step and its effects. An error must not reach the caller, which may be the Raft node or another
+        request.
+        """
         try:
             effects = self._step(event, now_ms())
         except Exception as error:  # noqa: BLE001  `survive` decides
@@ -71,7 +75,7 @@ class StepDriver(Generic[Event, Effect]):
                 survive(f"carrying out {type(effect).__name__}", error)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Delivers the `time_passed` event at each deadline, until cancelled."""
         while True:
             self._armed_ms = self._next_deadline()
             # Half a millisecond late: converting to float seconds and back may round down to before the deadline.

@@ -32,7 +32,7 @@ LEADS_WHEN_UNFIT: Final = "quorate.lead.when.unfit"
 
 @attrs.frozen(kw_only=True)
 class ControllerConfig(NodeConfig):
-    """Kafka's keys keep Kafka's meaning and defaults."""
+    """A controller's configuration. Settings that Kafka also has keep their meaning and defaults."""
 
     ROLE: ClassVar[str] = "controller"
 

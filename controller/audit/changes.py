@@ -1,4 +1,4 @@
-"""Records as the changes that an auditor reads: with names in place of ids, and without secrets (pure).
+"""Describes records as audit log changes, with names in place of ids and without secrets (pure).
 
 A record that this module does not know shows only its type.
 """
@@ -26,7 +26,7 @@ from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 from quorate.metadata.records.redaction import id_digest, without_secrets
 
 Change: TypeAlias = dict[str, Any]
-"""Its member "change" says which other members it has."""
+"""One change as a JSON object. Its "change" member determines the other members."""
 
 
 def changes_of(
@@ -231,7 +231,9 @@ def _listeners(endpoints: Iterable[Endpoint | records.BrokerEndpoint]) -> list[s
 
 
 def _name(kind: type[enum.IntEnum], number: int) -> str:
-    """Returns the number as text if it has no name: Kafka's controllers may have stored one that is newer."""
+    """Returns the enum member's name, or the number as text: a newer Kafka controller may have stored an unknown
+    one.
+    """
     try:
         return kind(number).name
     except ValueError:

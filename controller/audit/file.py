@@ -74,7 +74,9 @@ class AuditFile:
                 has_warned = False
 
     def _reopen_if_rotated(self) -> None:
-        """Runs in a thread, because a stalled file system blocks each of these calls."""
+        """Reopens the path if the file was rotated. Runs in a thread, because a stalled file system blocks these
+        calls.
+        """
         with contextlib.suppress(FileNotFoundError):
             if os.path.samestat(self._path.stat(), os.fstat(self._descriptor)):
                 return
@@ -94,7 +96,7 @@ class AuditFile:
 
 
 class AuditLog:
-    """The audit log of a controller, or its absence."""
+    """A controller's audit log. It does nothing if no file is configured."""
 
     def __init__(self, config: ControllerConfig) -> None:
         """Opens the configured file, with the errors of `AuditFile`."""

@@ -1,4 +1,4 @@
-"""One request's changes as lines of JSON (pure).
+"""Formats one request's changes as lines of JSON (pure).
 
 A line is printable ASCII: JSON escapes all else, so no name can end a line, close a string or steer a terminal. Texts,
 lists, lines and the number of a request's lines are bounded, and whatever is cut says so.
@@ -16,9 +16,9 @@ import attrs
 from quorate.controller.audit.changes import Change
 
 MAX_TEXT: Final = 500
-"""So many characters of a text are kept. An escaped character has at most 12 bytes."""
+"""The maximum length of a string, in characters. An escaped character has at most 12 bytes."""
 MAX_ITEMS: Final = 32
-"""So many items of a list are kept."""
+"""The maximum number of items in a list."""
 MAX_CHANGES_BYTES: Final = 32 * 1024
 """The changes of one line have at most this size. With its other members, it stays below `LINE_BYTES`."""
 MAX_REQUEST_BYTES: Final = 4 * 1024 * 1024
@@ -54,7 +54,9 @@ class Entry:
 
 
 def lines_of(entry: Entry, node_id: int) -> Iterator[str]:
-    """Yields nothing if no record needs a description. Each line repeats who asked, for those who search."""
+    """Yields the entry's lines, or nothing if no record needs a description. Each line repeats the origin, so that
+    a search finds it.
+    """
     head = {
         "time": time_text(entry.wall_ms),
         "node": node_id,
@@ -73,7 +75,7 @@ def lines_of(entry: Entry, node_id: int) -> Iterator[str]:
 
 
 def dropped_line(count: int, wall_ms: int) -> str:
-    """Returns the line that stands in the place of lost ones."""
+    """Returns the line that reports how many lines were dropped."""
     return _json({"time": time_text(wall_ms), "dropped": count})
 
 

@@ -1,4 +1,4 @@
-"""From appended records to lines of the audit log (shell).
+"""Tracks appended records and writes their audit log lines once they are committed (shell).
 
     appended ─▶ uncommitted ──committed in its epoch──▶ backlog ─▶ lines ─▶ sink
                      └──a later epoch took its offsets: forgotten
@@ -30,7 +30,7 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.slices import in_slices
 
 MAX_BACKLOG: Final = 200_000
-"""Committed requests wait for their lines until they have so many records. Further ones are dropped, and counted."""
+"""The maximum number of records that wait to be written. Further requests are dropped and counted."""
 REQUEST_WEIGHT: Final = 100
 """A waiting request counts as so many more records, because it keeps two images alive."""
 _LINES_AT_ONCE: Final = 8
@@ -101,7 +101,9 @@ class AuditTrail:
         self._voter_requests[response.offset] = _VoterRequest(epoch, origin)
 
     def on_committed(self, batches: Sequence[RecordBatch], voters: VoterHistory, led: Epoch | None) -> None:
-        """`led` is the epoch in which this node is the active controller, if it is."""
+        """Logs the requests that these batches commit. `led` is the epoch in which this node is the active
+        controller, if any.
+        """
         for batch in batches:
             self._resolve_writes(batch)
             if batch.is_control:

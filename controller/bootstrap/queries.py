@@ -31,7 +31,9 @@ _PRECEDENCE: Final = (State.IN_QUORUM, State.KAFKA, State.VETO, State.EMPTY)
 
 @attrs.frozen
 class PeerQueries:
-    """Opens a new connection for each query, so a response always belongs to the current round."""
+    """Sends DescribeBootstrap to other controllers. Each query opens a new connection, so a response always belongs
+    to the current round.
+    """
 
     _config: ControllerConfig
     _security: ClientSecurity
@@ -132,7 +134,7 @@ def to_response(report: Report) -> DescribeBootstrapResponse:
 
 
 def from_response(response: DescribeBootstrapResponse) -> Report:
-    """An error or an invalid response is a veto."""
+    """Converts a response to a report. An error or an invalid response counts as a veto."""
     if response.error_code is not ErrorCode.none:
         return _unknown(
             f"it has rejected the query ({response.error_message or response.error_code.name.upper()}). "

@@ -42,7 +42,10 @@ _REQUESTS: Final[tuple[Any, ...]] = (
 
 
 class WaitingService:
-    """A `call.Service`. There are no ACLs yet, so the standard authorizer allows only super users."""
+    """Handles requests until the controller has a log. Implements `call.Service`.
+
+    There are no ACLs yet, so the standard authorizer allows only super users.
+    """
 
     def __init__(self, config: ControllerConfig, bootstrap: Bootstrap) -> None:
         self.serves = frozenset(kind.api_key for kind in _REQUESTS)

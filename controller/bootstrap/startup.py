@@ -46,7 +46,7 @@ async def bootstrap_directory(
     metrics: BoundMetrics | None,
     stop: trio.Event,
 ) -> bool:
-    """Returns True when the controller may open its directory, or False if `stop` was set while it was waiting.
+    """Bootstraps the directory if needed. Returns True when it may be opened, or False if `stop` was set first.
 
     Raises:
         StorageRefused, StorageFailed, InvalidSettings: the controller cannot start.

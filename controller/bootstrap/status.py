@@ -28,7 +28,10 @@ _RUNBOOK: Final = 'follow "If all controllers lose their disks" in docs/bootstra
 
 
 class BootstrapWarnings:
-    """Followers track rejected fetches too, because a rejected broker tries every controller."""
+    """Detects signs and risks of an accidental second bootstrap.
+
+    Followers track rejected fetches too, because a rejected broker tries every controller.
+    """
 
     def __init__(self, config: ControllerConfig, cluster_id: str, *, is_recovered: bool) -> None:
         self._config = config
