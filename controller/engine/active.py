@@ -295,8 +295,8 @@ class ActiveController:
         replaced: list[OutboundResponse] = []
         leadership.held.hold(attrs.evolve(pending, deadline_ms=now_ms + ROLL_CALL_HOLD_MS), replaced)
         why = why_held_by_roll_call(request.broker_id)
-        is_news = leadership.refused.add(request.broker_id, first_address(request.listeners), why, now_ms)
-        return ControllerEffects(responses=tuple(replaced), warnings=(why,) if is_news else ())
+        should_warn = leadership.refused.add(request.broker_id, first_address(request.listeners), why, now_ms)
+        return ControllerEffects(responses=tuple(replaced), warnings=(why,) if should_warn else ())
 
     def _on_heartbeat(
         self, leadership: Leadership, pending: PendingRequest, request: BrokerHeartbeatRequest, now_ms: int
@@ -344,8 +344,8 @@ class ActiveController:
             f"expired, and is still alive. The id now belongs to the process at {first_address(holder.listeners)}. "
             "Stop one of them; an Apache Kafka broker must be restarted to register again."
         )
-        is_news = leadership.refused.add(holder.id, pending.client_host, why, now_ms)
-        return (why,) if is_news else ()
+        should_warn = leadership.refused.add(holder.id, pending.client_host, why, now_ms)
+        return (why,) if should_warn else ()
 
     def _leader_hint(self) -> str:
         if self._leader.leader_id in (None, self._config.node_id):

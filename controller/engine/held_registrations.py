@@ -57,5 +57,9 @@ class HeldRegistrations:
 
     def release(self, are_partitions_done: Callable[[int], bool], now_ms: int) -> list[PendingRequest]:
         """The requests that can run again, or whose deadline has passed."""
-        ready = [id for id, one in self._held.items() if are_partitions_done(id) or one.deadline_ms <= now_ms]
+        ready = [
+            id
+            for id, pending in self._held.items()
+            if are_partitions_done(id) or pending.deadline_ms <= now_ms
+        ]
         return [self._held.pop(id) for id in ready]

@@ -222,13 +222,15 @@ class Leadership(Operations[UncommittedState]):
         if not isinstance(request, BrokerRegistrationRequest):
             return
         broker_id = request.broker_id
-        known = self.uncommitted.image.cluster.broker(broker_id)
-        if known is not None and error.code is ErrorCode.duplicate_broker_registration:
-            self.sessions.note_duplicate(broker_id, same_address=has_address_of(request, known))
+        registered = self.uncommitted.image.cluster.broker(broker_id)
+        if registered is not None and error.code is ErrorCode.duplicate_broker_registration:
+            self.sessions.note_duplicate(broker_id, same_address=has_address_of(request, registered))
         address = first_address(request.listeners)
         is_foreign = error.code is ErrorCode.inconsistent_cluster_id
-        is_news = self.refused.add(broker_id, address, error.message, outcome.now_ms, is_foreign=is_foreign)
-        if is_news:
+        should_warn = self.refused.add(
+            broker_id, address, error.message, outcome.now_ms, is_foreign=is_foreign
+        )
+        if should_warn:
             outcome.warnings.append(error.message)
 
 
