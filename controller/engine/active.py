@@ -80,7 +80,7 @@ from quorate.metadata.server.shared_ids import first_address
 LATE_MS: Final = 500
 """A turn this much later than its deadline means that the process was paused or overloaded."""
 _REJECTED_PER_UNIT: Final = 10
-"""So many elements of an error response cost as much as one record."""
+"""The number of elements in an error response that cost as much as one record."""
 _WATCH_MS: Final = 100
 """The interval of turns while a long request runs. They notice expired sessions, and pauses of the process."""
 _OF_BROKERS: Final = (BrokerHeartbeatRequest, BrokerRegistrationRequest, UnregisterBrokerRequest)
@@ -172,7 +172,7 @@ class ActiveController:
 
     @property
     def has_jobs(self) -> bool:
-        """Whether partitions are still being changed in slices that only Quorate's next leader would finish."""
+        """Whether partitions are still being changed in slices, which only a Quorate successor would finish."""
         leadership = self._leadership
         if leadership is None:
             return False
@@ -515,7 +515,9 @@ class ActiveController:
             outcome.responses.append(pending.respond_unless_replaced(outbound.response, self._leader_hint()))
 
     def _note_missed_deadline(self, now_ms: int) -> None:
-        """Runs before an event changes the deadline: the first step after a pause need not be a turn."""
+        """Records an overdue turn before an event changes the deadline: the first step after a pause need not be a
+        turn.
+        """
         if self._missed is None and self._leadership is not None:
             due_ms = self.next_deadline()
             if due_ms is not None and due_ms <= now_ms:

@@ -5,7 +5,7 @@ import attrs
 
 @attrs.define
 class Counters:
-    """Since the process started."""
+    """Counts of controller events since the process started."""
 
     operations_started: int = 0
     """Requests and tasks that were run [EventQueueOperationsStartedCount]."""

@@ -73,8 +73,9 @@ class LeaderChanged:
 
 @attrs.frozen
 class BecameActive:
-    """This node is the leader of `epoch`. This object has got all committed batches, its LeaderChange record
-    included."""
+    """This node is the leader of `epoch`, and the engine has received all committed batches, including its
+    LeaderChange record.
+    """
 
     epoch: Epoch
     next_offset: Offset

@@ -28,7 +28,7 @@ def why_held_by_roll_call(broker_id: int) -> str:
 
 
 class HeldRegistrations:
-    """At most one request for each broker."""
+    """Broker registration requests that are on hold, at most one per broker."""
 
     def __init__(self) -> None:
         self._held: dict[int, PendingRequest] = {}
@@ -56,7 +56,7 @@ class HeldRegistrations:
         self._held[pending.request.broker_id] = pending
 
     def release(self, are_partitions_done: Callable[[int], bool], now_ms: int) -> list[PendingRequest]:
-        """The requests that can run again, or whose deadline has passed."""
+        """Removes and returns the requests that can run again, or whose deadline has passed."""
         ready = [
             id
             for id, pending in self._held.items()

@@ -1,4 +1,6 @@
-"""How much work the active controller does at a time. Nodes use the defaults; the simulator draws small values."""
+"""Limits on how much work the active controller does at a time. Nodes use the defaults; the simulator picks small
+random values.
+"""
 
 import attrs
 

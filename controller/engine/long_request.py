@@ -19,7 +19,9 @@ Prepared = tuple[ControllerResult[object], list[RecordGroup]]
 
 
 class LongRequest:
-    """The shell calls `run` once, in any thread, and then gives the controller a turn."""
+    """A request handler to run outside the event loop. The shell calls `run` once, in any thread, and then gives
+    the controller a turn.
+    """
 
     def __init__(self, context: Context, prepare: Callable[[], Prepared]) -> None:
         self.context = context
@@ -33,7 +35,9 @@ class LongRequest:
             self._result = error
 
     def fail(self, error: Exception) -> None:
-        """The shell could not run it: the request fails as if its handler had raised the error."""
+        """Fails the request as if its handler had raised the error. The shell calls this if it could not run the
+        handler.
+        """
         self._result = error
 
     @property
@@ -41,7 +45,7 @@ class LongRequest:
         return self._result is not None
 
     def result(self) -> Prepared:
-        """What the handler returned, or its exception. Callable once."""
+        """Returns the handler's result, or raises its exception. May be called only once."""
         try:
             if self._result is None:
                 raise InvariantViolated("the result of a request that still runs")

@@ -9,7 +9,7 @@ OBSERVED_EARLY_FENCING: Final = "quorate.observed.early.fencing"
 
 
 class Availability(enum.StrEnum):
-    """The values appear in JSON output and in metric labels."""
+    """Whether early fencing applies to a broker, or why not. The values appear in JSON output and in metric labels."""
 
     AVAILABLE = "available"
     DISABLED = "disabled"

@@ -252,7 +252,7 @@ class CrashDetector:
         }
 
     def _start_probes(self, outcome: Outcome) -> None:
-        """A probe that exceeds the limit starts when another one has reported its results."""
+        """Starts the probes that are due. One that exceeds the limit waits until another has reported its results."""
         for broker_id, suspect in self._suspects.items():
             if not suspect.has_refused and suspect.probes.may_continue and len(self._in_flight) < MAX_PROBES:
                 self._probe(broker_id, self._evidence[broker_id].accepting_ports, suspect.probes, outcome)

@@ -37,7 +37,9 @@ class ProbeSeries:
 
 
 def _discovery() -> ProbeSeries:
-    """A Kafka broker opens its ports some time after it is unfenced, so this series lasts for minutes."""
+    """Returns the probe series that finds open ports. It lasts for minutes, because a Kafka broker opens its ports
+    some time after it is unfenced.
+    """
     return ProbeSeries(backoff_ms=100, max_backoff_ms=60_000)
 
 
