@@ -145,7 +145,7 @@ class FindingsLog:
 
     def news(self, findings: Iterable[Finding], now_ms: int) -> list[str]:
         """The warnings for these findings, which are all that there are now."""
-        present = {one.subject: one.text for one in findings if one.is_logged}
+        present = {finding.subject: finding.text for finding in findings if finding.is_logged}
         for subject, seen in [*self._seen.items()]:
             if seen.absent_since_ms is None:
                 seen.absent_since_ms = None if subject in present else now_ms
@@ -155,13 +155,13 @@ class FindingsLog:
         for subject, text in present.items():
             if subject not in self._seen and len(self._seen) < MAX_REMEMBERED:
                 self._seen[subject] = _Seen(absent_since_ms=now_ms)
-            known = self._seen.get(subject)
-            if known is None or known.absent_since_ms is None:
+            history = self._seen.get(subject)
+            if history is None or history.absent_since_ms is None:
                 continue
-            known.times, known.absent_since_ms = known.times + 1, None
-            if known.times < RETURNS_LOGGED:
+            history.times, history.absent_since_ms = history.times + 1, None
+            if history.times < RETURNS_LOGGED:
                 lines.append(text)
-            elif known.times == RETURNS_LOGGED:
+            elif history.times == RETURNS_LOGGED:
                 lines.append(
                     f"{text} This keeps returning; from now on only `quorate quorum status` reports it."
                 )

@@ -36,10 +36,10 @@ class InvalidValues:
         first: list[Finding] = []
         count = 0
         for steps in (self._in_configs(configs), _in_quotas(quotas)):
-            for found in steps:
-                if found is not None:
+            for finding in steps:
+                if finding is not None:
                     count += 1
-                    first = sorted([*first, found], key=lambda one: one.text)[:MAX_LISTED]
+                    first = sorted([*first, finding], key=lambda candidate: candidate.text)[:MAX_LISTED]
                 yield
         if count > MAX_LISTED:
             first.append(Finding("values", f"{count - MAX_LISTED} more stored values are invalid."))

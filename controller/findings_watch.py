@@ -48,17 +48,17 @@ class FindingsWatch:
         image, sessions, config = self._machine.caught_up_image, self._machine.active.sessions, self._config
         if image is None:
             return []
-        found = [*findings.unenforced_acls(image, config)]
+        problems = [*findings.unenforced_acls(image, config)]
         if sessions is not None and not is_controlled_by_broker(image):
             if self._addresses[0] is not image.cluster:
                 self._addresses = image.cluster, tuple(findings.shared_addresses(image.cluster))
             all_fenced = [*findings.all_fenced(image.cluster, sessions, config)]
-            found += all_fenced or findings.unserved_partitions(image)
-            found += findings.rare_heartbeats(sessions, config, self._machine.node.now_ms())
-            found += self._guard.findings(image, self._machine.node.now_ms())
-            found += self._addresses[1]
-            found += self._values.findings
-        return found
+            problems += all_fenced or findings.unserved_partitions(image)
+            problems += findings.rare_heartbeats(sessions, config, self._machine.node.now_ms())
+            problems += self._guard.findings(image, self._machine.node.now_ms())
+            problems += self._addresses[1]
+            problems += self._values.findings
+        return problems
 
     async def run(self) -> None:
         """Until cancelled."""

@@ -33,18 +33,20 @@ class RejectedBrokers:
 
     def add(self, broker_id: int, address: str, why: str, now_ms: int, *, is_foreign: bool = False) -> bool:
         """Adds a rejected broker; returns whether to log it now."""
-        known = self._rejections.get((broker_id, address))
-        if known is not None and known.why == why and now_ms < known.logged_ms + LOG_EVERY_MS:
-            known.last_ms = now_ms
+        previous = self._rejections.get((broker_id, address))
+        if previous is not None and previous.why == why and now_ms < previous.logged_ms + LOG_EVERY_MS:
+            previous.last_ms = now_ms
             return False
-        if known is None and len(self._rejections) >= MAX_REJECTIONS:
-            del self._rejections[min(self._rejections, key=lambda one: self._rejections[one].last_ms)]
+        if previous is None and len(self._rejections) >= MAX_REJECTIONS:
+            del self._rejections[min(self._rejections, key=lambda key: self._rejections[key].last_ms)]
         self._rejections[broker_id, address] = _Rejection(why, now_ms, now_ms, is_foreign)
         return True
 
     def accepted(self, broker_id: int) -> None:
         """Removes the reasons for a broker id that was registered."""
-        self._rejections = {key: one for key, one in self._rejections.items() if key[0] != broker_id}
+        self._rejections = {
+            key: rejection for key, rejection in self._rejections.items() if key[0] != broker_id
+        }
 
     def contested_ids(self, now_ms: int) -> set[int]:
         """Returns the ids that a rejected process of this cluster still uses, so that it may also fetch with them."""
@@ -56,12 +58,12 @@ class RejectedBrokers:
 
     def recent(self, now_ms: int) -> dict[int, str]:
         """The reasons by id, for brokers that still retry."""
-        found: dict[int, str] = {}
+        reasons: dict[int, str] = {}
         for (broker_id, _), rejection in list(
             self._rejections.items()
         ):  # a copy, for callers in worker threads
             if now_ms < rejection.last_ms + FORGET_AFTER_MS:
-                found[broker_id] = " ".join(
-                    [*([found[broker_id]] if broker_id in found else []), rejection.why]
+                reasons[broker_id] = " ".join(
+                    [*([reasons[broker_id]] if broker_id in reasons else []), rejection.why]
                 )
-        return found
+        return reasons

@@ -149,14 +149,14 @@ class RequestQueue:
             return False
         self._overtaken = self.first
         waiting, passing = {self.first.connected}, []
-        for place, pending in enumerate(islice(self._requests, 1, limit + 1), 1):
+        for index, pending in enumerate(islice(self._requests, 1, limit + 1), 1):
             if pending.connected not in waiting and is_short(pending):
-                passing.append(place)
+                passing.append(index)
             else:
                 waiting.add(pending.connected)
-        for ahead, place in enumerate(passing):
-            _move(self._requests, place, ahead)
-            _move(self._sizes, place, ahead)
+        for ahead, index in enumerate(passing):
+            _move(self._requests, index, ahead)
+            _move(self._sizes, index, ahead)
         return bool(passing)
 
     def take_all(self) -> list[PendingRequest]:

@@ -224,7 +224,7 @@ class BrokerSessions:
 
     def silent_for_longer(self, broker_id: int) -> int | None:
         """Returns an active broker whose session would expire before that of this active broker, or None."""
-        oldest = next((one for one in self._unfenced if one in self._active), None)
+        oldest = next((other_id for other_id in self._unfenced if other_id in self._active), None)
         return None if oldest == broker_id else oldest
 
     def note_duplicate(self, broker_id: int, *, same_address: bool) -> None:
@@ -295,19 +295,21 @@ class BrokerSessions:
 
     def is_any_starting(self) -> bool:
         """Whether a broker in contact with this controller waits for its first unfencing."""
-        return any(one.connected is not None and not one.was_unfenced for one in self._sessions.values())
+        return any(
+            session.connected is not None and not session.was_unfenced for session in self._sessions.values()
+        )
 
     def rare_heartbeats(self, now_ms: int) -> dict[int, int]:
         """The time between the heartbeats of each running broker that lets its session expire again and again.
 
         It is measured, because a broker does not tell its interval.
         """
-        found: dict[int, int] = {}
+        intervals_ms: dict[int, int] = {}
         for broker_id, session in self._sessions.items():
             long_ms = [gap_ms for gap_ms in session.gaps_ms if gap_ms >= self._timeout_ms]
             if len(long_ms) >= _LONG_GAPS_OF_RARE and now_ms < session.last_contact_ms + 2 * min(long_ms):
-                found[broker_id] = min(long_ms)
-        return found
+                intervals_ms[broker_id] = min(long_ms)
+        return intervals_ms
 
     def next_expiry_ms(self) -> int | None:
         """When the next session expires without further heartbeats."""

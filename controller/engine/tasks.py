@@ -69,13 +69,13 @@ class _Scan:
             return None
         if self._slices is None:
             self._slices = self.find(image, size)
-        found = next(self._slices, None)
-        if found is None:
+        rows = next(self._slices, None)
+        if rows is None:
             self._slices = None
             self.due_ms = now_ms + self.interval_ms
             return None
         self.due_ms = now_ms + SLICE_PAUSE_MS
-        return Task(self.name, partial(_elect, self.elect, found)) if found else None
+        return Task(self.name, partial(_elect, self.elect, rows)) if rows else None
 
     def restart(self, now_ms: int) -> None:
         """Restarts the scan from the first partition, now."""
@@ -84,9 +84,9 @@ class _Scan:
 
 
 def _elect(
-    elect: Callable[[Context, Slice], ControllerResult[None]], found: Slice, context: Context
+    elect: Callable[[Context, Slice], ControllerResult[None]], rows: Slice, context: Context
 ) -> ControllerResult[None]:
-    return elect(context, found)
+    return elect(context, rows)
 
 
 @attrs.define
@@ -272,11 +272,11 @@ class Tasks:
         while jobs:
             subject = next(iter(jobs))
             job = jobs.pop(subject)
-            found = next(job.slices, None)
-            if found is not None:
+            rows = next(job.slices, None)
+            if rows is not None:
                 jobs[subject] = job
                 is_first, job.has_begun = not job.has_begun, True
-                return Task(job.name, partial(_elect, job.change, found), is_logged=is_first)
+                return Task(job.name, partial(_elect, job.change, rows), is_logged=is_first)
             if job.then is not None:
                 self._failures[subject] = job.then
             if job.settles is not None:
@@ -344,7 +344,11 @@ class Tasks:
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next task is due."""
         next_ms = now_ms if self.has_jobs or self.is_raising_counters else self._leaderless.due_ms
-        dues_ms = (self._sessions.next_expiry_ms(), self._tokens_due_ms, *[one.due_ms for one in self._scans])
+        dues_ms = (
+            self._sessions.next_expiry_ms(),
+            self._tokens_due_ms,
+            *[scan.due_ms for scan in self._scans],
+        )
         for due_ms in dues_ms:
             if due_ms is not None and due_ms < next_ms:
                 next_ms = due_ms
@@ -364,13 +368,13 @@ def fence_broker(broker_id: int, context: Context) -> ControllerResult[None]:
     return isr.conclude(context, change, lambda _, last: last.result(None))
 
 
-def _change_partitions(broker_id: int, context: Context, found: Slice) -> ControllerResult[None]:
-    return isr.continue_change(context, broker_id, found)
+def _change_partitions(broker_id: int, context: Context, rows: Slice) -> ControllerResult[None]:
+    return isr.continue_change(context, broker_id, rows)
 
 
-def _remove_unclean_replicas(broker_id: int, context: Context, found: Slice) -> ControllerResult[None]:
-    return isr.remove_unclean_replicas(context, broker_id, found)
+def _remove_unclean_replicas(broker_id: int, context: Context, rows: Slice) -> ControllerResult[None]:
+    return isr.remove_unclean_replicas(context, broker_id, rows)
 
 
-def _remove_offline_replicas(broker_id: int, context: Context, found: Slice) -> ControllerResult[None]:
-    return isr.remove_offline_replicas(broker_id, found, context)
+def _remove_offline_replicas(broker_id: int, context: Context, rows: Slice) -> ControllerResult[None]:
+    return isr.remove_offline_replicas(broker_id, rows, context)

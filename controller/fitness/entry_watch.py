@@ -92,11 +92,13 @@ class EntryWatch:
 
     def _is_mixed(self) -> bool:
         """A voter's own answer counts more than its registration, which may be that of its predecessor."""
-        kafkas = registered_as_kafkas(self._machine.image.cluster, self._node.voters.last)
-        kinds = dict.fromkeys(kafkas, True) | {id: one.is_kafka for id, one in self._peers.answers.items()}
+        kafka_voters = registered_as_kafkas(self._machine.image.cluster, self._node.voters.last)
+        kinds = dict.fromkeys(kafka_voters, True) | {
+            id: response.is_kafka for id, response in self._peers.answers.items()
+        }
         return any(is_kafka for id, is_kafka in kinds.items() if id != self._node.id)
 
     def _may_be_in_use(self, listener: str) -> bool:
-        known = self._peers.settings()
+        settings = self._peers.settings()
         others = [id for id in self._node.voters.last.ids if id != self._node.id]
-        return any(id not in known or listener in known[id].listeners for id in others)
+        return any(id not in settings or listener in settings[id].listeners for id in others)
