@@ -1,6 +1,7 @@
-"""What a controller finds wrong with its cluster as a whole, for `quorum status` and for its log (pure).
+"""Detects cluster-wide problems, for `quorum status` and the controller's log (pure).
 
-The active controller judges the brokers, since only it has their sessions. Every controller judges its own authorizer.
+Only the active controller checks the brokers, because only it has their sessions. Every controller checks its own
+authorizer.
 """
 
 from collections.abc import Hashable, Iterable, Iterator
@@ -20,17 +21,19 @@ from quorate.metadata.image.patterns import Trait
 from quorate.metadata.network.addresses import Address
 
 RETURNS_LOGGED: Final = 3
-"""How often the log has a finding that comes and goes."""
+"""How many times an intermittent finding is logged."""
 FORGET_AFTER_MS: Final = 600_000
 """A finding that was absent for this time is a new one."""
 MAX_REMEMBERED: Final = 1_000
 _LISTENERS_COMPARED: Final = 32
-"""Of each broker; a registration may have thousands."""
+"""How many listeners of each broker are compared. A registration may have thousands."""
 
 
 @attrs.frozen
 class Finding:
-    """One line. Findings with the same `subject` are the same, whatever their numbers."""
+    """One problem, as a line of text. Findings with the same `subject` count as the same problem, even if their
+    texts differ.
+    """
 
     subject: Hashable
     text: str
@@ -40,7 +43,10 @@ class Finding:
 
 
 def unenforced_acls(image: MetadataImage, config: ControllerConfig) -> Iterator[Finding]:
-    """ACLs come without an authorizer from an import, a migration, a restore, or another controller."""
+    """Reports ACLs that this controller cannot enforce because it has no authorizer.
+
+    They can come from an import, a migration, a restore or another controller.
+    """
     if len(image.acls) > 0 and not config.has_authorizer:
         yield Finding(
             "ACLs",
@@ -52,7 +58,11 @@ def unenforced_acls(image: MetadataImage, config: ControllerConfig) -> Iterator[
 def all_fenced(
     cluster: ClusterImage, sessions: BrokerSessions, config: ControllerConfig
 ) -> Iterator[Finding]:
-    """An outage only if this controller saw a session expire: the log does not say why a broker is fenced."""
+    """Reports that all brokers are fenced.
+
+    That is an outage only if this controller saw a session expire, because the log does not say why a broker is
+    fenced.
+    """
     if not cluster.brokers or not all(broker.fenced for broker in cluster.brokers.values()):
         return
     if sessions.next_expiry_ms() is not None:  # a broker is unfenced, and the record is not committed yet
@@ -75,7 +85,11 @@ def all_fenced(
 
 
 def unserved_partitions(image: MetadataImage) -> Iterator[Finding]:
-    """Needs only the log, so it also holds under Kafka's leader. It only warns, as a stop may be intended."""
+    """Reports leaderless partitions while brokers are fenced.
+
+    This needs only the log, so it also works under a Kafka leader. It only warns, because the shutdown may be
+    intended.
+    """
     offline = image.topics.table.count(Trait.LEADERLESS)
     if offline == 0:
         return
@@ -90,7 +104,7 @@ def unserved_partitions(image: MetadataImage) -> Iterator[Finding]:
 
 
 def rare_heartbeats(sessions: BrokerSessions, config: ControllerConfig, now_ms: int) -> Iterator[Finding]:
-    """Brokers that are fenced between their heartbeats."""
+    """Reports brokers whose heartbeats are so far apart that they are fenced in between."""
     rare = sorted(sessions.rare_heartbeats(now_ms).items())
     for broker_id, gap_ms in rare[:MAX_LISTED]:
         yield Finding(
@@ -106,7 +120,9 @@ def rare_heartbeats(sessions: BrokerSessions, config: ControllerConfig, now_ms: 
 
 
 def shared_addresses(cluster: ClusterImage) -> Iterator[Finding]:
-    """Among unfenced brokers: a new broker may take over the address of one that is gone."""
+    """Reports unfenced brokers that advertise the same address. Fenced ones are ignored, because a new broker may
+    take over their address.
+    """
     owners: dict[tuple[str, int], dict[int, None]] = {}
     for broker_id, broker in sorted(cluster.brokers.items()):
         for listener in () if broker.fenced else broker.listeners[:_LISTENERS_COMPARED]:
@@ -124,7 +140,7 @@ def shared_addresses(cluster: ClusterImage) -> Iterator[Finding]:
 
 
 def _canonical(host: str) -> str:
-    """Names are not resolved: only the clients know what they mean."""
+    """Normalizes a host for comparison. Names are not resolved, because only the clients know what they resolve to."""
     if ":" in host:
         with suppress(ValueError):
             return str(IPv6Address(host.strip("[]")))
@@ -144,7 +160,7 @@ class FindingsLog:
         self._seen: dict[Hashable, _Seen] = {}
 
     def news(self, findings: Iterable[Finding], now_ms: int) -> list[str]:
-        """The warnings for these findings, which are all that there are now."""
+        """Takes all current findings and returns the warnings to log now."""
         present = {finding.subject: finding.text for finding in findings if finding.is_logged}
         for subject, seen in [*self._seen.items()]:
             if seen.absent_since_ms is None:

@@ -23,7 +23,7 @@ _HARM: Final = "Kafka's brokers may fail to apply it, and other settings with it
 
 
 class InvalidValues:
-    """`findings` are those of the last complete scan."""
+    """Scans stored configs and quotas for invalid values. `findings` has the results of the last complete scan."""
 
     def __init__(self, release: KafkaRelease = KAFKA_4) -> None:
         self.release = release
@@ -32,7 +32,9 @@ class InvalidValues:
         self._invalid: set[Resource] = set()
 
     def scan(self, configs: ConfigsImage, quotas: QuotasImage) -> Iterator[None]:
-        """Each step parses one value at most. Configs that were valid in the last scan are not parsed again."""
+        """Scans incrementally, parsing at most one value per step. Configs that were valid in the last scan are
+        skipped.
+        """
         first: list[Finding] = []
         count = 0
         for steps in (self._in_configs(configs), _in_quotas(quotas)):
@@ -67,7 +69,10 @@ class InvalidValues:
 
 
 def _of_config(resource: Resource, key: str) -> Finding:
-    """Without the error, which quotes the value: whoever may see the status need not be allowed to read configs."""
+    """Returns the finding for an invalid config.
+
+    It omits the error, which quotes the value: a user who may see the status may not be allowed to read configs.
+    """
     kind = ResourceType(resource[0]).name.lower().replace("_", " ")
     subject = f"{one_line(key)} of {kind} '{one_line(resource[1]) or '<default>'}'"
     return Finding(

@@ -28,7 +28,7 @@ _log = structlog.get_logger("controller")
 
 
 class FindingsWatch:
-    """Looks again whenever a registration, an ACL or the active controller changes."""
+    """Recomputes the findings whenever a registration, an ACL or the active controller changes."""
 
     def __init__(
         self, config: ControllerConfig, machine: ControllerMachine, guard: RecoveryGuard | None = None
@@ -44,7 +44,7 @@ class FindingsWatch:
         machine.follow(self._on_change)
 
     def findings(self) -> list[Finding]:
-        """Those of this moment; none while the node replays old records."""
+        """Returns the current findings, or none while the node replays old records."""
         image, sessions, config = self._machine.caught_up_image, self._machine.active.sessions, self._config
         if image is None:
             return []
@@ -61,14 +61,17 @@ class FindingsWatch:
         return problems
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Scans stored values and logs new findings until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._scan_values)
             await self._log_news()
 
     async def _scan_values(self) -> None:
-        """The active controller validates what it writes, except a copy of ZooKeeper. So after a scan without findings,
-        only a new activation or migration, or another release of the brokers, calls for the next one."""
+        """Scans the stored values whenever they may have become invalid.
+
+        The active controller validates what it writes, except data copied from ZooKeeper. So a clean scan is
+        repeated only after an activation, a migration or a change of the brokers' Kafka release.
+        """
         sessions: object = None
         migration: object = None
         configs: object = None

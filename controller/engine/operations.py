@@ -79,7 +79,7 @@ class Outcome:
     operations: int = 0
     records: int = 0
     cost: int = 0
-    """Of the requests; see `handlers.cost`."""
+    """The total cost of the turn's requests; see `handlers.cost`."""
 
     def has_room(self, max_operations: int, max_records: int) -> bool:
         """Whether the turn takes another request."""
@@ -136,17 +136,19 @@ class Operations(abc.ABC, Generic[U]):
         """Runs the request's handler and adds its records."""
 
     def _on_accepted(self, pending: PendingRequest, response: Any, outcome: Outcome) -> None:
-        """The request's records were added."""
+        """Called after the request's records were added."""
 
     def _on_rejected(self, request: Any, error: RequestRejected, outcome: Outcome) -> None:
-        """The request changed nothing."""
+        """Called when the request was rejected and changed nothing."""
 
     def cost(self, pending: PendingRequest) -> int:
         """The estimated work of a request on the newest image."""
         return cost_of(pending.request, pending.size_bytes, self.uncommitted.image, self._config)
 
     def run_request(self, pending: PendingRequest, outcome: Outcome) -> OutboundResponse:
-        """The response depends on all uncommitted records. It is void if the request is now `unfinished`."""
+        """Runs a request and returns its response, which depends on all uncommitted records. Ignore it if the
+        request is now `unfinished`.
+        """
         context = self.context(outcome.now_ms, outcome.wall_ms, pending)
         return self._conclude(pending, context, self._handle, outcome)
 
@@ -198,7 +200,7 @@ class Operations(abc.ABC, Generic[U]):
         return pending.reject_for(Situation.EXPIRED)
 
     def run_tasks(self, tasks: Iterable[Task], outcome: Outcome) -> None:
-        """Runs tasks that the operator's log names; of a job's slices it names the first."""
+        """Runs tasks and logs their names. A job is logged only at its first slice."""
         for task in tasks:
             if task.is_logged:
                 outcome.notes.append(task.name)

@@ -36,7 +36,9 @@ class Parked:
 
 
 class Purgatory:
-    """First in, first out: end offsets never fall while a node leads."""
+    """Holds responses until their records are committed. It is a FIFO queue, because end offsets never decrease
+    while a node leads.
+    """
 
     def __init__(self) -> None:
         self._waiting: deque[Parked] = deque()
@@ -58,7 +60,7 @@ class Purgatory:
         return responses
 
     def leadership_lost(self) -> None:
-        """The next leader's log decides about the waiting responses."""
+        """Marks the waiting responses as unresolved. The next leader's log decides their outcome."""
         self._unresolved.extend(self._waiting)
         self._waiting.clear()
 

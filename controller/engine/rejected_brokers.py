@@ -26,7 +26,9 @@ class _Rejection:
 
 
 class RejectedBrokers:
-    """The reasons by id and address: several processes may try to register the same id."""
+    """Tracks why registrations were rejected, by broker id and address: several processes may try to register the
+    same id.
+    """
 
     def __init__(self) -> None:
         self._rejections: dict[tuple[int, str], _Rejection] = {}

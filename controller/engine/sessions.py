@@ -35,7 +35,7 @@ class _HandedOver:
     """A broker in controlled shutdown that leads no partitions any more."""
 
     offset: int
-    """Of the last record that moved a partition."""
+    """The offset of the last record that moved a partition."""
     since_ms: int
 
 
@@ -58,7 +58,7 @@ class _Session:
     heartbeats_since_duplicate: dict[bool, int] = attrs.Factory(dict)
     """Heartbeats since another process first tried to register the id: with the same address (True), or another."""
     gaps_ms: tuple[int, ...] = ()
-    """Between the last contacts, without the pauses of this process."""
+    """The intervals between the last contacts, excluding pauses of this process."""
     was_unfenced: bool = False
     has_crashed: bool = False
     """Early fencing has concluded that the process is gone."""
@@ -67,7 +67,7 @@ class _Session:
 
 
 class BrokerSessions:
-    """One session per registered broker; only those of unfenced brokers can expire."""
+    """Tracks one session per registered broker. Only the sessions of unfenced brokers can expire."""
 
     def __init__(self, timeout_ms: int) -> None:
         self._timeout_ms = timeout_ms
@@ -78,7 +78,7 @@ class BrokerSessions:
         """Unfenced and not in controlled shutdown."""
         self._pending: set[int] = set()
         self._departures: dict[int, int] = {}
-        """Of registered brokers."""
+        """The order in which registered brokers stopped being active."""
         self._departed = itertools.count(1)
 
     def restart(self, brokers: Iterable[BrokerRegistration], now_ms: int) -> None:
@@ -130,7 +130,7 @@ class BrokerSessions:
         now_ms: int,
         connected: Callable[[], bool] = lambda: True,
     ) -> bool:
-        """A heartbeat or registration arrived. False: the broker is not registered, or has another epoch."""
+        """Records a heartbeat or registration. Returns False if the broker is not registered or has another epoch."""
         session = self._sessions.get(broker_id)
         if session is None or session.broker_epoch != broker_epoch:
             return False
@@ -184,7 +184,9 @@ class BrokerSessions:
         self._pending.add(broker_id)
 
     def partitions_done(self, broker_id: int, offset: int, now_ms: int) -> None:
-        """With `offset` all partitions are changed. A broker in controlled shutdown leads none any more."""
+        """Records that all of the broker's partitions are changed as of `offset`. A broker in controlled shutdown
+        then leads none.
+        """
         self._pending.discard(broker_id)
         session = self._sessions.get(broker_id)
         if session is not None and session.handed_over is None and broker_id not in self._active:
@@ -251,7 +253,9 @@ class BrokerSessions:
         return broker_id not in self._pending
 
     def departure(self, broker_id: int) -> int:
-        """Numbers the brokers in the order in which they stopped being active; 0: before this controller was."""
+        """Returns the broker's position in the order in which brokers became inactive, or 0 if that was before this
+        leadership.
+        """
         return self._departures.get(broker_id, 0)
 
     def note_shutdown_request(self, broker_id: int, now_ms: int) -> None:

@@ -44,7 +44,7 @@ RETRY_MS: Final = 1_000
 
 @attrs.frozen
 class Task:
-    """An operation of the controller's own."""
+    """An operation that the controller starts by itself, without a request."""
 
     name: str
     run: Callable[[Context], ControllerResult[None]]

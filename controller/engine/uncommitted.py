@@ -70,7 +70,7 @@ class UncommittedState:
         limits: EngineLimits = DEFAULT_LIMITS,
         recent: RecentBatches | None = None,
     ) -> None:
-        """`recent` gets the records of large batches."""
+        """Starts from `image`. The records of large batches are cached in `recent`."""
         self._recent = recent
         self._limits = limits
         self.image = image

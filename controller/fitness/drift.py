@@ -72,7 +72,9 @@ def _agree(first: ComparedSettings, second: ComparedSettings) -> bool:
 
 
 def _is_more_restrictive(other: ComparedSettings, own: ComparedSettings) -> bool:
-    """A missing listener does not count as a restriction, because brokers may depend on it."""
+    """Whether `other` is more restrictive than `own`. A missing listener does not count, because brokers may depend
+    on it.
+    """
     reverse = conflicts(attrs.evolve(other, values={**other.values, keys.ACCEPTED: ""}), own)
     if any(conflict.allows_more or conflict.code == "listener-name" for conflict in reverse):
         return False

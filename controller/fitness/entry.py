@@ -1,11 +1,12 @@
-"""Decides which addresses a voter may ask for in its entry among the voters (pure).
+"""Decides which addresses a voter may publish in its entry in the voter set (pure).
 
-An untested address never replaces a working one. Quorate's leader tests the address of the first listener itself
-(`raft/core/addresses.py`). Kafka's leader tests nothing, and no leader tests a further listener. There the voter can
-only dial itself, which does not show that other hosts reach it. So it keeps the logged address while that works.
+An untested address never replaces a working one. A Quorate leader tests the address of the first listener
+(`raft/core/addresses.py`). A Kafka leader tests nothing, and no leader tests additional listeners. In those cases
+the voter can only connect to itself, which does not prove that other hosts can. So it keeps the logged address
+while that works.
 
-Kafka's broker exits if its leader's entry lacks the listener that it uses. So a listener leaves the entry only when no
-other voter has it.
+A Kafka broker exits if its leader's entry lacks the listener that it uses. So a listener is removed from the entry
+only when no other voter has it.
 """
 
 import ipaddress
@@ -19,7 +20,7 @@ FAILURES_OF_DEAD_ADDRESS: Final = 3
 
 
 class OwnEntry:
-    """What this process has learnt about its logged and its advertised addresses."""
+    """Tracks which of this voter's logged and advertised addresses are reachable."""
 
     def __init__(self, advertised: Sequence[Endpoint]) -> None:
         self.advertised = tuple(advertised)
@@ -48,7 +49,9 @@ class OwnEntry:
     def approved(
         self, logged: Sequence[Endpoint], may_be_in_use: Callable[[str], bool], *, is_mixed: bool
     ) -> tuple[Endpoint, ...]:
-        """`may_be_in_use` tells whether another voter has the listener of that name, or has not said."""
+        """Returns the endpoints to publish. `may_be_in_use` tells whether another voter has the named listener, or
+        has not reported its listeners.
+        """
         if not self.advertised:
             return ()
         withheld = self.withheld(logged, is_mixed=is_mixed)

@@ -1,4 +1,4 @@
-"""Dials this voter's changed addresses, and tells Raft what its entry among the voters may say (shell)."""
+"""Probes this voter's changed addresses, and tells Raft which endpoints to publish in the voter set (shell)."""
 
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -33,13 +33,17 @@ class EntryWatch:
         self._approved = node.config.endpoints
 
     def on_dialled_by_kafka(self) -> None:
-        """Kafka's voters dial only the logged address. So it works, even if this host cannot dial it."""
+        """Marks the logged address as working, even if this host cannot reach it: Kafka voters connect only to that
+        address.
+        """
         logged = self._node.voters.last.endpoint(self._node.id, self._node.config.listener)
         if logged is not None:
             self._entry.on_dialled(logged, is_reached=True)
 
     def tell_raft(self, drift: Drift, fitness: Fitness) -> None:
-        """Publishes no endpoints while this voter yields and its listeners are among the conflicts."""
+        """Passes the approved endpoints to Raft. None are approved while this voter declines leadership and has
+        conflicting listeners.
+        """
         codes = {conflict.code for conflict in drift.conflicts}
         is_doubtful = fitness is not Fitness.FIT and not codes.isdisjoint(
             ("listener-name", "security-protocol")
@@ -68,7 +72,7 @@ class EntryWatch:
             )
 
     async def run(self, login: ClientSecurity, listeners: Sequence[Listener]) -> None:
-        """Runs until cancelled."""
+        """Probes the untested addresses until cancelled."""
         config = self._node.config
         by_name = {listener.name: listener for listener in listeners}
         while True:
@@ -91,7 +95,9 @@ class EntryWatch:
         return voters.voters[self._node.id].endpoints if self._node.is_voter and len(voters) > 1 else ()
 
     def _is_mixed(self) -> bool:
-        """A voter's own answer counts more than its registration, which may be that of its predecessor."""
+        """Whether another voter is a Kafka controller. A voter's response overrides its registration, which may be
+        its predecessor's.
+        """
         kafka_voters = registered_as_kafkas(self._machine.image.cluster, self._node.voters.last)
         kinds = dict.fromkeys(kafka_voters, True) | {
             id: response.is_kafka for id, response in self._peers.answers.items()
