@@ -41,8 +41,8 @@ class FounderCheck:
     def __init__(self, config: ControllerConfig, parts: NodeParts, own: Collection[Endpoint]) -> None:
         self._config, self._parts = config, parts
         self._key = ReplicaKey(NodeId(config.node_id), parts.directory.meta.directory_id)
-        self._own = [Address(one.host, one.port) for one in own]
-        self._others = [one for one in config.bootstrap_servers if one not in self._own]
+        self._own = [Address(endpoint.host, endpoint.port) for endpoint in own]
+        self._others = [server for server in config.bootstrap_servers if server not in self._own]
 
     async def run(self) -> None:
         """Raises: FoundedTwice."""
@@ -118,12 +118,12 @@ def has_lost_its_log(
 
 async def is_own_address(address: Address, own: Collection[Address], patience_ms: int) -> bool:
     """Whether it is another spelling of an own address. A name that also leads to other nodes is not."""
-    same_port = [one for one in own if one.port == address.port]
+    same_port = [local for local in own if local.port == address.port]
     if not same_port:
         return False
-    answers = await addresses_of_all([address, *same_port], patience_ms)
-    hosts = {found.host for found in answers[address].found}
-    own_hosts = {found.host for one in same_port for found in answers[one].found}
+    lookups = await addresses_of_all([address, *same_port], patience_ms)
+    hosts = {resolved.host for resolved in lookups[address].found}
+    own_hosts = {resolved.host for local in same_port for resolved in lookups[local].found}
     return bool(hosts) and hosts <= own_hosts | _LOCALHOST
 
 
@@ -133,13 +133,13 @@ def explaining_second_founding(directory: Path) -> Iterator[None]:
     try:
         yield
     except ExceptionGroup as error:
-        found = error.subgroup(FoundedTwice)
-        if found is None:
+        conflicts = error.subgroup(FoundedTwice)
+        if conflicts is None:
             raise
         raise StorageRefused(
             "This controller stops: its cluster already has another quorum",
             where=directory,
-            why=f"{first_error(found)}.\nThis happens when a lost directory is formatted with --standalone again",
+            why=f"{first_error(conflicts)}.\nThis happens when a lost directory is formatted with --standalone again",
             remedy="run `quorate storage set-aside`, format with --no-initial-controllers, and start the controller.\n"
             "Without auto-join, then run `quorate quorum remove-controller` and `add-controller`.\n"
             "If this log is the one to keep, stop the other controllers instead",

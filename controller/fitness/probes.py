@@ -67,12 +67,12 @@ async def _probe_listener(listener: BrokerEndpoint, cluster_id: str, timeout_ms:
 
 
 async def leads_to_process(
-    endpoint: Endpoint, incarnation_id: uuid.UUID | None, login: ClientSecurity, timeout_ms: int
+    endpoint: Endpoint, incarnation_id: uuid.UUID | None, security: ClientSecurity, timeout_ms: int
 ) -> bool:
     """Tells whether a voter that dials this address reaches this process, and accepts its certificate."""
     try:
         connection = await connect(
-            Address(endpoint.host, endpoint.port), timeout_ms=timeout_ms, security=login
+            Address(endpoint.host, endpoint.port), timeout_ms=timeout_ms, security=security
         )
     except ConnectFailed:
         return False
@@ -118,5 +118,5 @@ async def _exchange(address: Address, data: bytes, timeout_ms: int) -> bytes:
     async def discard(_answer: bytes) -> None:
         """Its stream is closed already."""
 
-    answer, _ = await dial(address, timeout_ms, greet, discard, timeout_ms)
-    return answer
+    response, _ = await dial(address, timeout_ms, greet, discard, timeout_ms)
+    return response

@@ -50,7 +50,7 @@ def last_leader(partition: PartitionView) -> int:
 def complete_replicas(partition: PartitionView) -> tuple[int, ...]:
     """Returns the replicas that have every acknowledged message if no change was lost, with the leader first."""
     complete = (*partition.isr, *partition.eligible_leader_replicas) or partition.last_known_elr[:1]
-    return tuple(sorted(complete, key=lambda one: one != partition.leader))
+    return tuple(sorted(complete, key=lambda replica: replica != partition.leader))
 
 
 def with_safe_isr(image: MetadataImage, partition: PartitionRegistration) -> PartitionRegistration:
@@ -64,9 +64,11 @@ def with_safe_isr(image: MetadataImage, partition: PartitionRegistration) -> Par
         if partition.leader == NO_LEADER and len(partition.isr) == 1:
             return partition
         return _with_isr(partition, partition.leader, (leader,))
-    gone = [one.broker_id for one in state.lost_brokers if image.cluster.broker(one.broker_id) is None]
+    gone = [
+        broker.broker_id for broker in state.lost_brokers if image.cluster.broker(broker.broker_id) is None
+    ]
     complete = complete_replicas(partition)
-    others = sorted(without(complete, leader, *gone), key=lambda one: one in absent)
+    others = sorted(without(complete, leader, *gone), key=lambda replica: replica in absent)
     if leader in absent:
         return _with_isr(partition, NO_LEADER, (leader, *others))
     needs_absent = leader == NO_LEADER and bool(others) and others[0] in absent
@@ -105,7 +107,7 @@ def change_suspended(
     The last former member stays unless it has lost data. Otherwise a rolling restart would leave none to lead.
     """
     first, *former = partition.isr
-    staying = [one for one in former if target.isr is None or one in target.isr]
+    staying = [replica for replica in former if target.isr is None or replica in target.isr]
     isr = (first, *(staying or without(former, *stopped_uncleanly)))
     directories = target.directories or partition.directories
     record = attrs.evolve(
@@ -183,7 +185,7 @@ def holds_absent_brokers(image: MetadataImage) -> bool:
 
 def lost_broker(image: MetadataImage, broker_id: int) -> LostBroker | None:
     lost = () if image.recovery_state is None else image.recovery_state.lost_brokers
-    return next((one for one in lost if one.broker_id == broker_id), None)
+    return next((broker for broker in lost if broker.broker_id == broker_id), None)
 
 
 def why_lost_disks_are_refused(broker_id: int) -> str:
@@ -197,7 +199,7 @@ def why_lost_disks_are_refused(broker_id: int) -> str:
 def refusal(image: MetadataImage, broker_id: int, directories: Iterable[uuid.UUID | None]) -> str | None:
     """Returns why a broker that has these directories gets neither metadata nor a registration, or None."""
     lost = lost_broker(image, broker_id)
-    if lost is not None and any(one in lost.directories for one in directories):
+    if lost is not None and any(directory in lost.directories for directory in directories):
         return why_lost_disks_are_refused(broker_id)
     if holds_absent_brokers(image) and broker_id in image.absent_brokers:
         return (
@@ -212,11 +214,11 @@ def refusal_of_registration(
     image: MetadataImage, broker_id: int, directories: tuple[uuid.UUID, ...]
 ) -> str | None:
     """An absent broker needs all its disks too, or it would lead with empty replicas, and empty the others."""
-    known = image.cluster.broker(broker_id)
+    registered = image.cluster.broker(broker_id)
     why = refusal(image, broker_id, directories)
-    if why is not None or known is None or broker_id not in image.absent_brokers:
+    if why is not None or registered is None or broker_id not in image.absent_brokers:
         return why
-    missing = [uuid_to_text(one) for one in known.log_dirs if one not in directories]
+    missing = [uuid_to_text(directory) for directory in registered.log_dirs if directory not in directories]
     if not missing:
         return None
     return (

@@ -43,26 +43,26 @@ _NETWORKS_SINCE: Final = 32
 
 def create_acls(context: Context, request: CreateAclsRequest) -> ControllerResult[CreateAclsResponse]:
     """Adds ACLs. A duplicate, also within the request, is a success without a record, whatever its host is."""
-    made: dict[Acl, UUID] = {}
+    created: dict[Acl, UUID] = {}
     taken: set[UUID] = set()
     results = []
     for creation in request.creations:
         acl = convert_acl(creation, Acl)
         try:
             check_new_acl(acl)
-            exists = acl in made or acl in context.image.acls.ids
+            exists = acl in created or acl in context.image.acls.ids
             if not exists:
                 check_new_host(acl, networks=context.metadata_version >= _NETWORKS_SINCE)
         except RequestRejected as rejection:
             results.append(AclCreationResult(error_code=rejection.code, error_message=rejection.message))
             continue
         if not exists:
-            made[acl] = _fresh_id(context, taken)
-            taken.add(made[acl])
+            created[acl] = _fresh_id(context, taken)
+            taken.add(created[acl])
         results.append(AclCreationResult())
-    records = [acl_record(acl_id, acl) for acl, acl_id in made.items()]
+    records = [acl_record(acl_id, acl) for acl, acl_id in created.items()]
     context.check_record_limit(records, 0, "this creation of ACLs")
-    warning = next(unmatched_host_warnings(made), None)
+    warning = next(unmatched_host_warnings(created), None)
     return ControllerResult(records, CreateAclsResponse(results=tuple(results)), warning=warning)
 
 
@@ -72,46 +72,46 @@ def delete_acls(context: Context, request: DeleteAclsRequest) -> ControllerResul
     Raises:
         RequestRejected: INVALID_REQUEST, if they exceed the limit of one request.
     """
-    gone: dict[UUID, None] = {}
+    deleted_ids: dict[UUID, None] = {}
     compared = listed = 0
     results = []
-    for one in request.filters:
-        wanted = convert_acl(one, AclFilter)
+    for requested in request.filters:
+        acl_filter = convert_acl(requested, AclFilter)
         try:
-            check_filter(wanted)
+            check_filter(acl_filter)
         except RequestRejected as rejection:
             results.append(DeleteAclsFilterResult(error_code=rejection.code, error_message=rejection.message))
             continue
-        candidates = _candidates(context.image.acls, wanted)
-        found = [(acl_id, acl) for acl_id, acl in candidates.items() if wanted.matches(acl)]
-        compared, listed = compared + len(candidates), listed + len(found)
+        candidates = _candidates(context.image.acls, acl_filter)
+        matches = [(acl_id, acl) for acl_id, acl in candidates.items() if acl_filter.matches(acl)]
+        compared, listed = compared + len(candidates), listed + len(matches)
         if results and (compared > MAX_COMPARISONS or listed > MAX_LISTED):
             raise RequestRejected(
                 ErrorCode.invalid_request,
                 f"The filters are compared with more than {MAX_COMPARISONS} ACLs, or match more than {MAX_LISTED} "
                 "in total. Nothing was changed. Split the request.",
             )
-        gone.update((acl_id, None) for acl_id, _ in found)
+        deleted_ids.update((acl_id, None) for acl_id, _ in matches)
         try:
-            context.check_record_limit((), len(gone), "this deletion of ACLs")
+            context.check_record_limit((), len(deleted_ids), "this deletion of ACLs")
         except TooLarge as rejection:
             raise RequestRejected(ErrorCode.invalid_request, rejection.message) from None  # Kafka's code here
         results.append(
             DeleteAclsFilterResult(
-                matching_acls=tuple(convert_acl(acl, DeleteAclsMatchingAcl) for _, acl in found)
+                matching_acls=tuple(convert_acl(acl, DeleteAclsMatchingAcl) for _, acl in matches)
             )
         )
-    records: list[AnyDataRecord] = [RemoveAccessControlEntryRecord(id=acl_id) for acl_id in gone]
+    records: list[AnyDataRecord] = [RemoveAccessControlEntryRecord(id=acl_id) for acl_id in deleted_ids]
     return ControllerResult(records, DeleteAclsResponse(filter_results=tuple(results)))
 
 
 def deletion_cost(acls: AclsImage, request: DeleteAclsRequest) -> int:
     """Estimates how many ACLs `delete_acls` visits, without visiting them."""
     cost = 0
-    for one in request.filters:
-        wanted = convert_acl(one, AclFilter)
-        patterns = wanted.exact_patterns()
-        if wanted.exact() is not None:
+    for requested in request.filters:
+        acl_filter = convert_acl(requested, AclFilter)
+        patterns = acl_filter.exact_patterns()
+        if acl_filter.exact() is not None:
             cost += 1
         elif patterns is None:
             cost += len(acls)
@@ -120,17 +120,17 @@ def deletion_cost(acls: AclsImage, request: DeleteAclsRequest) -> int:
     return cost
 
 
-def _candidates(acls: AclsImage, wanted: AclFilter) -> Mapping[UUID, Acl]:
+def _candidates(acls: AclsImage, acl_filter: AclFilter) -> Mapping[UUID, Acl]:
     """The ACLs that may match. Tools mostly delete single ACLs or those of one resource, and both are looked up."""
-    exact = wanted.exact()
+    exact = acl_filter.exact()
     if exact is not None:
         return {acls.ids[exact]: exact} if exact in acls.ids else {}
-    patterns = wanted.exact_patterns()
+    patterns = acl_filter.exact_patterns()
     if patterns is None:
         return acls.by_id
     indexed = [acl for pattern in patterns for acl in acls.index.acls_of(*pattern)]
-    found = {acls.ids[acl]: acl for acl in indexed if acl in acls.ids}
-    return dict(sorted(found.items()))  # the order of the index differs between processes
+    by_id = {acls.ids[acl]: acl for acl in indexed if acl in acls.ids}
+    return dict(sorted(by_id.items()))  # the order of the index differs between processes
 
 
 def _fresh_id(context: Context, taken: Container[UUID]) -> UUID:

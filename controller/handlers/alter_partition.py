@@ -77,36 +77,36 @@ def _alter_topic(
     topic = alteration.context.image.topics.by_id(requested.topic_id)
     seen = alteration.seen.setdefault(requested.topic_id.int, set())
     results = []
-    for wanted in requested.partitions:
+    for proposal in requested.partitions:
         try:
-            if wanted.partition_index in seen:
+            if proposal.partition_index in seen:
                 # The second one would not see the record of the first.
                 reject(ErrorCode.invalid_request, "The request names this partition twice.")
-            seen.add(wanted.partition_index)
-            results.append(_alter(alteration, topic, wanted))
+            seen.add(proposal.partition_index)
+            results.append(_alter(alteration, topic, proposal))
         except RequestRejected as rejection:
             results.append(
                 AlterPartitionResponsePartitionData(
-                    partition_index=wanted.partition_index, error_code=rejection.code
+                    partition_index=proposal.partition_index, error_code=rejection.code
                 )
             )
     return AlterPartitionResponseTopicData(topic_id=requested.topic_id, partitions=tuple(results))
 
 
 def _alter(
-    alteration: _Alteration, topic: TopicImage | None, wanted: AlterPartitionRequestPartitionData
+    alteration: _Alteration, topic: TopicImage | None, proposal: AlterPartitionRequestPartitionData
 ) -> AlterPartitionResponsePartitionData:
     if topic is None:
         reject(ErrorCode.unknown_topic_id, "No such topic id.")
-    index = wanted.partition_index
+    index = proposal.partition_index
     partition = topic.partition(index)
     if partition is None:
         reject(ErrorCode.unknown_topic_or_partition, f"No such partition {topic.name}-{index}.")
-    isr = tuple([member.broker_id for member in wanted.new_isr_with_epochs])
-    recovery = wanted.leader_recovery_state
-    _check_epochs(alteration.sender, partition, wanted)
+    isr = tuple([member.broker_id for member in proposal.new_isr_with_epochs])
+    recovery = proposal.leader_recovery_state
+    _check_epochs(alteration.sender, partition, proposal)
     _check_isr(partition, isr, recovery)
-    _check_members(alteration, wanted)
+    _check_members(alteration, proposal)
     if recovery == partition.leader_recovery_state:
         change = alteration.decisions.decide(topic.rows[index], isr)
     else:
@@ -141,16 +141,16 @@ def _alter(
 
 
 def _check_epochs(
-    sender: int, partition: PartitionRegistration, wanted: AlterPartitionRequestPartitionData
+    sender: int, partition: PartitionRegistration, proposal: AlterPartitionRequestPartitionData
 ) -> None:
-    if wanted.leader_epoch > partition.leader_epoch or wanted.partition_epoch > partition.partition_epoch:
+    if proposal.leader_epoch > partition.leader_epoch or proposal.partition_epoch > partition.partition_epoch:
         # The leader has newer metadata, so this controller is not the active one any more.
         reject(ErrorCode.not_controller, "The request is ahead of this controller.")
-    if wanted.leader_epoch < partition.leader_epoch:
+    if proposal.leader_epoch < partition.leader_epoch:
         reject(ErrorCode.fenced_leader_epoch, f"The leader epoch is {partition.leader_epoch}.")
     if sender != partition.leader:
         reject(ErrorCode.invalid_request, f"The leader is broker {partition.leader}.")
-    if wanted.partition_epoch < partition.partition_epoch:
+    if proposal.partition_epoch < partition.partition_epoch:
         reject(ErrorCode.invalid_update_version, f"The partition epoch is {partition.partition_epoch}.")
 
 
@@ -167,8 +167,8 @@ def _check_isr(partition: PartitionRegistration, members: tuple[int, ...], state
         reject(ErrorCode.invalid_request, "A recovered leader cannot return to the state RECOVERING.")
 
 
-def _check_members(alteration: _Alteration, wanted: AlterPartitionRequestPartitionData) -> None:
-    for member in wanted.new_isr_with_epochs:
+def _check_members(alteration: _Alteration, proposal: AlterPartitionRequestPartitionData) -> None:
+    for member in proposal.new_isr_with_epochs:
         key = (member.broker_id, member.broker_epoch)
         if key in alteration.admitted:
             continue

@@ -32,10 +32,10 @@ def check_manual_assignment(context: Context, replicas: Sequence[int], expected_
     for broker_id in replicas:
         broker = context.broker(broker_id)
         if broker is None and broker_id not in context.image.awaited_brokers:
-            known = ", ".join(map(str, sorted(context.image.cluster.brokers))) or "none"
+            registered_ids = ", ".join(map(str, sorted(context.image.cluster.brokers))) or "none"
             _reject(
                 f"The manual partition assignment includes broker {broker_id}, but no such broker is registered "
-                f"(registered: {known})."
+                f"(registered: {registered_ids})."
             )
         elif broker is not None and broker.is_fully_cordoned:
             _reject(
@@ -158,7 +158,7 @@ def _require_data(context: Context, replicas: Sequence[int]) -> None:
         broker = context.broker(broker_id)
         if broker is not None and broker.is_lightweight and context.image.cluster.has_data:
             brokers = context.image.cluster.brokers.values()
-            with_data = sorted(one.id for one in brokers if not one.is_lightweight)
+            with_data = sorted(other.id for other in brokers if not other.is_lightweight)
             _reject(
                 f"The manual partition assignment includes broker {broker_id}, which stores no topic data, while "
                 f"brokers that do are registered: {listed(with_data)}. Assign the partition to brokers that store data."

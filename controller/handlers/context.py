@@ -196,8 +196,8 @@ class Context:
             return None
         overrides = self.image.configs.of(ResourceType.TOPIC, topic.name)
         check(topic.row(0) >= 0, f"topic {topic.name} has no partition 0")
-        wanted = min_isr_number(effective_topic_value(MIN_ISR, overrides, self.node_configs()))
-        return min(wanted, topic.replication_factor)
+        configured = min_isr_number(effective_topic_value(MIN_ISR, overrides, self.node_configs()))
+        return min(configured, topic.replication_factor)
 
     def unclean_election_allowed(self, topic: str) -> bool:
         """The effective unclean.leader.election.enable of a topic.

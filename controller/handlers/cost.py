@@ -63,13 +63,15 @@ def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> i
         case topics.CreatePartitionsRequest():
             return sum([_of_new_partitions(topic, image) for topic in request.topics])
         case topics.DeleteTopicsRequest():
-            found = [
-                image.topics.by_name(one.name or "") or image.topics.by_id(one.topic_id)
-                for one in request.topics
+            deleted = [
+                image.topics.by_name(target.name or "") or image.topics.by_id(target.topic_id)
+                for target in request.topics
             ]
-            held = [topic.rows for topic in found if topic is not None]
-            neighbours = sum([len(rows) for rows in held if type(rows) is range])  # freed together
-            return neighbours // _FREED_PER_UNIT + (sum(map(len, held)) - neighbours) // _VISITS_PER_UNIT
+            topic_rows = [topic.rows for topic in deleted if topic is not None]
+            neighbours = sum([len(rows) for rows in topic_rows if type(rows) is range])  # freed together
+            return (
+                neighbours // _FREED_PER_UNIT + (sum(map(len, topic_rows)) - neighbours) // _VISITS_PER_UNIT
+            )
         case topics.ElectLeadersRequest() if request.topic_partitions is None:
             table = image.topics.table
             return len(table.pages) + sum(map(table.count, traits_in_need(request.election_type)))
@@ -89,16 +91,16 @@ def _of_resource(
     """Its present configs are validated too. A change of min.insync.replicas clears eligible leader replicas."""
     current = image.configs.of(resource.resource_type, resource.resource_name)
     if resource.resource_type == ResourceType.CLIENT_METRICS and (
-        "match" in current or any(one.name == "match" for one in resource.configs)
+        "match" in current or any(entry.name == "match" for entry in resource.configs)
     ):
         return LONG + 1  # its regular expressions are compiled
     cost, concerns_min_isr = len(current), MIN_ISR in current
     if cost <= LONG:
         cost += sum(map(len, current.values())) // _VALUE_BYTES_PER_UNIT
     has_unknown_key = False
-    for one in resource.configs:
-        concerns_min_isr |= one.name == MIN_ISR
-        has_unknown_key |= key_for(resource.resource_type, one.name) is None
+    for entry in resource.configs:
+        concerns_min_isr |= entry.name == MIN_ISR
+        has_unknown_key |= key_for(resource.resource_type, entry.name) is None
     if has_unknown_key:
         cost += _PER_SUGGESTION
     if concerns_min_isr:
@@ -111,11 +113,11 @@ def _of_new_topic(topic: topics.CreatableTopic, image: MetadataImage, config: Co
     count = topic.num_partitions if topic.num_partitions > 0 else config.num_partitions
     factor = topic.replication_factor if topic.replication_factor > 0 else config.default_replication_factor
     placement = len(image.cluster.brokers) // _VISITS_PER_UNIT
-    has_unknown_key = any(key_for(ResourceType.TOPIC, one.name) is None for one in topic.configs)
+    has_unknown_key = any(key_for(ResourceType.TOPIC, entry.name) is None for entry in topic.configs)
     of_configs = _PER_SUGGESTION if has_unknown_key else 0
     return _PER_NEW_TOPIC + placement + of_configs + count * max(1, factor // _REPLICAS_PER_UNIT)
 
 
-def _of_new_partitions(wanted: topics.CreatePartitionsTopic, image: MetadataImage) -> int:
-    topic = image.topics.by_name(wanted.name)
-    return 0 if topic is None else max(0, wanted.count - topic.partition_count)
+def _of_new_partitions(requested: topics.CreatePartitionsTopic, image: MetadataImage) -> int:
+    topic = image.topics.by_name(requested.name)
+    return 0 if topic is None else max(0, requested.count - topic.partition_count)

@@ -66,10 +66,10 @@ def _check(change: _Change) -> None:
     if not change.name:
         reject(ErrorCode.unacceptable_credential, "Username must not be empty.")
     if change.mechanism not in SCRAM_MECHANISMS:
-        known = ", ".join(f"{number} {name}" for number, name in SCRAM_MECHANISMS.items())
+        supported = ", ".join(f"{number} {name}" for number, name in SCRAM_MECHANISMS.items())
         reject(
             ErrorCode.unsupported_sasl_mechanism,
-            f"Unknown SCRAM mechanism {change.mechanism}. The supported mechanisms are {known}.",
+            f"Unknown SCRAM mechanism {change.mechanism}. The supported mechanisms are {supported}.",
         )
     if isinstance(change, ScramCredentialDeletion):
         return
