@@ -1,4 +1,4 @@
-"""Stops a controller that has founded its cluster a second time (shell).
+"""Stops a controller that has bootstrapped a second quorum for an existing cluster (shell).
 
 Containers often format at every start, the first controller with --standalone. If that one loses its volume, it comes
 back as the only voter of an empty quorum with the cluster's id, and would acknowledge writes that nobody else sees. So
@@ -38,6 +38,8 @@ class FoundedTwice(FatalError):
 
 
 class FounderCheck:
+    """Asks the other bootstrap servers whether the cluster has another quorum, while this node is the only voter."""
+
     def __init__(self, config: ControllerConfig, parts: NodeParts, own: Collection[Endpoint]) -> None:
         self._config, self._parts = config, parts
         self._key = ReplicaKey(NodeId(config.node_id), parts.directory.meta.directory_id)
@@ -45,13 +47,13 @@ class FounderCheck:
         self._others = [server for server in config.bootstrap_servers if server not in self._own]
 
     async def run(self) -> None:
-        """Raises: FoundedTwice."""
+        """Repeats the check while it applies. Raises `FoundedTwice` if there is another quorum."""
         while self._applies():
             await trio.sleep(_INTERVAL_S)
             await self.check_once()
 
     async def check_once(self) -> None:
-        """Raises: FoundedTwice, in a group."""
+        """Queries each other server once. Raises `FoundedTwice`, in an exception group, if there is another quorum."""
         if not self._applies():
             return
         client_id = f"controller-{self._key.id}"
@@ -117,7 +119,7 @@ def has_lost_its_log(
 
 
 async def is_own_address(address: Address, own: Collection[Address], patience_ms: int) -> bool:
-    """Whether it is another spelling of an own address. A name that also leads to other nodes is not."""
+    """Whether the address is an alias of one of this node's own. A name that also resolves to other nodes is not."""
     same_port = [local for local in own if local.port == address.port]
     if not same_port:
         return False
@@ -129,7 +131,7 @@ async def is_own_address(address: Address, own: Collection[Address], patience_ms
 
 @contextlib.contextmanager
 def explaining_second_founding(directory: Path) -> Iterator[None]:
-    """Raises: StorageRefused, in place of `FoundedTwice`."""
+    """Converts `FoundedTwice` into a `StorageRefused` that explains what to do."""
     try:
         yield
     except ExceptionGroup as error:

@@ -106,7 +106,10 @@ class Lockouts:
         return bool(epochs)
 
     def _is_isolated(self, sessions: BrokerSessions, successors: Collection[int]) -> bool:
-        """A voter that has just restarted has had no time to see who serves the brokers, so any successor will do."""
+        """Whether no broker has reached this leader, and a successor may do better.
+
+        A voter that has just restarted has not yet seen who serves the brokers, so any successor qualifies.
+        """
         is_untried = self._has_followed and not self._served and not self._handed_over
         has_better_voter = is_untried or not self._serving_voters.isdisjoint(successors)
         return has_better_voter and not sessions.has_heard_any_broker()

@@ -1,4 +1,4 @@
-"""Dials an address once, to learn whether a broker runs there, or this controller (shell)."""
+"""Connects to an address once, to check whether a broker or this controller is listening there (shell)."""
 
 import contextlib
 import ssl
@@ -54,7 +54,9 @@ async def probe_brokers(
 
 
 async def _probe_listener(listener: BrokerEndpoint, cluster_id: str, timeout_ms: int) -> bool | None:
-    """Only a listener without authentication reveals whether it belongs to another cluster."""
+    """Returns whether a broker responds at the listener, or None if that is unknown. Only a PLAINTEXT listener
+    reveals its cluster id.
+    """
     expected = b""
     greeting = _tls_hello(listener.host) if listener.security_protocol in TLS_PROTOCOLS else _api_versions()
     if listener.security_protocol == SecurityProtocol.PLAINTEXT:
@@ -69,7 +71,7 @@ async def _probe_listener(listener: BrokerEndpoint, cluster_id: str, timeout_ms:
 async def leads_to_process(
     endpoint: Endpoint, incarnation_id: uuid.UUID | None, security: ClientSecurity, timeout_ms: int
 ) -> bool:
-    """Tells whether a voter that dials this address reaches this process, and accepts its certificate."""
+    """Whether a voter that connects to this address reaches this process, and accepts its certificate."""
     try:
         connection = await connect(
             Address(endpoint.host, endpoint.port), timeout_ms=timeout_ms, security=security
@@ -81,7 +83,9 @@ async def leads_to_process(
 
 
 async def leads_to_listener(endpoint: Endpoint, listener: Listener, timeout_ms: int) -> bool:
-    """Tells whether dialling this address brings the listener a connection. A controller has no login for it."""
+    """Whether a connection to this address arrives at the listener. The controller has no credentials for that
+    listener.
+    """
     before = listener.accepted
     try:
         await _exchange(Address(endpoint.host, endpoint.port), _api_versions(), timeout_ms)
@@ -91,7 +95,7 @@ async def leads_to_listener(endpoint: Endpoint, listener: Listener, timeout_ms: 
 
 
 def _api_versions() -> bytes:
-    """Returns the one request that a listener answers before a login."""
+    """Returns an ApiVersions request, which a listener serves before authentication."""
     return encode_request(ApiVersionsRequest(), 0, 0, CLIENT_ID)
 
 

@@ -49,7 +49,7 @@ class FitnessWatch:
         self._update()
 
     async def run(self, login: ClientSecurity) -> None:
-        """Runs until cancelled."""
+        """Queries the other voters, checks for lockouts and logs findings, until cancelled."""
         interval_s = max(0.05, min(self._config.broker_session_timeout_ms / 12_000, 0.5))
         logged = FindingsLog()
         async with trio.open_nursery() as nursery:

@@ -1,4 +1,4 @@
-"""Who may lead after a recovery that has not compared the disks of every broker.
+"""Decides which replicas may lead after a recovery that has not compared the disks of every broker.
 
 The last change of an ISR may be in no surviving log, although the leader has acted on it: it learns of the change from
 the response to its own request. So only the leader is known to have every acknowledged message.
@@ -54,7 +54,9 @@ def complete_replicas(partition: PartitionView) -> tuple[int, ...]:
 
 
 def with_safe_isr(image: MetadataImage, partition: PartitionRegistration) -> PartitionRegistration:
-    """Returns a partition as the record that raises its epochs has it."""
+    """Returns the partition with the leader and ISR that are safe after the recovery, for the record that raises
+    its epochs.
+    """
     state = image.recovery_state
     if state is None or not state.running_brokers:
         return partition
@@ -149,7 +151,9 @@ def given_up(context: Context, broker_id: int, rows: Slice) -> Records:
 def _giving_way(
     image: MetadataImage, broker_id: int, partition: PartitionRegistration, unchanged: PartitionChangeRecord
 ) -> list[PartitionChangeRecord]:
-    """Nobody has read the disks of a follower that was absent. So it leaves a former ISR that has a better member."""
+    """Removes a formerly absent follower from a former ISR that has a better member, because its disks were never
+    inspected.
+    """
     if broker_id not in partition.isr or not without(partition.isr, *image.absent_brokers):
         return []
     return [attrs.evolve(unchanged, isr=without(partition.isr, broker_id))]
@@ -213,7 +217,11 @@ def refusal(image: MetadataImage, broker_id: int, directories: Iterable[uuid.UUI
 def refusal_of_registration(
     image: MetadataImage, broker_id: int, directories: tuple[uuid.UUID, ...]
 ) -> str | None:
-    """An absent broker needs all its disks too, or it would lead with empty replicas, and empty the others."""
+    """Returns why a broker may not register, or None.
+
+    An absent broker must return with all its disks. Otherwise it would lead with empty replicas, and its followers
+    would truncate theirs.
+    """
     registered = image.cluster.broker(broker_id)
     why = refusal(image, broker_id, directories)
     if why is not None or registered is None or broker_id not in image.absent_brokers:

@@ -82,7 +82,7 @@ def incremental_alter_configs(
 
 
 def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerResult[AlterConfigsResponse]:
-    """The older API: keys that are not in the request are deleted."""
+    """Replaces all configs of each resource. This older API deletes the keys that are not in the request."""
     alteration = _Alteration.of(context, request.resources)
     results = []
     for resource in request.resources:
@@ -270,7 +270,7 @@ class _Alteration:
                 self.records += [record, *eligible_leaders.clear_records(self.context, record)]
 
     def unchecked(self, record: ConfigRecord) -> str | None:
-        """What only a broker can check of one of `records`."""
+        """Returns the part of the record's value that only a broker can validate, or None."""
         if record.value is None:
             return None
         if (record.resource_type, record.name) == (ResourceType.CLIENT_METRICS, "match"):
@@ -285,7 +285,7 @@ class _Alteration:
 
 
 _MAX_PATTERN_LENGTH: Final = MAX_VALUE_LENGTH
-"""In one request: patterns are read character by character, while heartbeats wait."""
+"""The total length of patterns in one request. They are parsed character by character, while heartbeats wait."""
 _TYPES: Final = frozenset(ResourceType)
 _CORDONED: Final = "cordoned.log.dirs"
 _DEAD_LETTERS: Final = "errors.deadletterqueue.topic.name"
@@ -345,7 +345,7 @@ def _is_known_node(context: Context, node_id: NodeId) -> bool:
 def _validate(
     context: Context, type_: int, name: str, current: Mapping[str, str], changes: Changes
 ) -> str | None:
-    """Returns what only a broker can check of a subscription's patterns."""
+    """Validates the changes. Returns the part of a subscription's patterns that only a broker can validate."""
     judged = _judged_keys(current, changes)
     if type_ == ResourceType.BROKER:
         _validate_broker(context, name, changes, judged)
@@ -375,7 +375,7 @@ def _judged_keys(current: Mapping[str, str], changes: Changes) -> Container[str]
 
 
 def _validate_broker(context: Context, name: str, changes: Changes, judged: Container[str]) -> None:
-    """A repeated value that is valid still constrains the keys that depend on it."""
+    """Validates broker configs. An unchanged value that is valid still constrains the keys that depend on it."""
     release = context.image.cluster.kafka_release
     values = {key: value for key, value in changes.items() if value is not None}
     for key in [key for key in values if key not in judged]:
@@ -444,7 +444,7 @@ class _Inherited(Mapping[str, str]):
 
 
 def check_topic_configs(context: Context, configs: Mapping[str, str | None]) -> dict[str, str]:
-    """The overrides of a new topic.
+    """Validates and returns the config overrides of a new topic.
 
     Raises:
         RequestRejected: INVALID_CONFIG.

@@ -74,7 +74,9 @@ class SessionView(Protocol):
         ...
 
     def departure(self, broker_id: int) -> int:
-        """Numbers the brokers in the order in which they stopped being active; 0: before this controller was."""
+        """Returns the broker's position in the order in which brokers became inactive, or 0 if that was before this
+        leadership.
+        """
         ...
 
     def shutdown_requested_ms(self, broker_id: int) -> int | None:
@@ -116,7 +118,7 @@ class Context:
     observers: Callable[[], Collection[ReplicaKey]] = tuple
     """The current observers: spare controllers and lightweight brokers, but not Apache Kafka's brokers."""
     fetchers: Callable[[], Fetchers] = lambda: NO_FETCHERS
-    """It tells in which form the other voters fetch."""
+    """Reports the record format in which each other voter fetches."""
     partitions_per_slice: int = PARTITIONS_PER_SLICE
     """How many partitions of a broker one operation checks."""
     budget: PartitionBudget = attrs.field(factory=PartitionBudget)
@@ -210,7 +212,7 @@ class Context:
 
 
 def min_isr_number(text: str | None) -> int:
-    """Kafka's default if this node's configuration file has no valid number."""
+    """Parses min.insync.replicas. Returns Kafka's default if the text is not a valid number."""
     return int(text) if text is not None and text.strip().isdecimal() else 1
 
 
@@ -225,7 +227,10 @@ def node_configs(image: MetadataImage, config: ControllerConfig) -> NodeConfigs:
 
 
 def unclean_election_allowed(image: MetadataImage, config: ControllerConfig, topic: str) -> bool:
-    """The topic's override, else this node's dynamic value, else the cluster's, else the file's, else false."""
+    """Returns the effective unclean.leader.election.enable of a topic.
+
+    The precedence is: topic override, this node's dynamic value, cluster default, configuration file, false.
+    """
     overrides = image.configs.of(ResourceType.TOPIC, topic)
     value = effective_topic_value(UNCLEAN_ELECTION, overrides, node_configs(image, config))
     return _is_true(value)

@@ -40,7 +40,7 @@ _OF_SESSIONS: Final = (
 
 
 def cost_of(request: Any, size_bytes: int, image: MetadataImage, config: ControllerConfig) -> int:
-    """The estimate; making it takes little time for any request."""
+    """Estimates the cost of a request. This is fast for any request."""
     cost = size_bytes // _BYTES_PER_UNIT
     if isinstance(request, _OF_SESSIONS):
         visits = min(image.topics.partition_count, PARTITIONS_PER_SLICE)
@@ -88,7 +88,10 @@ def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> i
 def _of_resource(
     resource: configs.AlterConfigsResource | configs.IncrementalAlterConfigsResource, image: MetadataImage
 ) -> int:
-    """Its present configs are validated too. A change of min.insync.replicas clears eligible leader replicas."""
+    """Estimates the cost of altering one resource.
+
+    Its current configs are validated too, and a change of min.insync.replicas clears eligible leader replicas.
+    """
     current = image.configs.of(resource.resource_type, resource.resource_name)
     if resource.resource_type == ResourceType.CLIENT_METRICS and (
         "match" in current or any(entry.name == "match" for entry in resource.configs)

@@ -29,7 +29,8 @@ _Change: TypeAlias = ScramCredentialDeletion | ScramCredentialUpsertion
 def alter_user_scram_credentials(
     context: Context, request: AlterUserScramCredentialsRequest
 ) -> ControllerResult[AlterUserScramCredentialsResponse]:
-    """Has one result for each user; an error leaves all credentials of that user unchanged.
+    """Sets and deletes SCRAM credentials. Each user gets one result, and an error leaves all of that user's
+    credentials unchanged.
 
     As in Kafka, a request can change a user only once, whatever the mechanism.
     """
@@ -100,7 +101,7 @@ def _record(context: Context, change: _Change) -> AnyDataRecord:
 def scram_record(
     user: str, mechanism: int, *, salt: bytes, salted_password: bytes, iterations: int
 ) -> UserScramCredentialRecord:
-    """The keys to verify a password. They reveal neither the password nor allow a login (RFC 5802, 3)."""
+    """Derives the keys that verify a password. They neither reveal it nor suffice to authenticate (RFC 5802, 3)."""
     algorithm = _HASHES[mechanism]
     client_key = hmac.digest(salted_password, b"Client Key", algorithm)
     return UserScramCredentialRecord(
