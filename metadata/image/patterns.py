@@ -263,8 +263,8 @@ def pattern_of(flat: FlatPartition) -> Pattern:
     ):
         return _HEALTHY[len(replicas)]
     lists = (flat[ISR], flat[REMOVING], flat[ADDING], *flat[ELIGIBLE:])
-    strangers = {leader}.union(*lists).difference(replicas, NOBODY)
-    others = (*sorted(strangers), NO_LEADER)
+    non_replicas = {leader}.union(*lists).difference(replicas, NOBODY)
+    others = (*sorted(non_replicas), NO_LEADER)
     members = replicas + others
     # An imported assignment may list a broker twice. The dict is filled backwards, so that its first position counts.
     position_of = dict(zip(reversed(members), reversed(range(len(members))), strict=True)).__getitem__

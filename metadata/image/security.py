@@ -58,9 +58,9 @@ class AclsDelta:
             raise ReplayError(f"{record} has a negative operation")
         if self._current(record.id) is not None:
             raise ReplayError(f"{record} creates a second ACL with that id")
-        same = self._ids[acl] if acl in self._ids else self._base.ids.get(acl)
-        if same is not None:
-            raise ReplayError(f"{record} creates an ACL that already exists as {same}")
+        existing_id = self._ids[acl] if acl in self._ids else self._base.ids.get(acl)
+        if existing_id is not None:
+            raise ReplayError(f"{record} creates an ACL that already exists as {existing_id}")
         self.changed[record.id] = acl
         self._ids[acl] = record.id
 
@@ -76,12 +76,12 @@ class AclsDelta:
 
     def apply(self) -> AclsImage:
         before = self._base.ids
-        gone = [acl for acl, acl_id in self._ids.items() if acl_id is None and acl in before]
+        removed = [acl for acl, acl_id in self._ids.items() if acl_id is None and acl in before]
         added = [acl for acl, acl_id in self._ids.items() if acl_id is not None and acl not in before]
         return AclsImage(
             patched(self._base.by_id, self.changed),
             patched(before, self._ids),
-            self._base.index.changed(gone, added),
+            self._base.index.changed(removed, added),
         )
 
 
@@ -112,8 +112,8 @@ class CredentialsImage:
 
     def mechanisms_of(self, user: str) -> dict[int, ScramCredential]:
         """Returns the credentials of one user, by mechanism."""
-        found = ((mechanism, self.by_user.get((user, mechanism))) for mechanism in SCRAM_MECHANISMS)
-        return {mechanism: credential for mechanism, credential in found if credential is not None}
+        candidates = ((mechanism, self.by_user.get((user, mechanism))) for mechanism in SCRAM_MECHANISMS)
+        return {mechanism: credential for mechanism, credential in candidates if credential is not None}
 
     def users(self) -> list[str]:
         """Returns every user that has a credential, sorted."""

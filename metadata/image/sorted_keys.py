@@ -59,12 +59,12 @@ def _remove(pages: list[tuple[K, ...]], keys: list[K]) -> None:
     begin = 0
     while begin < len(keys):
         page_number = _page_of(pages, keys[begin])
-        kept = [*pages[page_number]]
-        end = bisect_right(keys, kept[-1], begin + 1)
+        remaining = [*pages[page_number]]
+        end = bisect_right(keys, remaining[-1], begin + 1)
         for key in keys[begin:end]:
-            del kept[bisect_left(kept, key)]
-        if kept:
-            pages[page_number] = tuple(kept)
+            del remaining[bisect_left(remaining, key)]
+        if remaining:
+            pages[page_number] = tuple(remaining)
         else:
             del pages[page_number]
         begin = end

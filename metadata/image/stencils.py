@@ -98,12 +98,12 @@ class RowStencils(Generic[_Kind]):
         if len(self._rows_seen) > MAX_KINDS:
             self._rows_seen.clear()
             self._stencils.clear()
-        lessons = count(1)
+        derivations = count(1)
         for kind, pattern in zip(kinds, page.patterns, strict=True):
             if kind in self._stencils or not fits_a_source(pattern):
                 continue
             seen = self._rows_seen[kind] = self._rows_seen.get(kind, 0) + 1
-            if seen >= ROWS_BEFORE_A_STENCIL and next(lessons) <= MAX_LESSONS_FOR_A_PAGE:
+            if seen >= ROWS_BEFORE_A_STENCIL and next(derivations) <= MAX_LESSONS_FOR_A_PAGE:
                 first = teach(_made_up(pattern, first_byte=0), kind)
                 second = teach(_made_up(pattern, first_byte=1), kind)
                 self._stencils[kind] = _stencil(first, second)
@@ -148,8 +148,10 @@ def _stencil(first: bytes, second: bytes) -> _Stencil:
     only_copies = len(first) == len(second) and {other - byte for byte, other in pairs} <= {0, 1}
     check(only_copies, "an encoder computes with the values of a row, so no stencil can stand for it")
     constants = bytes({byte for byte, other in pairs if byte == other})
-    places = [_FIRST_CONSTANT + constants.index(byte) if byte == other else byte for byte, other in pairs]
-    return _Stencil(bytes(places), constants)
+    source_positions = [
+        _FIRST_CONSTANT + constants.index(byte) if byte == other else byte for byte, other in pairs
+    ]
+    return _Stencil(bytes(source_positions), constants)
 
 
 class TopicStencil(NamedTuple):

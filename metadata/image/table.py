@@ -165,33 +165,35 @@ class Page:
 
     def replicas_on(self, broker_id: int) -> list[tuple[int, Pattern, int]]:
         """Returns the slot, the pattern and the broker's position for each row with a replica on the broker."""
-        wanted = broker_id.to_bytes(BROKER_BYTES, signed=True)
+        broker_bytes = broker_id.to_bytes(BROKER_BYTES, signed=True)
         find = self.brokers.find
         starts = self.starts
-        found = []
-        byte = find(wanted)
+        replicas = []
+        byte = find(broker_bytes)
         while byte >= 0:
             if (
                 byte % BROKER_BYTES
             ):  # the end of one id and the beginning of the next look like the wanted one
-                byte = find(wanted, byte + 1)
+                byte = find(broker_bytes, byte + 1)
                 continue
             replica = byte // BROKER_BYTES
             slot = bisect_right(starts, replica) - 1
             pattern = self.patterns[slot]
             if pattern is not FREE:
-                found.append((slot, pattern, replica - starts[slot]))
+                replicas.append((slot, pattern, replica - starts[slot]))
             # The search goes on in the next row, so that a row which lists the broker twice is found once.
-            byte = find(wanted, BROKER_BYTES * starts[slot + 1])
-        return found
+            byte = find(broker_bytes, BROKER_BYTES * starts[slot + 1])
+        return replicas
 
     def slots_with(self, trait: Trait) -> list[int]:
         """Returns the slots of the partitions that have this trait."""
-        wanted = {pattern for pattern in set(self.patterns) if (trait, WHOLE_PARTITION) in pattern.traits}
-        wanted.discard(FREE)
-        if not wanted:
+        matching_patterns = {
+            pattern for pattern in set(self.patterns) if (trait, WHOLE_PARTITION) in pattern.traits
+        }
+        matching_patterns.discard(FREE)
+        if not matching_patterns:
             return []
-        return [slot for slot, pattern in enumerate(self.patterns) if pattern in wanted]
+        return [slot for slot, pattern in enumerate(self.patterns) if pattern in matching_patterns]
 
     def write(self, slot: int, source: "Page", begin: int, end: int) -> None:
         """Copies the rows from `begin` up to `end` of another page to the slots from `slot` on.
@@ -556,9 +558,9 @@ def in_pages(rows: Sequence[int]) -> Iterator[tuple[int, int, int]]:
             done += 1
             continue
         page_number, slot = divmod(row, PAGE_ROWS)
-        most = min(PAGE_ROWS - slot, len(rows) - done)
-        count = most if type(rows) is range else 1
-        while count < most and rows[done + count] == row + count:
+        max_count = min(PAGE_ROWS - slot, len(rows) - done)
+        count = max_count if type(rows) is range else 1
+        while count < max_count and rows[done + count] == row + count:
             count += 1
         yield page_number, slot, slot + count
         done += count
@@ -588,6 +590,6 @@ def shifted(starts: "array[int]", by: int) -> "array[int]":
 
     Numbers and sums must be from 0 to 2**31 - 1, so that nothing carries over from one digit to the next.
     """
-    ones = int.from_bytes(array("i", [1]) * len(starts), byteorder)
-    total = int.from_bytes(starts, byteorder) + by * ones
+    unit_digits = int.from_bytes(array("i", [1]) * len(starts), byteorder)
+    total = int.from_bytes(starts, byteorder) + by * unit_digits
     return array("i", total.to_bytes(starts.itemsize * len(starts), byteorder))
