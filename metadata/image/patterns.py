@@ -1,4 +1,4 @@
-"""Patterns: the state of a partition, with positions in place of brokers (pure).
+"""Partition patterns: leader and ISR state as replica positions, which many partitions can share (pure).
 
 Replicas [7, 4, 9] with ISR [4, 9] and leader 4 have the pattern "ISR (1, 2), leader 1". So have replicas [2, 5, 3] with
 ISR [5, 3] and leader 5. A million partitions with three replicas share some dozens of patterns. What follows from a
@@ -37,7 +37,7 @@ from quorate.metadata.records import NO_LEADER, RECOVERED
 Numbers: TypeAlias = tuple[int, ...]
 """Brokers, or their positions."""
 Picker: TypeAlias = Callable[[Numbers], Numbers]
-"""It takes the members of a partition, and returns the brokers at certain positions."""
+"""A function that takes the members of a partition and returns the brokers at certain positions."""
 
 MAX_LIST: Final = 2**16 - 1
 """One list of a partition has at most so many brokers, because snapshots and digests count them in 16 bits."""
@@ -48,7 +48,7 @@ WHOLE_PARTITION: Final = -1
 
 
 class Trait(enum.IntEnum):
-    """What the table counts. The first three are traits of a replica, the others of a partition."""
+    """A property that the partition table counts. The first three apply to a replica, the others to a partition."""
 
     REPLICA = enum.auto()
     """Every replica has this trait."""
@@ -91,7 +91,7 @@ class Positions(NamedTuple):
 
 
 class Pattern:
-    """`Positions`, and what follows from them. It is immutable, and hashed by identity."""
+    """A partition's state as `Positions`, with values derived from them. It is immutable, and hashed by identity."""
 
     __slots__ = (
         "__weakref__",
@@ -116,7 +116,7 @@ class Pattern:
         self.isr: Final = positions.isr
         shared = _SHARED[self.size, _traits(positions)]
         self.read_replicas: Final = shared.read_replicas
-        """It takes a page's column `brokers` and the byte at which a row begins, and returns the row's replicas."""
+        """Reads a row's replicas, given a page's `brokers` column and the byte at which the row begins."""
         self.pickers: Final = tuple(map(picker, positions.lists))
         """There is one picker for each of `Positions.lists`."""
         self.traits: Final = shared.traits
@@ -221,7 +221,7 @@ _SHARED: Final = Memo(_shared, _shared_bytes)
 # --- finding a pattern --------------------------------------------------------------------------------------
 
 _ALIVE: Final = WeakValueDictionary[Positions, Pattern]()
-"""It has every pattern that is in use, so that `PATTERNS` finds the same objects again after it has been emptied."""
+"""All patterns in use, so that `PATTERNS` returns the same objects after it has been emptied."""
 
 
 def _interned(positions: Positions) -> Pattern:
@@ -243,7 +243,7 @@ def _healthy(size: int) -> Pattern:
 PATTERNS: Final = Memo[Positions, Pattern](_interned, _pattern_bytes)
 """`PATTERNS[positions]` is the pattern with this value."""
 FREE: Final = Pattern(Positions(size=0, leader=0, recovery=RECOVERED, others=NOBODY, isr=()))
-"""It marks a row without a partition. It is not in `PATTERNS`, so a partition without replicas has another object."""
+"""Marks a row without a partition. It is not in `PATTERNS`, so a partition without replicas has another object."""
 _HEALTHY: Final = Memo[int, Pattern](_healthy, _pattern_bytes)
 
 

@@ -4,7 +4,7 @@ from quorate.metadata.errors import UnreadableLog
 
 
 class ReplayError(UnreadableLog):
-    """A record changes something that does not exist, or creates something that exists.
+    """Raised when a record changes something that does not exist, or creates something that already exists.
 
     Before an append, this is a bug in the handler. For a committed record, this node's state differs from the quorum's,
     and the process must end.

@@ -67,7 +67,7 @@ from quorate.metadata.steps import Steps, finish
 from quorate.metadata.values import value_class
 
 RUN_RECORDS: Final = 250
-"""Decoding, replaying or converting so many records is a short step."""
+"""The maximum number of records in a run. Decoding, replaying or converting one run is a short step."""
 
 _OBJECT_WORK: Final = 4
 """A Topic or short Config record takes about as long as so many records of a run."""
@@ -293,7 +293,7 @@ def _read_kafkas(batch: RecordBatch) -> Steps[list[AnyRecord | Run]]:
 
 
 def read_kafka_entries(data: bytes, position: int, indexes: range) -> Iterator[AnyRecord | Run]:
-    """Decodes these entries of a data batch in Kafka's form, which fill the data from this position to its end.
+    """Decodes these entries of a Kafka-format data batch, which fill the data from this position to its end.
 
     Raises:
         MalformedRecord: an entry cannot be decoded, or bytes are left over.
@@ -376,7 +376,7 @@ def _head(record_type: int, version: int, field_count: int) -> bytes:
 _HEAD_BYTES: Final = 3
 _NULL: Final = b"\xf6"
 _INTEGER: Final = rb"(?:\x18[\x18-\xff]|[\x00-\x17\x20]|\x19[^\0].|\x1a(?!\0\0)[\x00-\x7f]...)"
-"""It matches an int32 from -1 up, in its shortest form."""
+"""Matches an int32 from -1 up, in its shortest form."""
 _UUID: Final = rb"\x50.{16}"
 _BROKERS: Final = _list_of(_INTEGER)
 _PARTITION_TAIL: Final = (
@@ -397,7 +397,7 @@ _TAILS: Final = {
     _head(CHANGE, 1, field_count=NEW_ELIGIBLE): _CHANGE_TAIL,
     _head(CHANGE, 2, field_count=NEW_LAST_KNOWN + 1): _CHANGE_TAIL + _or_null(_BROKERS) * 2,
 }
-"""It maps the first bytes of a record to the expression for the fields after its topic id."""
+"""Maps the first bytes of a record to the regular expression for the fields after its topic id."""
 
 
 @cache

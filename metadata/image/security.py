@@ -178,8 +178,10 @@ class TokensImage:
 
     by_id: Map[str, DelegationToken] = attrs.field(repr=False)
     hmac_indexes: dict[str, Map[bytes, str]] = attrs.field(factory=dict, repr=False, eq=False)
-    """It caches token ids by secret and HMAC. The log lacks the secret, so the first lookup builds the index.
-    Later images inherit it."""
+    """A cache of token ids by secret and HMAC, which later images inherit.
+
+    The log lacks the secret, so the first lookup builds the index.
+    """
 
     def id_of(self, given_hmac: bytes, secret: str) -> str | None:
         """Returns the id of the token that has this HMAC."""

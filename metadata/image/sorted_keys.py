@@ -15,13 +15,13 @@ K = TypeVar("K", bound=tuple[str, bytes] | tuple[int, str])
 
 _FIRST_KEY: Final = itemgetter(0)
 _PAGE_KEYS: Final = 128
-"""A page is split when it has twice as many."""
+"""The target number of keys in a page. A page is split when it has twice as many."""
 _FEW_KEYS: Final = 16
 
 
 @attrs.frozen(eq=False)
 class SortedKeys(Generic[K]):
-    """Pages of keys, none of them empty. A change copies one page and shares the others."""
+    """An immutable sorted set, stored in non-empty pages. A change copies one page and shares the others."""
 
     _pages: tuple[tuple[K, ...], ...] = ()
 
@@ -87,7 +87,11 @@ def _insert(pages: list[tuple[K, ...]], keys: list[K]) -> None:
 
 
 def _merged(page: tuple[K, ...], keys: list[K]) -> tuple[K, ...]:
-    """Sorting compares every key of the page, which is a waste for a few new ones. Kafka lists topics in no order."""
+    """Merges sorted keys into a page.
+
+    A few keys are inserted one by one, since sorting would compare every key. That case is common, because Kafka
+    lists topics in no order.
+    """
     if len(keys) > _FEW_KEYS:
         return tuple(sorted(chain(page, keys)))
     merged = [*page]

@@ -1,4 +1,4 @@
-"""Writes rows and topics in any of Kafka's forms, without an object for any of them (pure).
+"""Encodes partitions and topics in Kafka's formats with byte templates, creating no object for each (pure).
 
 Kafka's numbers have a fixed width. So all rows with one pattern have the same layout: each byte of the result is either
 a constant, or a copy of one byte of the row. A *stencil* lists which, and `bytes.translate` does the copying:
@@ -25,11 +25,11 @@ from quorate.metadata.image.table import BROKER_BYTES, Page
 MAX_REPLICAS: Final = 9
 """A source has room for so many replicas."""
 ROWS_BEFORE_A_STENCIL: Final = 16
-"""Learning a stencil costs about as much as encoding so many rows, so a rarer kind of row gets none."""
+"""The number of rows of one kind after which it gets a template. Deriving one costs about as much as encoding them."""
 MAX_LESSONS_FOR_A_PAGE: Final = 8
-"""A page teaches at most so many stencils, so that it stays a short step."""
+"""The maximum number of templates derived from one page, so that the page stays a short step."""
 MAX_KINDS: Final = 4_096
-"""A `RowStencils` forgets all when it knows more kinds of row. Each takes up to about 2 kB, with its pattern."""
+"""The number of row kinds above which a `RowStencils` is cleared. Each takes up to about 2 kB, with its pattern."""
 
 _ID_BYTES: Final = 16
 _CONSTANT_BYTES: Final = 48
@@ -49,7 +49,7 @@ class _Stencil(NamedTuple):
 
 
 class RowStencils(Generic[_Kind]):
-    """The stencils of one format. Threads may share it: at worst they learn a stencil twice.
+    """The byte templates for the rows of one format. Threads may share it: at worst they derive a template twice.
 
     A row's *kind* is its pattern, and all else that the encoder looks at and does not merely copy.
     """
@@ -143,7 +143,7 @@ def _made_up(pattern: Pattern, first_byte: int) -> Page:
 
 
 def _stencil(first: bytes, second: bytes) -> _Stencil:
-    """Reads a stencil from the encodings of the two made-up rows."""
+    """Derives a template from the encodings of the two synthetic rows."""
     pairs = [*zip(first, second, strict=False)]
     only_copies = len(first) == len(second) and {other - byte for byte, other in pairs} <= {0, 1}
     check(only_copies, "an encoder computes with the values of a row, so no stencil can stand for it")
@@ -159,13 +159,13 @@ class TopicStencil(NamedTuple):
 
     before: bytes
     id_bytes: int
-    """It is 0 if the format has no topic ids."""
+    """The size of the topic id, or 0 if the format has none."""
     between: bytes
     after: bytes
 
 
 def topic_stencil(name_bytes: int, encode: Callable[[str, bytes, bytes], bytes]) -> TopicStencil:
-    """Learns how topics with a name of this size are written. `encode` takes a name, an id, and the encoded rows."""
+    """Derives the template for topics with a name of this size. `encode` takes a name, an id, and the encoded rows."""
     first = encode("a" * name_bytes, b"i" * _ID_BYTES, b"r")
     second = encode("b" * name_bytes, b"j" * _ID_BYTES, b"s")
     copied = [at for at, byte in enumerate(first) if byte != second[at]]

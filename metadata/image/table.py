@@ -62,10 +62,10 @@ from quorate.metadata.values import value_class
 
 PAGE_ROWS: Final = 128
 NO_ROW: Final = -1
-"""It stands in a topic's list of rows where a partition number is missing."""
+"""Marks a missing partition number in a topic's list of rows."""
 BROKER_BYTES: Final = 4
 SHARED_IDS: Final = Memo[bytes, bytes](bytes, small_entry)
-"""It makes equal directory ids one object, so that a replica costs only a pointer."""
+"""Interns directory ids, so that a replica costs only a pointer."""
 
 _directory: Final = Memo(uuid_from_bytes, small_entry).__getitem__
 """Directories have a cache of their own, because a cluster may have more than `uuid_from_bytes` keeps."""
@@ -76,7 +76,8 @@ _COUNTED_AT_ONCE: Final = 16_384
 
 @attrs.define(eq=False, repr=False)
 class Page:
-    """Rows, by their *slots* from 0. Only its maker may change a page, and only until a `Table` has it.
+    """A block of rows, stored by column and indexed by *slot*. Only its creator may change it, until a `Table` has
+    it.
 
     Invariants: every column has an entry for each row, or for each replica. A FREE row keeps its old entries in all
     columns but `patterns`, until a new partition overwrites them.
@@ -222,12 +223,12 @@ class Page:
 
 
 _EMPTY_PAGE: Final = Page()
-"""All tables share it for their emptied pages, so no edit may own it."""
+"""The page that all tables share in place of their emptied pages, so no edit may own it."""
 
 
 @value_class(eq=False, unsafe_hash=False, repr=False)
 class Table:
-    """An immutable table. `TableEdit` makes the next one."""
+    """The immutable table of all partitions. `TableEdit` builds the next one."""
 
     EMPTY: ClassVar["Table"]
 
@@ -422,7 +423,7 @@ class TableEdit:
         return Table(self.pages, bytes(self._full[: len(self.pages)]), patched(self._base.counts, new_counts))
 
     def _first_page_with_room(self) -> int:
-        """Returns the number of that page. If all pages are full, it appends one."""
+        """Returns the number of the first page with a free slot. If all pages are full, it appends one."""
         page_number = self._full.find(0)
         if page_number >= 0:
             return page_number
