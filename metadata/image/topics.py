@@ -233,16 +233,16 @@ class TopicsImage:
 
     def key_of(self, name: str) -> bytes | None:
         """Returns the id of the topic with this name, as bytes, or None."""
-        found = self._names.floor((name, _HIGHEST_KEY))
-        if found is None:
+        entry = self._names.floor((name, _HIGHEST_KEY))
+        if entry is None:
             return None
-        found_name, key = found
+        found_name, key = entry
         return key if found_name == name else None
 
     def has_name_with_prefix(self, prefix: str) -> bool:
         """Tells whether the name of any topic begins with this text."""
-        found = self._names.floor((prefix + _HIGHEST_CHARACTER, b""))
-        return found is not None and found[0].startswith(prefix)
+        entry = self._names.floor((prefix + _HIGHEST_CHARACTER, b""))
+        return entry is not None and entry[0].startswith(prefix)
 
     def names(self) -> list[str]:
         """Returns all names, sorted."""
@@ -344,7 +344,7 @@ class TopicsDelta:
     def changed(self) -> Mapping[uuid.UUID, Mapping[int, PartitionRegistration]]:
         """Returns the new state of each written partition, by topic and number. Every new topic has an entry."""
         table = self.apply().table
-        found: dict[bytes, dict[int, PartitionRegistration]] = {
+        by_topic: dict[bytes, dict[int, PartitionRegistration]] = {
             topic_id.bytes: {} for topic_id in self.created
         }
         for row in dict.fromkeys(self._written_rows):
@@ -352,8 +352,8 @@ class TopicsDelta:
             if partition is not None:
                 page = table.pages[row // PAGE_ROWS]
                 slot = row % PAGE_ROWS
-                found.setdefault(page.topic_ids[slot], {})[page.indexes[slot]] = partition
-        return {uuid_from_bytes(key): dict(sorted(written.items())) for key, written in found.items()}
+                by_topic.setdefault(page.topic_ids[slot], {})[page.indexes[slot]] = partition
+        return {uuid_from_bytes(key): dict(sorted(written.items())) for key, written in by_topic.items()}
 
     def apply(self) -> TopicsImage:
         """Returns the image after the records so far."""

@@ -132,10 +132,10 @@ _NAMES_SHOWN: Final = 10
 
 def matching(root: Directory, pattern: str) -> Iterator[tuple[str, Node]]:
     """Yields the path and the node of every match of a path with `*`, `?` and `[…]` in its parts."""
-    found: list[tuple[str, Node]] = [("", root)]
+    matches: list[tuple[str, Node]] = [("", root)]
     for part in _split(pattern):
-        found = [step for path, node in found for step in _below(path, node, part)]
-    yield from ((path or "/", node) for path, node in found)
+        matches = [step for path, node in matches for step in _below(path, node, part)]
+    yield from ((path or "/", node) for path, node in matches)
 
 
 def _below(path: str, node: Node, part: str) -> Iterator[tuple[str, Node]]:
@@ -228,8 +228,8 @@ def _number(text: str) -> int | None:
 def _brokers(image: MetadataImage) -> Directory:
     def get(name: str) -> Node | None:
         number = _number(name)
-        found = None if number is None else image.cluster.brokers.get(NodeId(number))
-        return None if found is None else Leaf(broker_json(found))
+        broker = None if number is None else image.cluster.brokers.get(NodeId(number))
+        return None if broker is None else Leaf(broker_json(broker))
 
     return Directory(lambda: [str(node_id) for node_id in sorted(image.cluster.brokers)], get)
 
@@ -237,8 +237,8 @@ def _brokers(image: MetadataImage) -> Directory:
 def _controllers(image: MetadataImage) -> Directory:
     def get(name: str) -> Node | None:
         number = _number(name)
-        found = None if number is None else image.cluster.controllers.get(NodeId(number))
-        return None if found is None else Leaf(controller_json(found))
+        controller = None if number is None else image.cluster.controllers.get(NodeId(number))
+        return None if controller is None else Leaf(controller_json(controller))
 
     return Directory(lambda: [str(node_id) for node_id in sorted(image.cluster.controllers)], get)
 
@@ -298,8 +298,8 @@ def _ranges(node: BrokerRegistration | ControllerRegistration) -> Json:
 
 def _topics_by_name(image: MetadataImage) -> Directory:
     def get(name: str) -> Node | None:
-        found = image.topics.by_name(name)
-        return None if found is None else _topic(found)
+        topic = image.topics.by_name(name)
+        return None if topic is None else _topic(topic)
 
     return Directory(image.topics.names, get)
 
@@ -307,10 +307,10 @@ def _topics_by_name(image: MetadataImage) -> Directory:
 def _topics_by_id(image: MetadataImage) -> Directory:
     def get(name: str) -> Node | None:
         try:
-            found = image.topics.by_id(uuid_from_text(name))
+            topic = image.topics.by_id(uuid_from_text(name))
         except ValueError:
             return None
-        return None if found is None else _topic(found)
+        return None if topic is None else _topic(topic)
 
     return Directory(lambda: sorted(uuid_to_text(topic.id) for topic in image.topics), get)
 
@@ -322,8 +322,8 @@ def _topic(topic: TopicImage) -> Directory:
         if name == "id":
             return Leaf(uuid_to_text(topic.id))
         number = _number(name)
-        found = None if number is None else topic.partition(number)
-        return None if found is None else Leaf(partition_json(found))
+        partition = None if number is None else topic.partition(number)
+        return None if partition is None else Leaf(partition_json(partition))
 
     return Directory(lambda: ["id", "name", *map(str, topic.indexes())], get)
 
@@ -381,10 +381,10 @@ def _escaped(name: str) -> str:
 def _acls(image: MetadataImage) -> Directory:
     def get(name: str) -> Node | None:
         try:
-            found = image.acls.by_id.get(uuid_from_text(name))
+            acl = image.acls.by_id.get(uuid_from_text(name))
         except ValueError:
             return None
-        return None if found is None else Leaf(_acl_json(found))
+        return None if acl is None else Leaf(_acl_json(acl))
 
     return Directory(lambda: sorted(uuid_to_text(acl_id) for acl_id in image.acls.by_id), get)
 
@@ -405,10 +405,10 @@ def _scram(image: MetadataImage) -> Directory:
     credentials = image.credentials
 
     def users(mechanism: int) -> Callable[[], Node]:
-        found = ((user, credentials.of(user, mechanism)) for user in credentials.users())
+        user_credentials = ((user, credentials.of(user, mechanism)) for user in credentials.users())
         values = {
             _quoted(user): _credential_json(credential)
-            for user, credential in found
+            for user, credential in user_credentials
             if credential is not None
         }
         return lambda: _values(values)
@@ -454,7 +454,7 @@ def _recoveries(image: MetadataImage) -> Directory:
             "runningBrokers": list(state.running_brokers),
             "absentBrokers": list(state.absent_brokers),
             "givenUpBrokers": list(state.given_up_brokers),
-            "lostBrokers": [one.broker_id for one in state.lost_brokers],
+            "lostBrokers": [broker.broker_id for broker in state.lost_brokers],
             "firstEpoch": state.first_epoch,
             "brokerEpochBase": state.broker_epoch_base,
             "countersRaised": state.is_raised,

@@ -105,18 +105,18 @@ class RecordBatch:
         """
         if self.wraps_kafka_batch:
             return self._kafkas_records(WRAPPED_ENTRIES_AT)
-        found = decode_payload(self.payload)
+        records = decode_payload(self.payload)
         is_control = self.is_control
-        for record in found:
+        for record in records:
             if (record.type_number < 0) is not is_control:
-                raise self._misplaced(found)
-        if len(found) != self.record_count:
+                raise self._misplaced(records)
+        if len(records) != self.record_count:
             raise MalformedRecord(
-                f"batch at {self.base_offset} holds {len(found)} records, its header says {self.record_count}"
+                f"batch at {self.base_offset} holds {len(records)} records, its header says {self.record_count}"
             )
         if is_control:
-            self._check_voters(found)
-        return found
+            self._check_voters(records)
+        return records
 
     def _kafkas_records(self, position: int) -> tuple[AnyRecord, ...]:
         from quorate.metadata.records.kafka_records import (
@@ -124,16 +124,16 @@ class RecordBatch:
         )
 
         try:
-            found = tuple(read_entries(self.data, position, self.record_count, is_control=self.is_control))
+            records = tuple(read_entries(self.data, position, self.record_count, is_control=self.is_control))
         except MalformedRecord as error:
             raise MalformedRecord(f"the batch at offset {self.base_offset}: {error}") from error
         if self.is_control:
-            self._check_voters(found)
-        return found
+            self._check_voters(records)
+        return records
 
     def _check_voters(self, records: Sequence[Record]) -> None:
         for record in records:
-            if isinstance(record, VotersRecord) and len({one.voter_id for one in record.voters}) < len(
+            if isinstance(record, VotersRecord) and len({voter.voter_id for voter in record.voters}) < len(
                 record.voters
             ):
                 raise MalformedRecord(f"the batch at {self.base_offset} names a voter twice")
@@ -204,18 +204,23 @@ class RecordBatch:
         return cls(base_offset, epoch, append_time_ms, record_count, is_control, data)
 
     @classmethod
-    def wrap(cls, kafkas: "RecordBatch") -> Self:
+    def wrap(cls, kafka_batch: "RecordBatch") -> Self:
         """Returns the batch in format 2 that stores one of Kafka's, with the same offsets, epoch and time.
 
         Raises:
             CorruptBatch: it is too large, or its offset, epoch or count is impossible.
         """
-        attributes = CONTROL if kafkas.is_control else 0
-        fields = (kafkas.base_offset, kafkas.epoch, kafkas.record_count, kafkas.append_time_ms)
+        attributes = CONTROL if kafka_batch.is_control else 0
+        fields = (
+            kafka_batch.base_offset,
+            kafka_batch.epoch,
+            kafka_batch.record_count,
+            kafka_batch.append_time_ms,
+        )
         head = _AFTER_CRC.pack(WRAPPING_FORMAT, attributes, *fields)
-        length = HEADER_BYTES + len(kafkas.data) - _UNCOUNTED
+        length = HEADER_BYTES + len(kafka_batch.data) - _UNCOUNTED
         return cls.decode(
-            _LENGTH_AND_CRC.pack(length, crc32c(kafkas.data, crc32c(head))) + head + kafkas.data
+            _LENGTH_AND_CRC.pack(length, crc32c(kafka_batch.data, crc32c(head))) + head + kafka_batch.data
         )
 
     @classmethod

@@ -56,11 +56,11 @@ def cut_into_batches(
     """
     count = size = 0
     pieces: list[bytes] = []
-    for more, data in _pieces(records, limit):
-        if count and not limit.admits(count + more, size + len(data)):
+    for piece_count, data in _pieces(records, limit):
+        if count and not limit.admits(count + piece_count, size + len(data)):
             yield EncodedRecords(count, b"".join(pieces))
             count, size, pieces = 0, 0, []
-        count += more
+        count += piece_count
         size += len(data)
         pieces.append(data)
     if count:

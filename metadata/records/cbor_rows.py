@@ -63,15 +63,17 @@ class RowForm:
 
     def why_not_packed(self, source: Any, error: InvalidValue) -> str:
         """The error message for an invalid object."""
-        found = self._first_invalid((conv.pack, getattr(source, name)) for name, conv in self.fields)
-        return found or str(error)
+        field_error = self._first_invalid((conv.pack, getattr(source, name)) for name, conv in self.fields)
+        return field_error or str(error)
 
     def why_not_unpacked(self, row: tuple[Any, ...], error: InvalidValue) -> str:
         """The error message for an invalid row."""
         values = row[len(row) - len(self.fields) :] if len(row) >= len(self.fields) else row
         converters = [conv for _, conv in self.fields[: len(values)]]
-        found = self._first_invalid((conv.unpack, v) for conv, v in zip(converters, values, strict=True))
-        return str(error) if isinstance(error, _WrongCount) else found or str(error)
+        field_error = self._first_invalid(
+            (conv.unpack, v) for conv, v in zip(converters, values, strict=True)
+        )
+        return str(error) if isinstance(error, _WrongCount) else field_error or str(error)
 
     def _first_invalid(self, attempts: Iterator[tuple[_Convert, Any]]) -> str:
         for (name, _), (convert, value) in zip(self.fields, attempts, strict=False):
@@ -97,13 +99,13 @@ def _integer(kind: Scalar) -> _Converter:
     return _Converter(convert, convert, f"type({{v}}) is int and {low} <= {{v}} <= {high}")
 
 
-def _exactly(wanted: type[Any]) -> _Converter:
+def _exactly(expected_type: type[Any]) -> _Converter:
     def convert(value: Any) -> Any:
-        if type(value) is wanted:
+        if type(value) is expected_type:
             return value
-        raise InvalidValue(f"{wanted.__name__} needed, not {value!r:.50}")
+        raise InvalidValue(f"{expected_type.__name__} needed, not {value!r:.50}")
 
-    return _Converter(convert, convert, f"type({{v}}) is {wanted.__name__}")
+    return _Converter(convert, convert, f"type({{v}}) is {expected_type.__name__}")
 
 
 def _text(value: Any) -> Any:
@@ -344,8 +346,8 @@ def _compiled(name: str, argument: str, lines: list[str], names: dict[str, Any])
     return cast(_Convert, names[name])
 
 
-def _wrong_count(head: int, wanted: int, row: tuple[Any, ...]) -> _WrongCount:
-    return _WrongCount(f"{len(row) - head} fields instead of {wanted}")
+def _wrong_count(head: int, expected: int, row: tuple[Any, ...]) -> _WrongCount:
+    return _WrongCount(f"{len(row) - head} fields instead of {expected}")
 
 
 def _slot(record_class: type[Any], name: str) -> Callable[[Any, Any], None]:
