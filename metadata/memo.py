@@ -26,7 +26,7 @@ def by_key_length(key: Sized, _value: object) -> int:
 
 
 class Memo(dict[K, V]):
-    """`memo[key]` is `function(key)`. A hit costs one lookup, which is less than in `functools.lru_cache`.
+    """A cache in which `memo[key]` is `function(key)`. A hit costs one lookup, less than in `functools.lru_cache`.
 
     `size_of` estimates the bytes of an entry. The cache is emptied when it would exceed `MAX_BYTES`.
     """

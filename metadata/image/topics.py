@@ -63,13 +63,15 @@ MAX_PARTITIONS_PER_TOPIC: Final = 1_000_000
 
 _HIGHEST_KEY: Final = b"\xff" * 16
 _HIGHEST_CHARACTER: Final = "\U0010ffff"
-"""No legal name has it."""
+"""A character that sorts after every character of a legal topic name."""
 _T = TypeVar("_T")
 
 
 @attrs.define(eq=False)
 class Topic:
-    """What the image stores of a topic. Only its maker may change it, and only until an image has it."""
+    """The stored form of a topic: its name, id and table rows. Only its creator may change it, until an image has
+    it.
+    """
 
     name: str
     key: bytes
@@ -324,7 +326,7 @@ class TopicsDelta:
         """The keys of the new topics by name."""
         self._topics = base.by_key.mutate()
         self._partition_count = base.partition_count
-        """It does not count the waiting partitions."""
+        """The number of partitions, excluding those in `_waiting`."""
         self._written_rows = array("i")
 
         self._applied = base

@@ -28,7 +28,7 @@ def is_marker(record: object) -> bool:
 
 
 class TransactionReader:
-    """Follows one log from its start or from a snapshot."""
+    """Tracks the metadata transactions in one log, from its start or from a snapshot."""
 
     def __init__(self) -> None:
         self.began_at: int | None = None

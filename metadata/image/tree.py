@@ -61,7 +61,7 @@ class Directory:
 
 @attrs.frozen
 class Leaf:
-    """A value."""
+    """A tree node that holds a JSON value."""
 
     value: Json
 

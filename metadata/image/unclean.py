@@ -12,7 +12,7 @@ from quorate.metadata.records import RECOVERING, UNCHANGED, PartitionChangeRecor
 
 
 class UncleanElection(NamedTuple):
-    """A partition, and the replica whose log it has from now on."""
+    """An unclean leader election: the partition, and the replica whose log is now authoritative."""
 
     topic: str
     partition: int

@@ -152,7 +152,11 @@ def broker_record(broker: BrokerRegistration, metadata_version: int) -> Register
 
 
 def _registration(record: RegisterBrokerRecord) -> Iterator[AnyDataRecord]:
-    """Cordoned directories come with a later heartbeat, so they may not fit the batch of their registration."""
+    """Yields a broker's registration, with a separate record for its cordoned directories if they do not fit a
+    batch.
+
+    That can happen because cordoned directories arrive in a later heartbeat.
+    """
     cordoned = record.cordoned_log_dirs
     if not cordoned or are_one_batch([record]):
         yield record

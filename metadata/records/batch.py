@@ -42,7 +42,7 @@ _LENGTH_AND_CRC: Final = struct.Struct(">II")
 HEADER_BYTES: Final = _HEADER.size
 _UNCOUNTED: Final = 4  # the length field does not count itself
 _KAFKAS_HEADER: Final = struct.Struct(">qii41xi")
-"""It has the fields of Kafka's batch header that ours repeats: base offset, length, epoch and record count."""
+"""The fields of Kafka's batch header that Quorate's repeats: base offset, length, epoch and record count."""
 _KAFKAS_UNCOUNTED: Final = 12
 WRAPPED_ENTRIES_AT: Final = HEADER_BYTES + _KAFKAS_HEADER.size
 """The position of Kafka's first record in the data of a batch in format 2."""
@@ -54,7 +54,7 @@ class CorruptBatch(UnreadableLog):
 
 @value_class
 class RecordBatch:
-    """One sealed batch.
+    """An encoded, immutable batch of records with its CRC.
 
     Guarantees, checked by `seal`, `wrap` and `decode` only:
     1. `data` is exactly the encoded batch and its CRC fits; 2. `record_count` ≥ 1;
@@ -87,12 +87,12 @@ class RecordBatch:
 
     @property
     def wraps_kafka_batch(self) -> bool:
-        """Tells whether the payload is one whole batch in Kafka's form."""
+        """Tells whether the payload is one whole batch in Kafka's record format."""
         return self.data[_LENGTH_AND_CRC.size] == WRAPPING_FORMAT
 
     @property
     def kafka_entries_at(self) -> int | None:
-        """The position of the first record in `data`, if the records are in Kafka's form."""
+        """The position of the first record in `data`, if the records are in Kafka's record format."""
         return WRAPPED_ENTRIES_AT if self.wraps_kafka_batch else None
 
     def records(self) -> tuple[AnyRecord, ...]:
@@ -188,7 +188,7 @@ class RecordBatch:
         is_control: bool = False,
         max_bytes: int = MAX_BATCH_BYTES,
     ) -> Self:
-        """As `seal`, of a payload that the codec has made of that many records."""
+        """Builds a batch like `seal`, from a payload that the codec has already encoded."""
         check(
             0 < record_count <= MAX_BATCH_RECORDS,
             f"a batch holds 1 to {MAX_BATCH_RECORDS} records, not {record_count}",

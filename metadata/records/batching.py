@@ -1,7 +1,8 @@
-"""Cuts records into batches, by count and by bytes (pure). Every writer of snapshots and logs uses it.
+"""Splits records into batches, by count and by bytes (pure). Every writer of snapshots and logs uses it.
 
-A batch must fit `MAX_BATCH_BYTES` in two forms, because Kafka's brokers get each batch converted as a whole. The size
-in Kafka's form is an upper bound. It follows from the CBOR size; only large batches and large records are measured.
+A batch must fit `MAX_BATCH_BYTES` both as CBOR and in Kafka's record format, because Kafka brokers get each batch
+converted as a whole. The size in Kafka's format is an upper bound. It follows from the CBOR size; only large
+batches and large records are measured.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -32,7 +33,7 @@ class BatchLimit(NamedTuple):
 
     max_records: int
     max_bytes: int
-    """In either form."""
+    """The size limit, both as CBOR and in Kafka's record format."""
 
     def admits(self, count: int, cbor_bytes: int) -> bool:
         return count <= self.max_records and _rough_size(count, cbor_bytes) <= self.max_bytes
@@ -78,7 +79,7 @@ def _pieces(records: Iterable[Record | EncodedRecords], limit: BatchLimit) -> It
 
 
 def cut_if_too_large(records: Sequence[Record]) -> Iterable[EncodedRecords]:
-    """One batch if the records fit one, else several."""
+    """Encodes the records as one batch if they fit, and otherwise as several."""
     data = encode_records(records)
     if fits_one_batch(len(records), len(data), kafka_size(records, len(data))):
         return (EncodedRecords(len(records), data),)
@@ -86,7 +87,10 @@ def cut_if_too_large(records: Sequence[Record]) -> Iterable[EncodedRecords]:
 
 
 def cut_snapshot_batch(batch: RecordBatch) -> Iterable[RecordBatch]:
-    """A stored batch as batches that fit Kafka's form, at the same offsets. Earlier releases cut by count only."""
+    """Splits a stored batch, keeping its offsets, so that each part fits in Kafka's record format.
+
+    Earlier releases limited batches only by record count.
+    """
     if batch.is_control or batch.wraps_kafka_batch:
         return (batch,)
     if _rough_size(batch.record_count, len(batch.payload)) <= SNAPSHOT_BATCH.max_bytes:
@@ -124,12 +128,12 @@ def are_one_batch(records: Sequence[Record]) -> bool:
 
 
 def fits_one_batch(count: int, cbor_bytes: int, kafka_bytes: int) -> bool:
-    """Whether both forms allow such a batch. `kafka_bytes`: see `kafka_size`."""
+    """Whether such a batch fits both as CBOR and in Kafka's record format. `kafka_size` computes `kafka_bytes`."""
     return count <= MAX_BATCH_RECORDS and cbor_bytes <= MAX_PAYLOAD and kafka_bytes <= MAX_PAYLOAD
 
 
 def kafka_size(records: Sequence[Record], cbor_bytes: int) -> int:
-    """An upper bound for the size of these records in a batch of Kafka's form."""
+    """An upper bound for the size of these records in Kafka's record format."""
     bound = _rough_size(len(records), cbor_bytes)
     if bound <= MAX_PAYLOAD and cbor_bytes <= _SMALL_RECORD * len(records):
         return bound

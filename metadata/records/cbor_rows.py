@@ -51,7 +51,7 @@ class _Converter:
 
 @attrs.frozen
 class RowForm:
-    """One class at one version."""
+    """The generated functions that convert one record or struct class, at one version, to a row and back."""
 
     record_class: type[Any]
     fields: tuple[tuple[str, _Converter], ...]
@@ -233,7 +233,9 @@ def _without_quoting(converter: _Converter) -> _Converter:
 
 
 def _only_representable(declared: Declared, converter: _Converter) -> _Converter:
-    """Kafka's format reserves one value for "unchanged", so a record cannot have that value."""
+    """Wraps a converter to reject values that Kafka's format cannot express, such as the one that means
+    "unchanged".
+    """
     representable: Callable[[Any], bool]
     if declared.codes is not None:
         representable = declared.codes.__contains__
@@ -314,7 +316,10 @@ def _unpacker(
     present: tuple[tuple[str, _Converter], ...],
     absent: tuple[Field, ...],
 ) -> Callable[[tuple[Any, ...]], Any]:
-    """A frozen object is filled through its slots: a constructor call with keywords costs twice as much."""
+    """Generates the function that builds an object from a row.
+
+    It fills the frozen object through its slots, because a constructor call with keywords costs twice as much.
+    """
     names: dict[str, Any] = {
         "new": object.__new__,
         "record_class": record_class,
