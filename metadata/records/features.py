@@ -244,13 +244,13 @@ def record_version(record: type[DataRecord], metadata_version: int) -> int:
     """
     if record in (FenceBrokerRecord, UnfenceBrokerRecord) and metadata_version > _LAST_WITH_FENCE_RECORDS:
         raise NotInThisVersion(_absent(record, metadata_version))
-    found: int | None = None
+    chosen_version: int | None = None
     for since, version in _VERSIONS_SINCE.get(record, ((LOWEST_METADATA_VERSION, 0),)):
         if metadata_version >= since:
-            found = version
-    if found is None:
+            chosen_version = version
+    if chosen_version is None:
         raise NotInThisVersion(_absent(record, metadata_version))
-    return found
+    return chosen_version
 
 
 def _absent(record: type[DataRecord], metadata_version: int) -> str:
@@ -259,8 +259,8 @@ def _absent(record: type[DataRecord], metadata_version: int) -> str:
 
 def describe_level(metadata_version: int) -> str:
     """A level with its name: `21 (3.9-IV0)`."""
-    known = METADATA_VERSIONS.get(metadata_version)
-    return str(metadata_version) if known is None else f"{metadata_version} ({known.name})"
+    level = METADATA_VERSIONS.get(metadata_version)
+    return str(metadata_version) if level is None else f"{metadata_version} ({level.name})"
 
 
 def parse_metadata_version(text: str) -> int:
@@ -276,17 +276,17 @@ def parse_metadata_version(text: str) -> int:
         v.level for v in METADATA_VERSIONS.values() if v.name == name or v.name.startswith(f"{name}-")
     ]
     if not matching:
-        known = METADATA_VERSIONS[max(METADATA_VERSIONS)]
+        newest = METADATA_VERSIONS[max(METADATA_VERSIONS)]
         raise ValueError(
-            f"{text!r} is not a metadata.version: give a level from {LOWEST_METADATA_VERSION} to {known.level}, "
+            f"{text!r} is not a metadata.version: give a level from {LOWEST_METADATA_VERSION} to {newest.level}, "
             f"or a name such as {METADATA_VERSIONS[DEFAULT_METADATA_VERSION].name}"
         )
     return max(matching)
 
 
-def metadata_changed_between(one: int, other: int) -> bool:
+def metadata_changed_between(first: int, second: int) -> bool:
     """Whether a level in (lower, higher] added metadata that a downgrade could lose."""
-    lower, higher = sorted((one, other))
+    lower, higher = sorted((first, second))
     return any(v.changes_metadata for v in METADATA_VERSIONS.values() if lower < v.level <= higher)
 
 

@@ -154,8 +154,8 @@ def is_header(data: bytes) -> bool:
 
 def find_batch(data: bytes) -> int | None:
     """The first position at which an intact batch begins."""
-    for found in _HEADER_PATTERN.finditer(data):
-        at = found.start()
+    for match in _HEADER_PATTERN.finditer(data):
+        at = match.start()
         with contextlib.suppress(MalformedRecord):
             read_batch(data[at : at + batch_size(data[at : at + HEADER_BYTES], len(data) - at)])
             return at

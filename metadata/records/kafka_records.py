@@ -127,11 +127,12 @@ def _scalar(kind: Scalar) -> _Codec:
             return _sized(bytes, bytes)
         case Scalar.UUID:
             return _Codec(
-                lambda out, value: out.extend(value.bytes), lambda r: uuid_from_bytes(r.take(_UUID_BYTES))
+                lambda out, value: out.extend(value.bytes),
+                lambda reader: uuid_from_bytes(reader.take(_UUID_BYTES)),
             )
         case _:
             form = _FIXED[kind]
-            return _Codec(lambda out, value: out.extend(form.pack(value)), lambda r: r.fixed(form))
+            return _Codec(lambda out, value: out.extend(form.pack(value)), lambda reader: reader.fixed(form))
 
 
 def _text(raw: bytes) -> str:
@@ -149,9 +150,9 @@ def _sized(to_bytes: Callable[[Any], bytes], from_bytes: Callable[[bytes], Any])
         put_varint(out, len(raw) + 1)
         out += raw
 
-    def read(r: _Reader) -> Any:
-        size = r.varint()
-        return from_bytes(r.take(size - 1)) if size else None
+    def read(reader: _Reader) -> Any:
+        size = reader.varint()
+        return from_bytes(reader.take(size - 1)) if size else None
 
     return _Codec(write, read)
 
@@ -165,9 +166,9 @@ def _array(item: _Codec) -> _Codec:
         for v in value:
             item.write(out, v)
 
-    def read(r: _Reader) -> Any:
-        count = r.varint()
-        items = tuple(item.read(r) for _ in range(count - 1))
+    def read(reader: _Reader) -> Any:
+        count = reader.varint()
+        items = tuple(item.read(reader) for _ in range(count - 1))
         if None in items:
             raise MalformedRecord("an item of an array is null")
         return items if count else None
@@ -183,7 +184,7 @@ def _codec(kind: Kind, version: int) -> _Codec:
             return _array(_codec(item, version))
         case StructOf():
             body = _Body.of(kind.fields, version)
-            return _Codec(body.write, lambda r: kind.struct(**body.read(r)))
+            return _Codec(body.write, lambda reader: kind.struct(**body.read(reader)))
         case _:
             assert_never(kind)
 
@@ -195,16 +196,16 @@ def _field_codec(field: Field, version: int) -> _Codec:
     kafka_values = _kafka_values(field)
     if not kafka_values:
         return codec
-    ours = {theirs: value for value, theirs in kafka_values.items()}
+    quorate_values = {kafka_value: value for value, kafka_value in kafka_values.items()}
 
     def write(out: bytearray, value: Any) -> None:
         codec.write(out, kafka_values.get(value, value))
 
-    def read(r: _Reader) -> Any:
-        value = codec.read(r)
-        if codes is not None and value not in ours:
+    def read(reader: _Reader) -> Any:
+        value = codec.read(reader)
+        if codes is not None and value not in quorate_values:
             raise MalformedRecord(f"{field.name} is {value}")
-        return ours.get(value, value)
+        return quorate_values.get(value, value)
 
     return _Codec(write, read)
 
@@ -233,16 +234,16 @@ class _Body:
 
     @classmethod
     def of(cls, fields: Sequence[Field], version: int) -> "_Body":
-        there = [f for f in fields if f.declared.since <= version and not f.declared.ours]
+        present = [f for f in fields if f.declared.since <= version and not f.declared.ours]
         tagged = [
             (f.declared.tag, f.name, f.default, _field_codec(f, version))
-            for f in there
+            for f in present
             if f.declared.tag is not None
         ]
         return cls(
-            tuple((f.name, _field_codec(f, version)) for f in there if f.declared.tag is None),
+            tuple((f.name, _field_codec(f, version)) for f in present if f.declared.tag is None),
             tuple(sorted(tagged, key=lambda t: t[0])),
-            frozenset(f.name for f in there if not f.declared.nullable),
+            frozenset(f.name for f in present if not f.declared.nullable),
         )
 
     def write(self, out: bytearray, source: Any) -> None:
@@ -252,32 +253,32 @@ class _Body:
             out.append(0)
             return
         values = [(tag, getattr(source, name), default, codec) for tag, name, default, codec in self.tagged]
-        said = [(tag, value, codec) for tag, value, default, codec in values if value != default]
-        put_varint(out, len(said))
-        for tag, value, codec in said:
+        non_default = [(tag, value, codec) for tag, value, default, codec in values if value != default]
+        put_varint(out, len(non_default))
+        for tag, value, codec in non_default:
             raw = bytearray()
             codec.write(raw, value)
             put_varint(out, tag)
             put_varint(out, len(raw))
             out += raw
 
-    def read(self, r: _Reader) -> dict[str, Any]:
-        found = {name: codec.read(r) for name, codec in self.untagged}
-        known = {tag: (name, codec) for tag, name, _, codec in self.tagged}
+    def read(self, reader: _Reader) -> dict[str, Any]:
+        field_values = {name: codec.read(reader) for name, codec in self.untagged}
+        by_tag = {tag: (name, codec) for tag, name, _, codec in self.tagged}
         last = -1
-        for _ in range(r.varint()):
-            tag, size = r.varint(), r.varint()
-            if tag not in known or tag <= last:
+        for _ in range(reader.varint()):
+            tag, size = reader.varint(), reader.varint()
+            if tag not in by_tag or tag <= last:
                 raise MalformedRecord(f"unexpected tag {tag}")
             last = tag
-            name, codec = known[tag]
-            inner = _Reader(r.take(size))
-            found[name] = codec.read(inner)
+            name, codec = by_tag[tag]
+            inner = _Reader(reader.take(size))
+            field_values[name] = codec.read(inner)
             inner.finish()
-        for name, value in found.items():
+        for name, value in field_values.items():
             if value is None and name in self.never_null:
                 raise MalformedRecord(f"{name} is null")
-        return found
+        return field_values
 
 
 _BODIES: Final[Mapping[tuple[int, int], _Body]] = {
@@ -306,12 +307,12 @@ def decode_record(value: bytes) -> AnyDataRecord:
     Raises:
         MalformedRecord: an unknown type or version, or bytes that are not such a record.
     """
-    r = _Reader(value)
-    frame, api_key, version = r.varint(), r.varint(), r.varint()
+    reader = _Reader(value)
+    frame, api_key, version = reader.varint(), reader.varint(), reader.varint()
     record_class = DATA_RECORDS.get(api_key)
     if frame != FRAME_VERSION or record_class is None or not record_class.in_kafka:
         raise MalformedRecord(f"unknown record: frame {frame} api key {api_key} version {version}")
-    return cast(AnyDataRecord, _decode(record_class, version, r))
+    return cast(AnyDataRecord, _decode(record_class, version, reader))
 
 
 def encode_control(record: ControlRecord) -> tuple[bytes, bytes]:
@@ -331,20 +332,20 @@ def decode_control(key: bytes, value: bytes) -> ControlRecord:
     record_class = CONTROL_RECORDS.get(control_type)
     if record_class is None:
         raise MalformedRecord(f"unknown control record: type {control_type}")
-    r = _Reader(value)
-    return cast(ControlRecord, _decode(record_class, r.fixed(_VERSION), r))
+    reader = _Reader(value)
+    return cast(ControlRecord, _decode(record_class, reader.fixed(_VERSION), reader))
 
 
-def _decode(record_class: type[Record], version: int, r: _Reader) -> Record:
+def _decode(record_class: type[Record], version: int, reader: _Reader) -> Record:
     body = _BODIES.get((record_class.type_number, version))
     if body is None:
         raise MalformedRecord(f"{record_class.__name__} has no version {version}")
     try:
-        found = body.read(r)
+        field_values = body.read(reader)
     except UnicodeDecodeError as e:
         raise MalformedRecord(f"{record_class.__name__} version {version}: {e}") from e
-    r.finish()
-    return record_class(version=version, **found)
+    reader.finish()
+    return record_class(version=version, **field_values)
 
 
 def encode_entry(index: int, record: AnyRecord) -> bytes:
@@ -375,12 +376,12 @@ def read_entries(data: bytes, position: int, count: int, *, is_control: bool) ->
     Raises:
         MalformedRecord: an entry cannot be decoded, or bytes are left over.
     """
-    r = _Reader(data)
-    r.at = position
+    reader = _Reader(data)
+    reader.at = position
     for index in range(count):
-        key, value = _read_entry(r, index, is_control)
+        key, value = _read_entry(reader, index, is_control)
         yield cast(AnyRecord, decode_control(key, value)) if is_control else decode_record(value)
-    r.finish()
+    reader.finish()
 
 
 def read_value(data: bytes, position: int, index: int) -> tuple[bytes, int]:
@@ -408,10 +409,10 @@ def read_value(data: bytes, position: int, index: int) -> tuple[bytes, int]:
             return data[value_at:headers_at], headers_at + 1
     except (IndexError, VarintTooLong):
         pass
-    r = _Reader(data)
-    r.at = position
-    _, value = _read_entry(r, index, is_control=False)
-    return value, r.at
+    reader = _Reader(data)
+    reader.at = position
+    _, value = _read_entry(reader, index, is_control=False)
+    return value, reader.at
 
 
 def check_end(data: bytes, position: int) -> None:
@@ -420,9 +421,9 @@ def check_end(data: bytes, position: int) -> None:
     Raises:
         MalformedRecord: bytes are left over.
     """
-    r = _Reader(data)
-    r.at = position
-    r.finish()
+    reader = _Reader(data)
+    reader.at = position
+    reader.finish()
 
 
 def offset_deltas(indexes: range) -> list[bytes]:
@@ -450,9 +451,9 @@ _DELTA_BLOCKS: Final = Memo(_delta_block, lambda _block, deltas: _DELTA_BYTES * 
 """A batch of Kafka's snapshots has more entries than `_ZIGZAG` keeps."""
 
 
-def _read_entry(r: _Reader, index: int, is_control: bool) -> tuple[bytes, bytes]:
+def _read_entry(reader: _Reader, index: int, is_control: bool) -> tuple[bytes, bytes]:
     """Returns the key and the value of the next entry."""
-    entry = _Reader(r.take(r.zigzag()))
+    entry = _Reader(reader.take(reader.zigzag()))
     attributes, time_delta, offset_delta = entry.take(1)[0], entry.zigzag(), entry.zigzag()
     key_size = entry.zigzag()
     key = b"" if key_size == _NO_KEY else entry.take(key_size)
