@@ -1,4 +1,4 @@
-"""Long work on the event loop, in slices with pauses between them (shell).
+"""Runs long work on the event loop in time slices, with pauses between them (shell).
 
 Slices and pauses are measured in the CPU time of the loop's thread. A process that was frozen, or a write that blocked,
 therefore does not lengthen the next pause.
@@ -12,7 +12,7 @@ import trio
 
 SLICE_S: Final = 0.002
 MAX_PAUSE_S: Final = 0.25
-"""One step may be much longer than a slice: a large batch, or a garbage collection."""
+"""The longest pause. One step, such as a large batch or a garbage collection, may take much longer than a slice."""
 MAX_FAIR_SLICE_S: Final = 0.05
 
 
@@ -35,7 +35,7 @@ class Slices:
 
 
 async def in_slices(steps: Iterable[object], rest: float) -> None:
-    """Takes all steps; see `Slices.pause_if_due`."""
+    """Runs all steps, pausing between time slices as `Slices.pause_if_due` does."""
     slices = Slices()
     for _ in steps:
         await slices.pause_if_due(rest)

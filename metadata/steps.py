@@ -1,4 +1,6 @@
-"""Work that grows with a request or with the state, as a generator that yields after each bounded step (pure).
+"""Support for incremental work, written as a generator that yields after each bounded step (pure).
+
+It is for work that grows with a request or with the state.
 
 The server gives the event loop a turn between two steps. Other callers use `finish`.
 """
@@ -27,5 +29,5 @@ def finish(steps: Steps[T]) -> T:
 
 
 def is_step_end(done: int) -> bool:
-    """`done`: the number of items so far."""
+    """Whether a step ends after `done` items."""
     return done % STEP_ITEMS == 0

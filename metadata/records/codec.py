@@ -1,4 +1,4 @@
-"""Records to bytes and back: one canonical CBOR array per payload, `[[type, version, field, field, …], …]`.
+"""Encodes and decodes records as one canonical CBOR array per payload: `[[type, version, field, field, …], …]`.
 
 - `type` is Kafka's api key; for a control record minus Kafka's control type. Fields are in Kafka's order;
   those that the version does not have are absent. A UUID is 16 bytes, UNCHANGED is null, a struct is an
@@ -70,7 +70,7 @@ def join_payload(count: int, pieces: Iterable[bytes]) -> bytes:
 
 
 def array_head(count: int) -> bytes:
-    """RFC 8949, 3: major type 4, then the length in the shortest form."""
+    """Returns the header of a CBOR array: major type 4, then the length in its shortest form (RFC 8949, 3)."""
     if count < 24:
         return bytes((0x80 | count,))
     if count < 2**8:

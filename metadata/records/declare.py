@@ -116,17 +116,17 @@ class Declared:
     since: int = 0
     """The first version of the record that has the field."""
     tag: int | None = None
-    """A tagged (optional) field of Kafka's form; it is left out there while it has its default."""
+    """The tag of an optional field in Kafka's record format, which omits the field while it has its default."""
     nullable: bool = False
     """Whether None is a valid value."""
     empty_is_null: bool = False
-    """Kafka's format has null for our ()."""
+    """Whether Kafka's record format stores an empty tuple as null."""
     unchanged: int | None = None
     """In Kafka's form UNCHANGED is this number (null, or an empty array, where the kind is an array)."""
     codes: Mapping[bool, int] | None = None
     """The int8 that Kafka's format has for each bool."""
     ours: bool = False
-    """A field that Kafka's form does not have."""
+    """Whether only Quorate's record format has the field."""
     secret: Secret | None = None
 
     def __attrs_post_init__(self) -> None:
@@ -270,7 +270,7 @@ class DataRecord(Record):
 
     api_key: ClassVar[int]
     in_kafka: ClassVar[bool] = True
-    """False for a record that only Quorate has. Kafka's form has a NoOp at its offset."""
+    """False for a record that only Quorate has. Kafka's record format has a NoOp at its offset."""
 
     def __init_subclass__(cls, **kwargs: object) -> None:
         super().__init_subclass__(**kwargs)

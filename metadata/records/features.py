@@ -74,7 +74,7 @@ CORDONED_DIRECTORIES_SINCE: Final = 30
 UNREGISTERED_CONTROLLERS_SINCE: Final = 33
 
 DEAD_LETTERS_SINCE: Final = 2
-"""Of share.version: brokers write what a share group could not process to another topic."""
+"""The first share.version at which brokers write what a share group could not process to another topic."""
 
 LOWEST_METADATA_VERSION: Final = 1
 DEFAULT_METADATA_VERSION: Final = 21

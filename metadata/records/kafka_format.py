@@ -1,4 +1,7 @@
-"""Kafka's form of batches: magic 2, never compressed, one offset per record. `kafka_records` has their entries."""
+"""Encodes and decodes Kafka record batches: magic 2, uncompressed, one offset per record.
+
+`kafka_records` handles their entries.
+"""
 
 import contextlib
 import re
@@ -34,7 +37,7 @@ _HEADER_PATTERN: Final = re.compile(rb"(?=.{16}\x02.{26}\xff{14}.{4})", re.DOTAL
 
 @attrs.frozen(kw_only=True)
 class KafkaBatch:
-    """A batch as Kafka's log has it."""
+    """A batch of Kafka's metadata log, with its records decoded."""
 
     base_offset: Offset
     epoch: Epoch
@@ -163,7 +166,7 @@ def find_batch(data: bytes) -> int | None:
 
 
 def checked_snapshot(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
-    """Passes on the batches of one of Kafka's snapshots.
+    """Yields the batches of a Kafka snapshot, and checks that it is complete.
 
     Raises:
         CorruptBatch: the header, a batch or the footer is missing.

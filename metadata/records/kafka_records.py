@@ -1,4 +1,5 @@
-"""Kafka's form of records, derived from the declarations in `records`. `kafka_format` has its batches.
+"""Encodes and decodes records in Kafka's format, from the declarations in `records`. `kafka_format` handles
+batches.
 
 Kafka's nodes follow the log in this form, at the same offsets. No record has code of its own: the declarations give
 its fields, their order, their types and their tags.
@@ -211,7 +212,7 @@ def _field_codec(field: Field, version: int) -> _Codec:
 
 
 def _kafka_values(field: Field) -> dict[Any, Any]:
-    """Our value -> Kafka's."""
+    """Maps the field's special values to those that represent them in Kafka's format."""
     declared = field.declared
     if declared.empty_is_null:
         return {(): None}
@@ -436,7 +437,10 @@ def offset_deltas(indexes: range) -> list[bytes]:
 
 
 def _delta_block(block: int) -> list[bytes]:
-    """The varints of a block differ only in their first byte, and the rest is the varint of the block's number."""
+    """Returns the encoded offset deltas of one block of entries.
+
+    Its varints differ only in their first byte, and the rest is the varint of the block's number.
+    """
     if block == 0:
         return [*map(_zigzag, range(_DELTAS_IN_A_BLOCK))]
     rest = _zigzag(block * _DELTAS_IN_A_BLOCK)[1:]
@@ -448,7 +452,7 @@ _FIRST_DELTA_BYTES: Final = [bytes([byte]) for byte in range(0x80, 0x100, 2)]
 _DELTA_BYTES: Final = 64
 """A short `bytes` object and its place in a list take at most so much memory."""
 _DELTA_BLOCKS: Final = Memo(_delta_block, lambda _block, deltas: _DELTA_BYTES * len(deltas))
-"""A batch of Kafka's snapshots has more entries than `_ZIGZAG` keeps."""
+"""Caches offset deltas in blocks, because a batch of a Kafka snapshot has more entries than `_ZIGZAG` keeps."""
 
 
 def _read_entry(reader: _Reader, index: int, is_control: bool) -> tuple[bytes, bytes]:

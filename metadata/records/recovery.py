@@ -60,7 +60,7 @@ class QuorumRecoveryRecord(DataRecord):
 
 @value_class(kw_only=True)
 class LostBroker:
-    """A broker whose disks the operator has called lost, and what those disks are known by."""
+    """A broker whose disks the operator has declared lost, with the values that identify those disks."""
 
     broker_id: int = field(metadata=ours(INT32, "The broker's id."))
     directories: tuple[uuid.UUID, ...] = field(metadata=ours(ArrayOf(UUID), "Its former log directories."))
