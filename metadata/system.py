@@ -408,9 +408,13 @@ def callers_environment() -> dict[bytes, bytes]:
     if environment.get(b"LC_CTYPE") not in _COERCED_LOCALES:
         return environment
     if (initial := _read_proc("self/environ")) is not None:
-        given = [one.partition(b"=")[2] for one in initial.split(b"\0") if one.startswith(b"LC_CTYPE=")]
-        if given:
-            return environment | {b"LC_CTYPE": given[0]}
+        original_values = [
+            variable.partition(b"=")[2]
+            for variable in initial.split(b"\0")
+            if variable.startswith(b"LC_CTYPE=")
+        ]
+        if original_values:
+            return environment | {b"LC_CTYPE": original_values[0]}
     elif not sys.flags.utf8_mode or environment.keys() & {b"PYTHONUTF8", b"LC_ALL"}:
         return environment  # the C locale also turns on the UTF-8 mode
     del environment[b"LC_CTYPE"]
@@ -454,23 +458,23 @@ def descendants(mark: str, spared: Collection[int] = ()) -> Iterator[Process]:
 def _below(
     pids: Iterable[int], entry_of: Callable[[int], _Entry | None], spared: Collection[int]
 ) -> Iterator[Process]:
-    own = os.getpid()
-    depths: dict[int, int | None] = {0: None, **dict.fromkeys(spared), own: 0}
+    own_pid = os.getpid()
+    depths: dict[int, int | None] = {0: None, **dict.fromkeys(spared), own_pid: 0}
     for pid in pids:
-        line: list[tuple[int, int]] = []
+        lineage: list[tuple[int, int]] = []
         ancestor = pid
         while ancestor not in depths:
             depths[ancestor] = None
             if (entry := entry_of(ancestor)) is not None:
-                line.append((ancestor, entry.group))
+                lineage.append((ancestor, entry.group))
                 ancestor = entry.parent
         if (depth := depths[ancestor]) is not None:
-            for generation, (one, group) in enumerate(reversed(line), depth + 1):
-                depths[one] = generation
-                yield Process(one, group, generation)
-        elif line and ancestor not in spared and (again := entry_of(pid)) and again.parent == own:
+            for generation, (descendant, group) in enumerate(reversed(lineage), depth + 1):
+                depths[descendant] = generation
+                yield Process(descendant, group, generation)
+        elif lineage and ancestor not in spared and (reread := entry_of(pid)) and reread.parent == own_pid:
             depths[pid] = 1  # its parent has exited meanwhile
-            yield Process(pid, again.group, 1)
+            yield Process(pid, reread.group, 1)
 
 
 def _has_proc() -> bool:
@@ -503,9 +507,9 @@ def _ps_entries(mark: bytes) -> dict[int, _Entry]:
     """Without zombies. Empty if ps fails."""
     import subprocess  # slow, and every command imports this module
 
-    words = ["/bin/ps", "axeww", *(f"-o{field}=" for field in ("pid", "ppid", "pgid", "stat", "command"))]
+    args = ["/bin/ps", "axeww", *(f"-o{field}=" for field in ("pid", "ppid", "pgid", "stat", "command"))]
     try:
-        with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, env={}) as ps:
+        with subprocess.Popen(args, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, env={}) as ps:
             try:
                 listing = ps.communicate(timeout=_PS_TIMEOUT_S)[0]
             finally:
@@ -534,7 +538,7 @@ def mount_point(path: pathlib.Path) -> pathlib.Path:
         lines = []
     # The table writes a space as an octal escape.
     mounts = {os.fsdecode(line.split(b" ")[4].decode("unicode_escape").encode("latin-1")) for line in lines}
-    found = pathlib.Path(os.path.realpath(path))
-    while found != found.parent and str(found) not in mounts and not os.path.ismount(found):
-        found = found.parent
-    return found
+    candidate = pathlib.Path(os.path.realpath(path))
+    while candidate != candidate.parent and str(candidate) not in mounts and not os.path.ismount(candidate):
+        candidate = candidate.parent
+    return candidate
