@@ -1,4 +1,4 @@
-"""Every call that differs between Linux and macOS, with a fallback that keeps its promise (shell).
+"""Wraps every call that differs between Linux and macOS, with fallbacks that give the same guarantees (shell).
 
 A function is looked up where it is called: builds of Python for one system differ too. conda-forge's for Linux has no
 `os.memfd_create`. Other modules use only what POSIX and both systems have; `tests/platforms` checks that.
@@ -42,7 +42,7 @@ _OWN_DESCRIPTORS: Final = "/proc/self/fd"
 
 
 def unsupported() -> str | None:
-    """The sentence for the user of another system; None on Linux and macOS."""
+    """Returns the error message for an unsupported operating system, or None on Linux and macOS."""
     if sys.platform in _SUPPORTED:
         return None
     return f"Quorate runs on Linux and macOS, not on {sys.platform}: use a Linux container, a virtual machine or WSL."
@@ -109,7 +109,7 @@ def sync_file_system(fd: int) -> bool:
 
 
 def pwritev(fd: int, buffers: Sequence[bytes | memoryview], position: int) -> int:
-    """Returns how many bytes were written. A Python that was built for macOS 10 has no `os.pwritev`."""
+    """Writes the buffers at a position and returns the byte count. Python built for macOS 10 has no `os.pwritev`."""
     if hasattr(os, "pwritev"):
         return os.pwritev(fd, buffers, position)
     return os.pwrite(fd, b"".join(buffers), position)
@@ -267,12 +267,12 @@ def can_listen_on_bound_port() -> bool:
 
 
 def unread_bytes(fd: int) -> int:
-    """What a socket has received, and nobody has read."""
+    """Returns the number of received bytes that wait to be read from a socket."""
     return _socket_count(fd, termios.FIONREAD)
 
 
 def unsent_bytes(fd: int) -> int:
-    """What a TCP socket has accepted, and has not put on the wire. Only Linux tells; 0 elsewhere."""
+    """Returns the number of bytes that a TCP socket has queued but not sent. It is 0 on systems other than Linux."""
     return _socket_count(fd, _SIOCOUTQNSD) if _is_linux() else 0
 
 
@@ -312,7 +312,10 @@ class TcpBacklog(NamedTuple):
 
 
 def tcp_backlog(tcp_socket: SocketOptions) -> TcpBacklog | None:
-    """Returns None if all transmitted data is acknowledged, or if that is unknown. Only Linux reports it."""
+    """Returns the connection's retransmission state, or None if all sent data is acknowledged or that is unknown.
+
+    Only Linux reports it.
+    """
     import socket
 
     if not _is_linux():
@@ -478,7 +481,7 @@ def _below(
 
 
 def _has_proc() -> bool:
-    """A /proc of another PID namespace has other numbers."""
+    """Whether /proc exists and belongs to this process's PID namespace."""
     return (_read_proc("self/stat") or b"").startswith(b"%d " % os.getpid())
 
 
@@ -490,7 +493,7 @@ def _read_proc(name: str) -> bytes | None:
 
 
 def _newest_first() -> Iterator[int]:
-    """A thread has a number of the same series, but only processes are listed."""
+    """Yields process ids, newest first. Thread ids come from the same sequence, but are skipped."""
     listed = sorted((int(name) for name in os.listdir("/proc") if name.isdigit()), reverse=True)
     last = int((_read_proc("loadavg") or b"0").split()[-1])
     if b"\nTgid:\t%d\n" % last in (_read_proc(f"{last}/status") or b""):
@@ -504,7 +507,7 @@ def _proc_entry(pid: int) -> _Entry | None:
 
 
 def _ps_entries(mark: bytes) -> dict[int, _Entry]:
-    """Without zombies. Empty if ps fails."""
+    """Reads the process table from ps(1), without zombies. The result is empty if ps fails."""
     import subprocess  # slow, and every command imports this module
 
     args = ["/bin/ps", "axeww", *(f"-o{field}=" for field in ("pid", "ppid", "pgid", "stat", "command"))]

@@ -11,7 +11,7 @@ LONG_BYTES: Final = 10
 
 
 class VarintTooLong(ValueError):
-    """The last byte that the number may have says that another follows."""
+    """Raised when a varint does not end within its maximum length."""
 
 
 def read_varint(buffer: bytes, position: int, max_bytes: int = INT_BYTES) -> tuple[int, int]:
