@@ -167,12 +167,12 @@ class History:
     def problem(self, effects: Mapping[str, Sequence[Effect]]) -> str | None:
         """Describes a violation, if there is one. `effects` holds the final log's changes by topic."""
         by_topic: dict[str, list[Operation]] = {topic: [] for topic in effects}
-        for one in self.operations:
-            by_topic.setdefault(one.topic, []).append(one)
+        for operation in self.operations:
+            by_topic.setdefault(operation.topic, []).append(operation)
         for topic in sorted(by_topic):
-            found = _Search(by_topic[topic], effects.get(topic, ())).problem()
-            if found is not None:
-                return f"{topic}: {found}"
+            violation = _Search(by_topic[topic], effects.get(topic, ())).problem()
+            if violation is not None:
+                return f"{topic}: {violation}"
         return None
 
 
@@ -193,12 +193,16 @@ class _Search:
     """The search over one topic's history."""
 
     def __init__(self, operations: Sequence[Operation], effects: Sequence[Effect]) -> None:
-        relevant = [one for one in operations if one.ending is not Ending.NOTHING_DONE]
-        relevant.sort(key=lambda one: one.began)
+        relevant = [operation for operation in operations if operation.ending is not Ending.NOTHING_DONE]
+        relevant.sort(key=lambda operation: operation.began)
         self._effects = tuple(effects)
-        self._ended = [one for one in relevant if one.ending is not Ending.UNKNOWN]
-        self._open = [one for one in relevant if one.ending is Ending.UNKNOWN and one.changes]
-        self._stale = [(1 << index, one) for index, one in enumerate(self._ended) if one.stale]
+        self._ended = [operation for operation in relevant if operation.ending is not Ending.UNKNOWN]
+        self._open = [
+            operation for operation in relevant if operation.ending is Ending.UNKNOWN and operation.changes
+        ]
+        self._stale = [
+            (1 << index, operation) for index, operation in enumerate(self._ended) if operation.stale
+        ]
         self._stale_in: dict[TopicState, int] = {}
         self._furthest = _Point(0, 0, 0, None)
 
@@ -229,19 +233,19 @@ class _Search:
 
     def _window(self, taken: int) -> tuple[list[int], int]:
         """Returns the operations that may come next, and the earliest end of a remaining operation."""
-        found: list[int] = []
+        candidates: list[int] = []
         horizon = FOR_EVER
         first = (~taken & (taken + 1)).bit_length() - 1
         rest = taken >> first
         for index in range(first, len(self._ended)):
-            one = self._ended[index]
-            if one.began > horizon:
+            operation = self._ended[index]
+            if operation.began > horizon:
                 break
             if not rest & 1:
-                found.append(index)
-                horizon = min(horizon, one.ended)
+                candidates.append(index)
+                horizon = min(horizon, operation.ended)
             rest >>= 1
-        return [index for index in found if self._ended[index].began <= horizon], horizon
+        return [index for index in candidates if self._ended[index].began <= horizon], horizon
 
     def _take_observations(self, point: _Point) -> _Point:
         """Linearizes every observation that matches now. This is safe because it changes no state."""
@@ -249,15 +253,15 @@ class _Search:
         while taken != before:
             before = taken
             for index in self._window(taken)[0]:
-                one = self._ended[index]
-                if not one.changes and allows(one, state):
+                operation = self._ended[index]
+                if not operation.changes and allows(operation, state):
                     taken |= 1 << index
         return _Point(point.position, taken, point.open_taken, state)
 
     def _stale_observations(self, state: TopicState) -> int:
         """Returns the stale observations that match a state, including those that began later."""
         if state not in self._stale_in:
-            fitting = (bit for bit, one in self._stale if allows(one, state))
+            fitting = (bit for bit, operation in self._stale if allows(operation, state))
             self._stale_in[state] = sum(fitting)
         return self._stale_in[state]
 
@@ -270,35 +274,41 @@ class _Search:
         window, horizon = self._window(point.taken)
         ended = [(1 << index, 0, self._ended[index]) for index in window if self._ended[index].changes]
         unknown = [
-            (0, 1 << index, one)
-            for index, one in enumerate(self._open)
-            if one.began <= horizon and not point.open_taken >> index & 1
+            (0, 1 << index, operation)
+            for index, operation in enumerate(self._open)
+            if operation.began <= horizon and not point.open_taken >> index & 1
         ]
-        found: dict[tuple[Kind, int, str], tuple[int, _Point]] = {}
-        for bit, open_bit, one in ended + unknown:
-            if not allows(one, point.state):
+        successors: dict[tuple[Kind, int, str], tuple[int, _Point]] = {}
+        for bit, open_bit, operation in ended + unknown:
+            if not allows(operation, point.state):
                 continue
-            made = made_by(one, point.state)
-            end = point.position + len(made)
-            if self._effects[point.position : end] != made:
+            changes = made_by(operation, point.state)
+            end = point.position + len(changes)
+            if self._effects[point.position : end] != changes:
                 continue
-            what = (one.kind, one.count, one.value if one.kind in VALUED else "")
-            if what not in found or found[what][0] > one.ended:
+            equivalence_key = (
+                operation.kind,
+                operation.count,
+                operation.value if operation.kind in VALUED else "",
+            )
+            if equivalence_key not in successors or successors[equivalence_key][0] > operation.ended:
                 after_it = _Point(
-                    end, point.taken | bit, point.open_taken | open_bit, after(one, point.state)
+                    end, point.taken | bit, point.open_taken | open_bit, after(operation, point.state)
                 )
-                found[what] = (one.ended, after_it)
-        return [after_it for _, after_it in found.values()]
+                successors[equivalence_key] = (operation.ended, after_it)
+        return [after_it for _, after_it in successors.values()]
 
     def _evidence(self) -> str:
         """Describes where the longest valid linearization stops."""
         point = self._furthest
         window, horizon = self._window(point.taken)
         missing = [self._ended[index] for index in window]
-        before = [one for index, one in enumerate(self._ended) if point.taken >> index & 1]
-        before = [one for one in before if one.began <= horizon][-EVIDENCE:]
-        unknown = [one for index, one in enumerate(self._open) if not point.open_taken >> index & 1]
-        unknown = [one for one in unknown if one.began <= horizon][-EVIDENCE:]
+        before = [operation for index, operation in enumerate(self._ended) if point.taken >> index & 1]
+        before = [operation for operation in before if operation.began <= horizon][-EVIDENCE:]
+        unknown = [
+            operation for index, operation in enumerate(self._open) if not point.open_taken >> index & 1
+        ]
+        unknown = [operation for operation in unknown if operation.began <= horizon][-EVIDENCE:]
         log = ", ".join(self._effects[point.position : point.position + EVIDENCE]) or "its end"
         head = (
             f"no order explains what clients saw of it; understood up to change {point.position} of "
@@ -306,9 +316,9 @@ class _Search:
         )
         lines = [
             head,
-            *(f"  taken in:  {one}" for one in before),
-            *(f"  cannot be: {one}" for one in missing),
-            *(f"  open:      {one}" for one in unknown),
+            *(f"  taken in:  {operation}" for operation in before),
+            *(f"  cannot be: {operation}" for operation in missing),
+            *(f"  open:      {operation}" for operation in unknown),
         ]
         return "\n".join(lines)
 

@@ -173,7 +173,12 @@ def _values_of(request: Any) -> list[str]:
         case (
             topics.CreateTopicsRequest(topics=items) | configs.IncrementalAlterConfigsRequest(resources=items)
         ):
-            return [str(one.value) for item in items for one in item.configs or () if one.name == UNIQUE_KEY]
+            return [
+                str(config.value)
+                for item in items
+                for config in item.configs or ()
+                if config.name == UNIQUE_KEY
+            ]
         case _:
             return []
 
@@ -187,5 +192,5 @@ def raise_mismatch(who: str, watcher: _Watcher, image: MetadataImage) -> None:
 
 
 def _topics(image: MetadataImage) -> dict[str, TopicImage]:
-    found = {name: image.topics.by_name(name) for name in image.topics.names()}
-    return {name: topic for name, topic in found.items() if topic is not None}
+    by_name = {name: image.topics.by_name(name) for name in image.topics.names()}
+    return {name: topic for name, topic in by_name.items() if topic is not None}

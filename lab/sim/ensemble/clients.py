@@ -246,17 +246,17 @@ class Client:
             watched = [path for kind, path in self._watches if kind is WatchKind.DATA]
             children = [path for kind, path in self._watches if kind is WatchKind.CHILDREN]
             lists = (
-                [one for one in watched if one in view],
-                [one for one in watched if one not in view],
+                [path for path in watched if path in view],
+                [path for path in watched if path not in view],
                 children,
             )
             self._ask(pipe, set_watches(self._last_zxid, *lists))
         else:
             self._think(pipe)
 
-    def _on_event(self, what: EventType, _state: int, path: str) -> None:
+    def _on_event(self, event_type: EventType, _state: int, path: str) -> None:
         self._marks["watch event"] += 1
-        fired = [kind for kind in _FIRED[what] if self._watches.pop((kind, path), None) is not None]
+        fired = [kind for kind in _FIRED[event_type] if self._watches.pop((kind, path), None) is not None]
         is_restoring = bool(self._pending) and self._pending[0].op.kind is Kind.SET_WATCHES
         check(
             bool(fired) or is_restoring, f"{self._name} gets an event for {path} before it knows of its watch"

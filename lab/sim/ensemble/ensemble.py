@@ -65,8 +65,8 @@ class Ensemble:
     def begin(self, nodes: Sequence[SimNode]) -> None:
         workloads = draw_workloads(self._options, self._rng)
         self.clients = [
-            Client(one, workload, nodes, self.laws, self.timeliness, self._fork())
-            for one, workload in zip(self._client_ids, workloads, strict=True)
+            Client(client_id, workload, nodes, self.laws, self.timeliness, self._fork())
+            for client_id, workload in zip(self._client_ids, workloads, strict=True)
         ]
 
     @property

@@ -26,16 +26,28 @@ View: TypeAlias = dict[str, tuple[bytes | None, tuple[int, ...], tuple[str, ...]
 def view_of(state: ServerState[Any]) -> View:
     return {
         path: (
-            one.data,
-            (one.mzxid, one.czxid, one.pzxid, one.version, one.creates, one.owner, one.lifetime, one.mtime),
-            tuple(one.children or ()),
+            node.data,
+            (
+                node.mzxid,
+                node.czxid,
+                node.pzxid,
+                node.version,
+                node.creates,
+                node.owner,
+                node.lifetime,
+                node.mtime,
+            ),
+            tuple(node.children or ()),
         )
-        for path, one in state.tree.nodes.items()
+        for path, node in state.tree.nodes.items()
     }
 
 
 def _sessions_of(state: ServerState[Any]) -> dict[int, tuple[int, int, int]]:
-    return {session: (one.timeout_ms, one.attachment, one.number) for session, one in state.sessions.items()}
+    return {
+        session_id: (session_state.timeout_ms, session_state.attachment, session_state.number)
+        for session_id, session_state in state.sessions.items()
+    }
 
 
 class EnsembleLaws:
