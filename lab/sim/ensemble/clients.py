@@ -1,4 +1,4 @@
-"""A simulated ZooKeeper client, which checks all that it receives against the laws' reference tree.
+"""A simulated ZooKeeper client, which checks everything that it receives against the reference tree.
 
 As real clients do, it pings after a third of its timeout, gives a connection up after two thirds of silence, resumes
 its session at any member, and sets its watches again. Sometimes it closes its session, or forgets it. Its `Workload`
@@ -38,9 +38,9 @@ class _Pending(NamedTuple):
     xid: int
     op: Op
     number: int
-    """The connection had sent so many writes, this one included."""
+    """The number of writes sent on the connection, up to and including this request."""
     seen_zxid: int
-    """The highest that any client had seen when it was sent."""
+    """The highest zxid that any client had seen when the request was sent."""
     sent_ms: int
 
 
@@ -75,11 +75,11 @@ class Client:
         self._password = b""
         self._last_zxid = self._xid = self._heard_ms = self._sent_ms = 0
         self._pinged_ms = 0
-        """Of its first ping since it last heard anything; 0: none."""
+        """The time of its first ping since it last received anything, or 0."""
         self._pending: deque[_Pending] = deque()
         self._writes: list[bytes] = []
         self._watches: dict[tuple[WatchKind, str], int] = {}
-        """Each with the zxid up to which it cannot have fired."""
+        """Its watches, each with the zxid up to which it cannot have fired."""
         self.is_stopped = self._was_misled = False
         self._schedule.after(rng.randint(0, 50), self._connect)
 
@@ -89,13 +89,13 @@ class Client:
         return self._workload.has_usual_pace and not self._was_misled
 
     def calm_down(self) -> None:
-        """It gives up its workload, and what it has asked for by that."""
+        """Switches to ordinary requests, and drops a connection that carries those of a special workload."""
         self.is_erratic = False
         if self._workload.draw_ops is not None and self.pipe is not None:
             self._disconnect("leaves with requests under way")
 
     def stop(self) -> None:
-        """Dies, without closing its connection."""
+        """Kills the client without closing its connection."""
         self.is_stopped, self.is_connected, self.pipe = True, False, None
 
     # ---- connections ---------------------------------------------------------------------------------
@@ -297,7 +297,10 @@ class Client:
         self._last_zxid, laws.seen_zxid = zxid, max(zxid, laws.seen_zxid)
 
     def _on_watches_restored(self, zxid: int) -> None:
-        """As in ZooKeeper, a znode that came and went while the client was away is not reported."""
+        """Moves watches on absent znodes up to `zxid`.
+
+        As in ZooKeeper, a znode that was created and deleted while the client was disconnected is not reported.
+        """
         before, after = self._laws.views[self._last_zxid], self._laws.views[zxid]
         for kind, path in self._watches:
             if path not in before and path not in after:

@@ -1,4 +1,4 @@
-"""The members, clients and laws of one simulated ensemble, and what it must do after healing."""
+"""The members, clients and invariants of one simulated ensemble, and its liveness check after healing."""
 
 import random
 from collections import Counter
@@ -90,7 +90,9 @@ class Ensemble:
                 self.timeliness.on_expiry(f"c{client.id}")
 
     def check_liveness(self, run_while: Callable[[Callable[[], bool], int, str], object]) -> None:
-        """Every client writes again. Then all die, and nothing of their sessions may stay."""
+        """Checks that every client can write again. Then kills them all, and checks that their sessions are cleaned
+        up.
+        """
         before = {client: len(client.acknowledged) for client in self.clients}
         for client in self.clients:
             client.calm_down()

@@ -1,4 +1,4 @@
-"""The laws of an ensemble. A reference tree executes the clients' requests one at a time, in the order of the log.
+"""The safety invariants of an ensemble. A reference tree executes the clients' requests one by one, in log order.
 
 It has no overlay, no leader and no network. Each record, each member's tree and each response is compared with it.
 """
@@ -55,13 +55,13 @@ class EnsembleLaws:
         self.reference: Final[ServerState[Any]] = ServerState()
         self.entries: Final[dict[int, Entry]] = {}
         self.views: Final = {0: view_of(self.reference)}
-        """By zxid."""
+        """The reference tree at each zxid."""
         self.seen_zxid = 0
-        """The highest that any client has seen in a response."""
+        """The highest zxid that any client has seen in a response."""
         self.writes: Final[dict[int, Sequence[bytes]]] = {}
         """The requests of each attachment that go through the log, as its client sent them."""
         self.full_epochs: Final[set[int]] = set()
-        """Their leaders have had a full disk, so they may have refused to let the tree grow."""
+        """The epochs whose leader had a full disk, and so may have rejected writes that grow the tree."""
         self.on_expiry: Callable[[int], None] = lambda session: None
         self.on_apply: Callable[[str, int], None] = lambda name, zxid: None
         self._sessions: Final = {0: _sessions_of(self.reference)}
@@ -71,7 +71,7 @@ class EnsembleLaws:
         self._marks = marks
 
     def on_entry(self, name: str, entry: Entry) -> None:
-        """A member is about to apply it."""
+        """Checks an entry that a member is about to apply. Applies it to the reference tree if it is new."""
         transaction, reference = entry.transaction, self.reference
         self.on_apply(name, transaction.zxid)
         if transaction.zxid <= reference.last_zxid:
@@ -100,7 +100,7 @@ class EnsembleLaws:
         check(is_equal, f"{name} has another tree or other sessions at zxid {zxid:#x} than the log gives")
 
     def on_read(self, name: str, attachment: int, writes_before: int, zxid: int) -> None:
-        """The order of a session: a read sees all earlier writes of its connection, and none of its later ones."""
+        """Checks that a read sees all earlier writes of its connection, and none of the later ones."""
         writes_seen = bisect_right(self._write_zxids[attachment], zxid)
         check(writes_seen >= writes_before, f"a read of {name} misses an earlier write of its session")
         check(writes_seen <= writes_before, f"a read of {name} sees a later write of its session")

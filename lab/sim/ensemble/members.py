@@ -1,4 +1,4 @@
-"""The `Member` that ships on a simulated node. With `work_ms`, its work keeps the node busy."""
+"""Runs the production `Member` on a simulated node. With `work_ms`, its work keeps the node busy."""
 
 import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -47,7 +47,7 @@ class _Party:
 
 
 class SimMember(Member):
-    """A `SimMachine`."""
+    """An ensemble member that implements `SimMachine`, and reports its entries and state to the invariants."""
 
     def __init__(
         self, node: SimNode, settings: MemberSettings, laws: EnsembleLaws, wires: Wires, rng: random.Random
@@ -97,7 +97,7 @@ class SimMember(Member):
         self._spend(0)
 
     def _spend(self, changes: int) -> None:
-        """Also pays for the steps that clients have had since the last call."""
+        """Charges simulated time for `changes`, and for the client request steps since the last call."""
         steps = self.connections.serving.share.steps
         work, self._paid_steps = changes + _STEP_WORK * max(0, steps - self._paid_steps), steps
         self._node.spend(work * self._node.options.work_ms)

@@ -14,11 +14,11 @@ from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.zookeeper.messages import read_connect
 
 MAX_DELAY_MS: Final = 5
-"""Of a message on its way to a client. One that would take longer is lost, with all after it: leases assume a bound."""
+"""The longest delay of a message to a client. A slower one is lost, with all after it: leases assume a bound."""
 
 
 class Pipe:
-    """From a client to one incarnation of a member; the member's `Link`.
+    """A connection from a client to one incarnation of a member. It implements the member's `Link`.
 
     What the client has sent may arrive long after it has given the connection up.
     """
@@ -38,13 +38,13 @@ class Pipe:
         self._client_id, self._bytes_per_s, self._rng, self._receive = client_id, bytes_per_s, rng, receive
         self._incarnation = node.incarnation
         self._upstream: deque[tuple[int, bytes | None]] = deque()
-        """Each with the time at which it was sent."""
+        """The frames in flight to the member, each with the time at which it was sent."""
         self._unread: list[bytes | None] = []
         self._is_moving = self._is_reading = self._is_lost = self._has_connected = False
         self._frames = FrameBuffer()
         self._unsent: deque[bytes] = deque()
         self._queue_limit = rng.choice([5, 1000]) if bytes_per_s else 0
-        """In messages."""
+        """The link is congested above this number of unsent messages."""
         self._is_writing = self._is_congested = False
         self._is_closing = False
         self._downstream: deque[bytes | None] = deque()
@@ -53,7 +53,7 @@ class Pipe:
 
     @property
     def delay_ms(self) -> int:
-        """Of the oldest message that has not reached the member's socket."""
+        """The age of the oldest message that has not reached the member's socket."""
         return self.node.schedule.now_ms - self._upstream[0][0] if self._upstream else 0
 
     @property
@@ -61,7 +61,7 @@ class Pipe:
         return sum(len(frame) for frame in self._unread if frame is not None)
 
     def write(self, frame: bytes | None) -> None:
-        """None: the client closes the connection."""
+        """Sends a frame to the member. None closes the connection."""
         self._upstream.append((self.node.schedule.now_ms, frame))
         self._move()
 
@@ -119,7 +119,7 @@ class Pipe:
         return self._is_congested or len(self._unsent) > self._queue_limit
 
     def reserve(self, size_bytes: int) -> bool:
-        """Every third client finds the member's memory used up while any of its output waits."""
+        """Grants output memory. Every third client is refused while any of its output is unsent."""
         return self._client_id % 3 != 0 or not self._unsent
 
     def send(self, data: bytes) -> None:
@@ -145,7 +145,7 @@ class Pipe:
             self._write_next()
 
     def _write_next(self) -> None:
-        """As `ClientSocket.run_writer`."""
+        """Transmits the next unsent frame, as `ClientSocket.run_writer` does."""
         self._is_writing = False
         if self._unsent and self._member().may_send(self.connection):
             self._transmit(self._unsent.popleft())
@@ -163,7 +163,7 @@ class Pipe:
         return member
 
     def close(self) -> None:
-        """As `ClientSocket.aclose`, which runs after the member's call."""
+        """Closes the connection, lingering for unsent output as `ClientSocket.aclose` does after the member's call."""
         if not self._unsent:
             self.reset()
             return

@@ -26,7 +26,10 @@ class Op(NamedTuple):
 
 
 def draw_ops(rng: random.Random, value: bytes, *, has_cost: bool) -> list[Op]:
-    """What a client sends without waiting for a response. With costs, one step of 256 ops would stand for a pause."""
+    """Generates the requests that a client sends without waiting for a response.
+
+    With `has_cost` there is no large multi, because one step of 256 operations would amount to a pause.
+    """
     ops: list[Op] = []
     for _ in range(rng.choice([1, 1, 2, 3, 6])):
         chance = rng.random()
@@ -45,13 +48,13 @@ def draw_ops(rng: random.Random, value: bytes, *, has_cost: bool) -> list[Op]:
 
 
 def burst(rng: random.Random) -> list[Op]:
-    """Seconds of work for the leader."""
+    """Returns multi requests that amount to seconds of work for the leader."""
     ops = [_multi([Op(Kind.CHECK, Writer().text("/").i32(-1).done())] * rng.choice([10, 30]))]
     return ops * rng.choice([20, 120])
 
 
 def long_read(rng: random.Random) -> Op:
-    """It has the tree to itself for many steps, as a long list of children does."""
+    """Returns a multi-read that holds the tree for many steps, as a long list of children does."""
     ops = [Op(Kind.GET_DATA, Writer().text("/none").flag(False).done())] * rng.choice([200, 400])
     return _multi(ops)._replace(kind=Kind.MULTI_READ)
 

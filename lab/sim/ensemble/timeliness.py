@@ -1,4 +1,4 @@
-"""The laws of an ensemble that has load and no faults: whatever other clients ask, each is served in time."""
+"""The latency invariants of an ensemble under load and without faults: no client may starve another."""
 
 from collections import Counter
 from typing import Final
@@ -10,11 +10,11 @@ from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.errors import check
 
 LATE_MS: Final = 1000
-"""The work that a member may have before it: one long read, and the records that the leader has under way."""
+"""The longest backlog of a member: one long read, and the records that the leader has in flight."""
 RESPONSE_MS: Final = 3500
-"""A write also waits for two Forwards of each member."""
+"""The longest wait for a response. A write also waits for two Forward requests of each member."""
 CONFIRMATION_MS: Final = 1500
-"""A touch waits for the one before it. The leader confirms each with a majority of busy members."""
+"""The longest wait for a session touch to be confirmed: it follows the previous one, and needs a busy majority."""
 
 
 class Timeliness:
@@ -30,7 +30,7 @@ class Timeliness:
             check(late_ms <= LATE_MS, f"{member} falls {late_ms} ms behind another member")
 
     def on_expiry(self, client: str) -> None:
-        """Of the session that a client has, or tries to resume."""
+        """Fails a fault-free run, because the session that a live client has or tries to resume has expired."""
         check(not self._applies, f"the session of {client} expires, although it lives and its link works")
 
     def awaits_leader(self, connection: Connection) -> bool:

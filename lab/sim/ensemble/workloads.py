@@ -1,4 +1,4 @@
-"""What distinguishes the clients of an overloaded ensemble: their requests, their links, the pace of their pings."""
+"""The client workloads of an overloaded ensemble: requests, link bandwidth and ping interval."""
 
 import random
 from collections.abc import Callable, Sequence
@@ -15,14 +15,14 @@ _USUAL_PACE: Final = 1 / 3
 @attrs.frozen(kw_only=True)
 class Workload:
     draw_ops: Callable[[random.Random], Sequence[Op]] | None = None
-    """None: a few requests of any kind."""
+    """Generates the next requests. None selects a few requests of any kind."""
     thinks: float = 1.0
     """A factor of `think_ms`."""
     pace: float = _USUAL_PACE
-    """It pings after this part of its timeout."""
+    """The ping interval, as a fraction of the session timeout."""
     bytes_per_s: int = 0
     is_light: bool = True
-    """It asks for little, so it must get it soon."""
+    """Whether the client asks for little, so that the latency bounds apply to it."""
 
     @property
     def has_usual_pace(self) -> bool:
@@ -30,7 +30,7 @@ class Workload:
 
 
 def draw_workloads(options: WorldOptions, rng: random.Random) -> list[Workload]:
-    """The first two clients are ordinary ones."""
+    """Generates a workload for each client. The first two clients get the ordinary one."""
     if not options.work_ms:
         return [Workload()] * options.zookeeper_clients
     bursts = Workload(draw_ops=burst, thinks=0, is_light=False)
