@@ -148,12 +148,12 @@ class Laws:
                 f"{node.name} leads epoch {epoch} and commits {self._name(last)} by counting",
             )
         for batch in batches:
-            known = self.committed.get(batch.base_offset)
-            if known is None:
+            committed_batch = self.committed.get(batch.base_offset)
+            if committed_batch is None:
                 self._extend(node, batch)
             else:
-                same = _are_equal(known, batch)
-                check(same, f"{node.name} committed something other than {self._name(known)}")
+                same = _are_equal(committed_batch, batch)
+                check(same, f"{node.name} committed something other than {self._name(committed_batch)}")
 
     def _extend(self, node: "SimNode", batch: RecordBatch) -> None:
         holders = {key for key in self.members.ever if self._on_disk_of(key, batch)}
@@ -205,8 +205,8 @@ class Laws:
             return
         applied, digest = machine.at, machine.digest
         self.is_committed_point(applied)
-        known = self._digests.setdefault(applied.offset, digest)
-        check(known == digest, f"{node.name} has another state at {applied} than another node had")
+        first_digest = self._digests.setdefault(applied.offset, digest)
+        check(first_digest == digest, f"{node.name} has another state at {applied} than another node had")
 
     def on_snapshot_batch(self, node: "SimNode", batch: RecordBatch, max_bytes: int) -> None:
         """Only a single record may exceed the limit of a batch."""

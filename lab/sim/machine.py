@@ -61,8 +61,8 @@ class Values:
         )
 
     def records(self, batch: RecordBatch) -> tuple[AnyRecord, ...]:
-        found = self._content.get(batch.data)
-        return batch.records() if found is None else found
+        cached = self._content.get(batch.data)
+        return batch.records() if cached is None else cached
 
 
 class Machine(StateMachine):
@@ -140,4 +140,8 @@ class Machine(StateMachine):
 
 
 def _values_in(records: Iterable[object]) -> State:
-    return {one.name: one.value for one in records if isinstance(one, ConfigRecord) and one.value is not None}
+    return {
+        record.name: record.value
+        for record in records
+        if isinstance(record, ConfigRecord) and record.value is not None
+    }

@@ -48,7 +48,7 @@ def majority_of(voters: Voters) -> int:
 
 
 def voters_of(record: VotersRecord) -> Voters:
-    return frozenset(ReplicaKey(NodeId(one.voter_id), one.voter_directory_id) for one in record.voters)
+    return frozenset(ReplicaKey(NodeId(voter.voter_id), voter.voter_directory_id) for voter in record.voters)
 
 
 def voters_on(disk: Disk) -> tuple[Offset, Voters]:
@@ -119,14 +119,14 @@ class Members:
             self.ever |= after
 
     def _check_requested(self, node: "SimNode", key: ReplicaKey, *, joins: bool) -> None:
-        asked = any(
+        is_requested = any(
             requested.key == key
             and requested.joins == joins
             and requested.node is node
             and not requested.is_over
             for requested in self.requests
         )
-        check(asked, f"{node.name} {'adds' if joins else 'removes'} {key}, without a request")
+        check(is_requested, f"{node.name} {'adds' if joins else 'removes'} {key}, without a request")
 
     def on_committed(self, batch: RecordBatch) -> None:
         for offset, _, voters in _sets_in((batch,)):
@@ -157,15 +157,19 @@ class Members:
     def can_ask(self, requested: VoterChange, nodes: Iterable["SimNode"]) -> bool:
         """Whether every possible voter set keeps a majority of intact disks after this change."""
         possible = self._possible(nodes)
-        return self._have_majorities(self.lost, [*possible, *(requested.applied_to(one) for one in possible)])
+        return self._have_majorities(
+            self.lost, [*possible, *(requested.applied_to(voters) for voters in possible)]
+        )
 
     def _possible(self, nodes: Iterable["SimNode"]) -> list[Voters]:
-        found = {self.voters}
-        found |= {voters for at, voters in (voters_on(node.disk) for node in nodes) if at > self.changed_at}
+        voter_sets = {self.voters}
+        voter_sets |= {
+            voters for at, voters in (voters_on(node.disk) for node in nodes) if at > self.changed_at
+        }
         for count in range(1, len(self.pending()) + 1):
             for some in itertools.permutations(self.requests, count):
-                found |= {_all_applied(some, voters) for voters in list(found)}
-        return list(found)
+                voter_sets |= {_all_applied(some, voters) for voters in list(voter_sets)}
+        return list(voter_sets)
 
     @staticmethod
     def _have_majorities(lost: set[ReplicaKey], sets: Iterable[Voters]) -> bool:

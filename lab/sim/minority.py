@@ -29,11 +29,11 @@ FAULTS: Final = ("leader_cannot_dial", "leader_cannot_be_dialled", "low_disk", "
 def draw_minority(seed: int) -> options.WorldOptions:
     """Draws a short run of any kind, which ends with a lasting fault. No other fault has cost a voter by then."""
     rng = random.Random(f"minority {seed}")
-    drawn = rng.choice([options.draw_plain, options.draw_whole, options.draw_idle_ensemble])(seed)
+    base_options = rng.choice([options.draw_plain, options.draw_whole, options.draw_idle_ensemble])(seed)
     return attrs.evolve(
-        drawn,
-        voters=max(drawn.voters, 3),
-        think_ms=max(drawn.think_ms, 300),
+        base_options,
+        voters=max(base_options.voters, 3),
+        think_ms=max(base_options.think_ms, 300),
         wipe_every_ms=None,
         rot_every_ms=None,
         members_every_ms=None,
@@ -73,13 +73,13 @@ class LastingFault:
     def _leader_cannot_dial(self, leader: SimNode) -> None:
         """With a follower down too, no other leader could commit: this one could not fetch from it."""
         others = self._other_voters(leader)
-        self._block([(leader, one) for one in others])
+        self._block([(leader, node) for node in others])
         if self._rng.random() < 0.5:
             self._rng.choice(others).crash()
         self._check_service("while the leader cannot dial its followers")
 
     def _leader_cannot_be_dialled(self, leader: SimNode) -> None:
-        self._block([(one, leader) for one in self._other_voters(leader)])
+        self._block([(node, leader) for node in self._other_voters(leader)])
         self._check_service("while a voter cannot be dialled")
 
     def _low_disk(self, leader: SimNode) -> None:
@@ -112,7 +112,9 @@ class LastingFault:
         world = self._world
         followers = self._other_voters(leader)
         fit = self._rng.choice([voter for voter in followers if voter.is_kafka] or followers)
-        others = sorted([*(one for one in followers if one is not fit), leader], key=lambda one: one.is_kafka)
+        others = sorted(
+            [*(node for node in followers if node is not fit), leader], key=lambda node: node.is_kafka
+        )
         survivors = others[: leader.core.voters.majority - 1]
         cut = world.network.split(frozenset([fit.id]), inward=True, outward=True)
         world.run_until(world.schedule.now_ms + _BEHIND_FOR_MS)
@@ -126,7 +128,7 @@ class LastingFault:
 
     def _other_voters(self, leader: SimNode) -> list[SimNode]:
         return [
-            one for one in self._world.nodes if one is not leader and leader.core.voters.contains(one.key)
+            node for node in self._world.nodes if node is not leader and leader.core.voters.contains(node.key)
         ]
 
     def _block(self, links: list[tuple[SimNode, SimNode]]) -> None:

@@ -58,7 +58,7 @@ class Moves:
 
     def clone(self, copy: Callable[["SimNode"], "SimNode"]) -> None:
         """Starts a second process on a copy of a running voter's disk."""
-        running = [one for one in self._nodes if one.up]
+        running = [voter for voter in self._nodes if voter.up]
         if not running:
             return
         node = self._rng.choice(running)
@@ -99,8 +99,8 @@ class Moves:
         """Corrects a wrong advertised address if some running node does not know the real one."""
         for node in self._nodes:
             port = self._port_of(node)
-            others = [one for one in (*self._nodes, *self._observers) if one is not node and one.up]
-            is_known = all(port in [at.port for at in one.core.config.bootstrap] for one in others)
+            others = [other for other in (*self._nodes, *self._observers) if other is not node and other.up]
+            is_known = all(port in [at.port for at in other.core.config.bootstrap] for other in others)
             if not is_known and any(at.port != port for at in node.config.endpoints):
                 self._marks["a wrong address is corrected"] += 1
                 node.crash()
@@ -110,20 +110,22 @@ class Moves:
     def check_quorum(self, node: "SimNode") -> None:
         """Models a broker's startup check: without known voters it may bootstrap from one quorum only."""
         if not _knows_voters(node):
-            at = [self._port_of(one) for one in self._nodes]
+            at = [self._port_of(voter) for voter in self._nodes]
             node.config = attrs.evolve(
                 node.config, bootstrap=tuple([Endpoint(LISTENER, "host", port) for port in at])
             )
 
     def _port_of(self, node: "SimNode") -> int:
-        return next(port for port, one in self._network.nodes.items() if one is node)
+        return next(port for port, other in self._network.nodes.items() if other is node)
 
     def update_bootstrap_servers(self) -> None:
         """Lists the voters of both quorums, shuffled, as every node's bootstrap servers."""
-        known = [Endpoint(LISTENER, "host", self._port_of(one)) for one in (*self._nodes, *self._strangers)]
+        endpoints = [
+            Endpoint(LISTENER, "host", self._port_of(voter)) for voter in (*self._nodes, *self._strangers)
+        ]
         for node in self._network.nodes.values():
-            mine = [one for one in known if one.port != self._port_of(node)]
-            node.config = attrs.evolve(node.config, bootstrap=tuple(self._rng.sample(mine, len(mine))))
+            servers = [endpoint for endpoint in endpoints if endpoint.port != self._port_of(node)]
+            node.config = attrs.evolve(node.config, bootstrap=tuple(self._rng.sample(servers, len(servers))))
 
 
 def _knows_voters(node: "SimNode") -> bool:

@@ -133,9 +133,9 @@ class Nemesis:
             return
         if self._rng.random() < self._options.crash_all:
             self._marks["all crash"] += 1
-            for one in self._up():
-                one.crash()
-                self._start_later(one)
+            for victim in self._up():
+                victim.crash()
+                self._start_later(victim)
         elif self._rng.random() < self._options.crash_inside:
             when, most = self._rng.choice(CRASH_POINTS)
             node.planned_crash = PlannedCrash(when, self._rng.randint(0, most))
@@ -160,10 +160,10 @@ class Nemesis:
         node.start()
 
     def reset(self) -> None:
-        one, other = self._rng.sample(self._nodes, 2) if len(self._nodes) > 1 else (None, None)
-        if one is not None and other is not None:
-            self._trace.fault(one.name, f"loses its connection to {other.name}")
-            self._network.reset(one.id, other.id)
+        source, target = self._rng.sample(self._nodes, 2) if len(self._nodes) > 1 else (None, None)
+        if source is not None and target is not None:
+            self._trace.fault(source.name, f"loses its connection to {target.name}")
+            self._network.reset(source.id, target.id)
 
     def partition(self) -> None:
         if len(self._nodes) < 2:
@@ -177,7 +177,9 @@ class Nemesis:
 
     def _cut_off(self, side: frozenset[NodeId], *, inward: bool, outward: bool) -> None:
         self._marks["partition" if inward and outward else "one-way partition"] += 1
-        names = ", ".join(f"{'c' if one in self._network.clients else 'n'}{one}" for one in sorted(side))
+        names = ", ".join(
+            f"{'c' if node_id in self._network.clients else 'n'}{node_id}" for node_id in sorted(side)
+        )
         way = (
             "cut off from the others"
             if inward and outward
@@ -200,7 +202,7 @@ class Nemesis:
         self._schedule.after(self._rng.randint(*self._options.partition_ms), reconnect)
 
     def pause(self) -> None:
-        node = self._pick([one for one in self._up() if not one.paused])
+        node = self._pick([candidate for candidate in self._up() if not candidate.paused])
         if node is not None:
             self._marks["pause"] += 1
             node.pause()
@@ -211,7 +213,7 @@ class Nemesis:
             )
 
     def stop(self) -> None:
-        node = self._pick([one for one in self._up() if not one.paused])
+        node = self._pick([candidate for candidate in self._up() if not candidate.paused])
         if node is None:
             return
         self._marks["orderly stop"] += 1
@@ -236,7 +238,7 @@ class Nemesis:
             node.deliver(ResignRequested(node.core.election.epoch, "the simulation wants it"))
 
     def space(self) -> None:
-        node = self._pick([one for one in self._up() if not one.paused])
+        node = self._pick([candidate for candidate in self._up() if not candidate.paused])
         if node is not None:
             node.set_disk_low(is_low=not node.replica.disk_low, is_full=node.clock_ms % 2 == 0)
 
@@ -283,7 +285,7 @@ class Nemesis:
 
     def fill_disk(self) -> None:
         """Makes a node's next append fail, as if the free-space check came too late."""
-        node = self._pick([one for one in self._nodes if not one.disk.log.full])
+        node = self._pick([candidate for candidate in self._nodes if not candidate.disk.log.full])
         if node is None:
             return
         self._marks["disk full"] += 1

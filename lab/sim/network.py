@@ -271,25 +271,25 @@ class Network:
                 self._fail(call, PeerFailure.RESET)
         self.on_node_exit(node.id)
 
-    def reject_connections(self, one: NodeId, failure: PeerFailure) -> None:
+    def reject_connections(self, node_id: NodeId, failure: PeerFailure) -> None:
         """Makes all requests to and from this node fail with `failure`."""
         for other in self.nodes.values():
-            for pair in ((one, other.id), (other.id, one)):
+            for pair in ((node_id, other.id), (other.id, node_id)):
                 self.broken[pair] = failure
                 self.reset(*pair)
 
     def split(self, side: frozenset[NodeId], *, inward: bool, outward: bool) -> set[tuple[NodeId, NodeId]]:
         """Partitions these nodes from the rest, in one or both directions. Returns the cut links."""
         ids = [*(node.id for node in self.nodes.values()), *self.clients]
-        inside = [one for one in ids if one in side]
-        outside = [one for one in ids if one not in side]
+        inside = [node_id for node_id in ids if node_id in side]
+        outside = [node_id for node_id in ids if node_id not in side]
         cut: set[tuple[NodeId, NodeId]] = set()
-        for one in inside:
+        for node_id in inside:
             for other in outside:
                 if outward:
-                    cut.add((one, other))
+                    cut.add((node_id, other))
                 if inward:
-                    cut.add((other, one))
+                    cut.add((other, node_id))
         self.cut |= cut
         return cut
 

@@ -53,14 +53,14 @@ class MixedController(SimController):
         """Registers each running controller whose registration is missing, or is that of the other kind."""
         epoch = self.active.active_epoch
         for node in self._node.network.nodes.values():
-            known = self.image.cluster.controllers.get(node.id)
+            registration = self.image.cluster.controllers.get(node.id)
             # Voters learn of a changed configuration from the new registration after a restart.
             starts = node.incarnation if node.options.has_config_drift else 1
             incarnation_id = uuid.UUID(int=1_000 * starts + node.id)
             is_current = (
-                known is not None
-                and known.is_quorate != node.is_kafka
-                and known.incarnation_id == incarnation_id
+                registration is not None
+                and registration.is_quorate != node.is_kafka
+                and registration.incarnation_id == incarnation_id
             )
             if node.up and not node.is_broker and not is_current:
                 ranges = _KAFKAS_RANGES if node.is_kafka else (*supported_ranges(), SNAPSHOT_FORMATS)

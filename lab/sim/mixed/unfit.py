@@ -15,10 +15,10 @@ def change_fitness(world: "World", every_ms: int) -> None:
     rng = random.Random(f"fitness {world.seed}")
 
     def change() -> None:
-        ours = [node for node in world.nodes if _can_be_unfit(node)]
-        if not world.nemesis.active or not ours:
+        quorate_controllers = [node for node in world.nodes if _can_be_unfit(node)]
+        if not world.nemesis.active or not quorate_controllers:
             return
-        node = rng.choice(ours)
+        node = rng.choice(quorate_controllers)
         node.set_fitness(
             rng.choice([Fitness.FIT, Fitness.FIT, Fitness.UNFIT, Fitness.UNFIT, Fitness.UNDECIDED])
         )

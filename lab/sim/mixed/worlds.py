@@ -14,17 +14,17 @@ def draw_mixed(seed: int) -> WorldOptions:
     A third of them end with a lasting loss of voters, so no other fault may have cost one by then.
     """
     rng = random.Random(f"mixed {seed}")
-    drawn = options.draw_whole(seed)
+    base_options = options.draw_whole(seed)
     voters = rng.choice([3, 3, 3, 5])
     mixed = attrs.evolve(
-        drawn,
+        base_options,
         voters=voters,
         is_mixed=True,
         kafka_voters=rng.randint(1, voters - 1),
         kafka_has_pre_vote=rng.random() < 0.6,
         eligible_leaders=rng.random() < 0.3,
         brokers_are_well=False,
-        crash_every_ms=drawn.crash_every_ms or rng.choice([1000, 3000]),
+        crash_every_ms=base_options.crash_every_ms or rng.choice([1000, 3000]),
         small_batches=True,
         partitions_per_slice=rng.choice([1, 1, 2]),
         space_every_ms=None,
