@@ -28,7 +28,9 @@ if TYPE_CHECKING:
 
 
 def _are_equal(batch: RecordBatch, other: RecordBatch) -> bool:
-    """Tells whether two batches have the same bytes. If one is stored in Kafka's form, both are compared in that."""
+    """Tells whether two batches have the same bytes. If only one is in Kafka's record format, the other is
+    converted.
+    """
     if batch is other or batch.data == other.data:
         return True
     if batch.wraps_kafka_batch == other.wraps_kafka_batch:
@@ -209,7 +211,7 @@ class Laws:
         check(first_digest == digest, f"{node.name} has another state at {applied} than another node had")
 
     def on_snapshot_batch(self, node: "SimNode", batch: RecordBatch, max_bytes: int) -> None:
-        """Only a single record may exceed the limit of a batch."""
+        """Checks the size of a snapshot batch. Only a single record may exceed the limit."""
         check(
             batch.is_control or batch.record_count == 1 or len(batch.payload) <= max_bytes,
             f"{node.name} writes a snapshot batch of {len(batch.payload)} bytes, above the limit of {max_bytes}",

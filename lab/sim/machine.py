@@ -88,7 +88,7 @@ class Machine(StateMachine):
         return tuple(sorted(self.state.items()))
 
     def propose(self, proposal: Proposal) -> None:
-        """The next turn calls it, if this node leads then."""
+        """Queues a proposal for the next turn. It is dropped if this node does not lead then."""
         self._proposals.append(proposal)
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
@@ -112,7 +112,7 @@ class Machine(StateMachine):
         self._leads = leader.epoch if leader.leader_id == self._id else None
 
     def on_active(self, epoch: Epoch, next_offset: Offset) -> None:
-        """Its proposals do not depend on its state."""
+        """Does nothing, because proposals do not depend on the state."""
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         batches: list[RecordBatch] = []

@@ -1,4 +1,4 @@
-"""The law that a healthy majority serves, while one fault lasts for as long as the law is checked.
+"""The invariant that a healthy majority keeps serving while one fault persists.
 
 The faults of `nemesis` all end, so a cluster that merely waits them out would pass. This phase begins after they have.
 """
@@ -27,7 +27,7 @@ FAULTS: Final = ("leader_cannot_dial", "leader_cannot_be_dialled", "low_disk", "
 
 
 def draw_minority(seed: int) -> options.WorldOptions:
-    """Draws a short run of any kind, which ends with a lasting fault. No other fault has cost a voter by then."""
+    """Generates a short run of any kind that ends with a lasting fault. No earlier fault removes a voter."""
     rng = random.Random(f"minority {seed}")
     base_options = rng.choice([options.draw_plain, options.draw_whole, options.draw_idle_ensemble])(seed)
     return attrs.evolve(
@@ -71,7 +71,10 @@ class LastingFault:
     # ---- the faults --------------------------------------------------------------------------------------
 
     def _leader_cannot_dial(self, leader: SimNode) -> None:
-        """With a follower down too, no other leader could commit: this one could not fetch from it."""
+        """Blocks the leader's outgoing connections, and sometimes crashes a follower.
+
+        With a follower down, no other leader could commit, because this node could not fetch from it.
+        """
         others = self._other_voters(leader)
         self._block([(leader, node) for node in others])
         if self._rng.random() < 0.5:
@@ -83,7 +86,7 @@ class LastingFault:
         self._check_service("while a voter cannot be dialled")
 
     def _low_disk(self, leader: SimNode) -> None:
-        """Each hand-over gives the voter with the low disk a new chance to be elected."""
+        """Makes the leader's disk low, then forces handovers. Each is a new chance for that voter to be elected."""
         leader.set_disk_low(is_low=True)
         for _ in range(_HAND_OVERS):
             successor = self._check_service("while one disk is low")
@@ -91,13 +94,13 @@ class LastingFault:
         self._check_service("while one disk is low")
 
     def _slow_lookups(self, leader: SimNode) -> None:
-        """The leader dies too, so the others need connections to names that they have never looked up."""
+        """Slows name lookups and crashes the leader, so the others must connect to names that they never resolved."""
         self._world.network.connect = SlowLookups(self._world.schedule).connect
         leader.crash()
         self._check_service("while name lookups are slow")
 
     def _leader_dies(self, leader: SimNode) -> None:
-        """It dies while one follower lacks its last commits: a voter of Kafka, if there is one."""
+        """Crashes the leader while one follower, a Kafka voter if there is one, lacks the last commits."""
         world = self._world
         others = self._other_voters(leader)
         behind = self._rng.choice([voter for voter in others if voter.is_kafka] or others)
@@ -108,7 +111,10 @@ class LastingFault:
         self._check_service("after the leader has died")
 
     def _one_fit_voter(self, leader: SimNode) -> None:
-        """A bare majority is left. One of it is fit, and lacks the last commits. The others are unfit, or Kafka's."""
+        """Leaves a bare majority, in which one voter is eligible to lead and lacks the last commits.
+
+        The other survivors have configuration drift, or are Kafka voters.
+        """
         world = self._world
         followers = self._other_voters(leader)
         fit = self._rng.choice([voter for voter in followers if voter.is_kafka] or followers)
@@ -132,7 +138,7 @@ class LastingFault:
         ]
 
     def _block(self, links: list[tuple[SimNode, SimNode]]) -> None:
-        """A firewall drops or rejects new connections in one direction. Responses still pass it."""
+        """Blocks new connections in one direction, as a dropping or rejecting firewall does. Responses still pass."""
         network = self._world.network
         is_rejected = self._rng.random() < 0.5
         for source, target in links:

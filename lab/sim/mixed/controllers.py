@@ -1,4 +1,4 @@
-"""The controllers of a mixed quorum: Quorate's, and ones that lead as Apache Kafka's do."""
+"""The controllers of a mixed quorum: Quorate controllers, and simulated Kafka controllers."""
 
 import uuid
 from collections.abc import Sequence
@@ -32,7 +32,7 @@ _KAFKAS_RANGES: Final = tuple(
 
 
 class MixedController(SimController):
-    """A controller of Quorate that notes who fetches in Kafka's form, as its server does."""
+    """A Quorate controller that tracks which replicas fetch in Kafka's record format, as its server does."""
 
     def attach(self, replica: Replica) -> None:
         super().attach(replica)
@@ -45,7 +45,7 @@ class MixedController(SimController):
         return super().take_turn(log_end, now_ms)
 
     def may_fetch(self, replica: ReplicaKey) -> bool:
-        """Takes note of a Fetch in Kafka's form, and returns whether Raft gets it."""
+        """Records a Fetch in Kafka's record format, and returns whether it is passed on to Raft."""
         self._fetch_in_kafkas_form.add(replica)
         return self.on_fetch_in_kafkas_form(replica) is None
 
@@ -125,7 +125,10 @@ class KafkaController(MixedController):
         core.before = before
 
     def _trust_leader(self, role: Follower) -> None:
-        """Until its fetch timeout it neither stands nor grants a pre-vote, even if the leader refuses connections."""
+        """Keeps a follower from starting elections or granting pre-votes until its fetch timeout.
+
+        As in Kafka, that holds even if the leader refuses connections.
+        """
         role.no_suspicion_before_ms = _NEVER_MS
         if role.has_fetched:
             self._role_that_fetched = role
@@ -133,5 +136,5 @@ class KafkaController(MixedController):
             role.has_fetched = True
 
     def fetchers(self) -> Fetchers:
-        """Counts itself as Kafka's, so that the engine keeps Kafka's order whoever the other voters are."""
+        """Reports this node as a Kafka replica, so that the engine always keeps Kafka's record order."""
         return attrs.evolve(super().fetchers(), joining=frozenset([self._node.id]))

@@ -1,4 +1,4 @@
-"""What Quorate's controllers must never do to those of Apache Kafka."""
+"""The invariants of a mixed quorum: Quorate must not crash a Kafka controller, or leave it metadata to repair."""
 
 from typing import Any, Final
 
@@ -21,7 +21,7 @@ _TO_LEADERS: Final = (BeginQuorumEpochResponse, EndQuorumEpochResponse, UpdateVo
 
 
 def check_harmless(sender: str, receiver_id: NodeId, response: Any) -> None:
-    """Checks that a response to a Raft request would not end the process of Kafka that gets it."""
+    """Checks that a response to a Raft request would not crash the Kafka node that receives it."""
     sends = f"{sender} sends Kafka's n{receiver_id} a {type(response).__name__}"
     leader = response.leader
     check(response.error not in _FATAL_CODES, f"{sends} with the fatal code {response.error.name}")
@@ -36,13 +36,13 @@ def check_harmless(sender: str, receiver_id: NodeId, response: Any) -> None:
 
 
 def check_names_endpoints(sender: str, receiver_id: NodeId, request: Request) -> None:
-    """Checks that a request would not end a controller of Kafka whose log does not name its sender yet."""
+    """Checks that a request would not crash a Kafka controller whose log does not list the sender yet."""
     if isinstance(request, BeginQuorumEpochRequest | EndQuorumEpochRequest):
         check(bool(request.endpoints), f"{sender} names itself to Kafka's n{receiver_id} without endpoints")
 
 
 def check_nothing_is_left_to_repair(image: MetadataImage) -> None:
-    """Checks a committed image from which Kafka's leader may have to go on. It never looks at a fenced broker again."""
+    """Checks that no fenced broker leads a partition. A Kafka controller that took over would never repair that."""
     for topic in image.topics:
         for number, partition in topic.partitions():
             broker = image.cluster.broker(partition.leader)

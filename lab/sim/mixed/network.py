@@ -1,7 +1,7 @@
-"""The network of a mixed quorum. It changes each message that one of Apache Kafka's nodes sends or gets.
+"""The network of a mixed quorum. It converts each message that a simulated Kafka node sends or receives.
 
-Such a message loses Quorate's own fields, and its batches travel in Kafka's form. The responses of Quorate's nodes pass
-through the same functions as on a real connection.
+Such a message loses Quorate's extra fields, and its batches travel in Kafka's record format. The responses of
+Quorate nodes pass through the same functions as on a real connection.
 """
 
 from collections.abc import Callable
@@ -54,7 +54,7 @@ _Message = TypeVar("_Message")
 
 
 class MixedNetwork(Network):
-    """Leaves the messages between two of Quorate's nodes as they are."""
+    """A network that converts messages to and from Kafka nodes. Those between Quorate nodes are unchanged."""
 
     def request(self, source: "SimNode", message: SendRequest) -> None:
         request = message.request
@@ -85,7 +85,9 @@ class MixedNetwork(Network):
         return None
 
     def ask(self, target: "SimNode", request: Request, callback: Callable[[Response], None]) -> None:
-        """A controller of Quorate decides about a new voter before Raft does, as in its server."""
+        """Delivers a local request. A Quorate controller checks an AddVoter request before Raft does, as in its
+        server.
+        """
         pass_on = partial(super().ask, target, request, callback)
         machine = target.machine
         if not isinstance(request, messages.AddVoterRequest) or not isinstance(machine, MixedController):
@@ -164,7 +166,7 @@ def _to_kafka(call: Call, response: Response) -> Response:
 
 
 def _from_kafka(call: Call, response: Response) -> Response:
-    """Returns the batches of a response in Kafka's form. Kafka's leader sends observers uncommitted ones too.
+    """Converts a response's batches to Kafka's record format. A Kafka leader sends observers uncommitted ones too.
 
     Here only controllers get those. A simulated broker has the Raft code of a lightweight one, which takes all that it
     has fetched for committed, and which a real mixed quorum therefore refuses.

@@ -1,4 +1,4 @@
-"""Voters of Quorate that find themselves unfit, and fit again, at drawn moments."""
+"""A fault that makes Quorate voters decline leadership, and accept it again, at random times."""
 
 import random
 from typing import TYPE_CHECKING
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 def change_fitness(world: "World", every_ms: int) -> None:
-    """Goes on until the faults end. Any number of voters may be unfit at once."""
+    """Changes the `Fitness` of random voters until the faults end. Any number may decline leadership at once."""
     rng = random.Random(f"fitness {world.seed}")
 
     def change() -> None:

@@ -9,7 +9,7 @@ from quorate.lab.sim.options import WorldOptions
 
 
 def draw_mixed(seed: int) -> WorldOptions:
-    """Draws a whole cluster in which a broker's partitions take several slices, and brokers are fenced often.
+    """Generates a whole cluster in which a broker's partitions take several slices, and brokers are fenced often.
 
     A third of them end with a lasting loss of voters, so no other fault may have cost one by then.
     """
@@ -42,7 +42,7 @@ def draw_mixed(seed: int) -> WorldOptions:
 
 
 def draw_drift(seed: int) -> WorldOptions:
-    """Draws a quiet cluster whose voters have random configurations. Half of them include Kafka voters."""
+    """Generates a quiet cluster whose voters have random configurations. Half of them include Kafka voters."""
     rng = random.Random(f"drift {seed}")
     return WorldOptions(
         voters=rng.choice([3, 3, 5]),
