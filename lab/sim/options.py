@@ -619,9 +619,9 @@ def with_value(options: WorldOptions, name: str, value: Any) -> WorldOptions:
     Raises:
         ValueError: the option is unknown, or the value has the wrong type.
     """
-    known = {field.name for field in attrs.fields(WorldOptions)}
-    if name not in known:
-        raise ValueError(f"no option {name!r}; there are {', '.join(sorted(known))}")
+    option_names = {field.name for field in attrs.fields(WorldOptions)}
+    if name not in option_names:
+        raise ValueError(f"no option {name!r}; there are {', '.join(sorted(option_names))}")
     before = getattr(WorldOptions(), name)
     never = value is None and name.endswith("_every_ms")
     if not never and not isinstance(value, int if before is None else type(before)):
@@ -629,17 +629,19 @@ def with_value(options: WorldOptions, name: str, value: Any) -> WorldOptions:
     return attrs.evolve(options, **{name: value})
 
 
-def difference(drawn: WorldOptions, options: WorldOptions) -> str:
+def difference(generated: WorldOptions, options: WorldOptions) -> str:
     """Returns the command-line arguments that turn `drawn` into `options`."""
     left_out = [
-        name for name in WITHOUT if without(drawn, name) != drawn and without(options, name) == options
+        name
+        for name in WITHOUT
+        if without(generated, name) != generated and without(options, name) == options
     ]
-    reached = drawn
+    reached = generated
     for name in left_out:
         reached = without(reached, name)
-    words = [f"--without {','.join(left_out)}"] if left_out else []
+    args = [f"--without {','.join(left_out)}"] if left_out else []
     for field in attrs.fields(WorldOptions):
         value = getattr(options, field.name)
         if value != getattr(reached, field.name):
-            words.append(f"--set {field.name}={str(value).replace(' ', '')}")
-    return " ".join(words)
+            args.append(f"--set {field.name}={str(value).replace(' ', '')}")
+    return " ".join(args)

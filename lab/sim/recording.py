@@ -34,11 +34,11 @@ class Pool:
         self._index: dict[Hashable, int] = {}
 
     def index(self, value: Hashable) -> int:
-        known = self._index.get(value)
-        if known is None:
-            known = self._index[value] = len(self.values)
+        position = self._index.get(value)
+        if position is None:
+            position = self._index[value] = len(self.values)
             self.values.append(value)
-        return known
+        return position
 
 
 class Recording:
@@ -95,7 +95,7 @@ class Recording:
             self.states.append((len(self.lines), self._now, int(node.id), *now))
 
     def cut_begins(self, number: int, side: Sequence[NodeId], *, inward: bool, outward: bool) -> None:
-        self._open[number] = [self._now, None, [int(one) for one in side], inward, outward]
+        self._open[number] = [self._now, None, [int(node_id) for node_id in side], inward, outward]
         self.cuts.append(self._open[number])
 
     def cut_ends(self, number: int | None = None) -> None:
@@ -132,7 +132,7 @@ class Recording:
             if role == "follower" and not node.core.is_voter:
                 role = "observer"
             high_watermark = -1 if node.core.high_watermark is None else node.core.high_watermark
-        snapshots = [one.offset for one in summary.snapshots if one.offset > 0]
+        snapshots = [snapshot.offset for snapshot in summary.snapshots if snapshot.offset > 0]
         flushed = node.disk.log.flushed_end if node.config.durable else summary.end.offset
         voters = node.core.voters.ids if node.up else ()
         return (
@@ -146,6 +146,8 @@ class Recording:
             flushed,
             high_watermark,
             snapshots[-1] if snapshots else -1,
-            self.histories.index(tuple((one.epoch, one.offset) for one in summary.epochs)),
+            self.histories.index(
+                tuple((epoch_start.epoch, epoch_start.offset) for epoch_start in summary.epochs)
+            ),
             self.members.index(voters),
         )

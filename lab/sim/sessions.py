@@ -61,8 +61,8 @@ def request_of(operation: Operation) -> Any:
             state = topics.DeleteTopicState(name=operation.topic)
             return topics.DeleteTopicsRequest(topics=(state,), timeout_ms=10_000)
         case Kind.GROW:
-            wanted = topics.CreatePartitionsTopic(name=operation.topic, count=operation.count)
-            return topics.CreatePartitionsRequest(topics=(wanted,), timeout_ms=10_000)
+            growth = topics.CreatePartitionsTopic(name=operation.topic, count=operation.count)
+            return topics.CreatePartitionsRequest(topics=(growth,), timeout_ms=10_000)
         case Kind.SET:
             change = configs.IncrementalAlterableConfig(
                 name=UNIQUE_KEY, config_operation=0, value=operation.value

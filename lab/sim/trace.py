@@ -130,18 +130,18 @@ _NOTHING = (None, (), 0, False, b"")
 
 
 def _brief(value: attrs.AttrsInstance) -> str:
-    words = [type(value).__name__.removesuffix("Request")]
+    parts = [type(value).__name__.removesuffix("Request")]
     for field in attrs.fields(type(value)):
         content = getattr(value, field.name)
         if field.name == "error" and content.value != 0:
-            words.append(content.name)
+            parts.append(content.name)
         elif field.name == "batches" and content:
-            words.append(f"{content[0].base_offset}..{content[-1].end_offset - 1}")
+            parts.append(f"{content[0].base_offset}..{content[-1].end_offset - 1}")
         elif field.name == "preferred":
-            words.append("preferred=" + ",".join(f"n{key.id}" for key in content))
+            parts.append("preferred=" + ",".join(f"n{key.id}" for key in content))
         elif field.name in ("candidate", "replica") and content is not None:
-            words.append(f"n{content.id}")
+            parts.append(f"n{content.id}")
         elif field.name not in _OMITTED_FIELDS and content not in _NOTHING:
             text = str(content) if not isinstance(content, LeaderAndEpoch) else f"({content})"
-            words.append(f"{field.name}={text}")
-    return " ".join(words)
+            parts.append(f"{field.name}={text}")
+    return " ".join(parts)
