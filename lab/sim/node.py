@@ -45,7 +45,7 @@ class PowerCut(Exception):
 
 
 class Exit(Exception):
-    """The state machine ends its process."""
+    """Raised by a state machine to make its process exit."""
 
 
 @attrs.frozen
@@ -57,7 +57,7 @@ class PlannedCrash:
 
 
 class CheckedCore(RaftCore):
-    """Shows each event to `before`, and the effects to `after`."""
+    """A Raft core that passes each event to the hook `before`, and its effects to the hook `after`."""
 
     before: Callable[[Event], None]
     after: Callable[[Effects], None]
@@ -91,7 +91,7 @@ class SimNode:
         self.is_kafka = False
         """Whether it behaves like a node of Apache Kafka (`mixed`)."""
         self.fitness = Fitness.FIT
-        """Its verdict on itself, which follows from its file and so outlasts a restart."""
+        """Whether it is willing to lead. That follows from its configuration, and so survives a restart."""
         self.incarnation = 0
         """Incremented at each start and exit. Events for an earlier incarnation are dropped."""
         self.up = False
@@ -259,7 +259,7 @@ class SimNode:
         return self.paused or self._is_busy
 
     def spend(self, duration_ms: int) -> None:
-        """The node is busy for so long after the present action."""
+        """Keeps the node busy for this long after the current action."""
         self._owed_ms += duration_ms
 
     def _become_busy(self) -> None:
@@ -277,7 +277,7 @@ class SimNode:
     # ---- input -------------------------------------------------------------------------------------------
 
     def run(self, action: Callable[[], None]) -> None:
-        """Runs code of this process, which may end it."""
+        """Runs an action of this process, and handles a crash or exit that it causes."""
         try:
             action()
         except PowerCut:
@@ -293,7 +293,7 @@ class SimNode:
             self._become_busy()
 
     def when_running(self, action: Callable[[], None]) -> None:
-        """Runs it now, or after the pause."""
+        """Runs the action now, or once the node is neither paused nor busy."""
         if self.is_halted:
             self._held.append(action)
         elif self.up:
@@ -382,7 +382,7 @@ class SimNode:
             self._effects_left = self.planned_crash.effects
 
     def on_stepped(self) -> None:
-        """All effects of a step are executed."""
+        """Carries out a planned crash or checks the disk, after all effects of a step have been executed."""
         if self._effects_left is not None:
             raise PowerCut
         self.laws.on_disk(self)

@@ -1,4 +1,4 @@
-"""The options of a simulation, drawn from its seed (swarm testing).
+"""The options of a simulation, generated from its seed (swarm testing).
 
 A fault that is always on hides the bugs that need its absence. Each seed therefore selects which faults occur
 and how often.
@@ -18,7 +18,10 @@ _NEVER: Final = 1 << 40
 
 @attrs.frozen(kw_only=True)
 class WorldOptions:
-    """Times are simulated milliseconds. `*_every_ms` is a mean interval, or None for never."""
+    """The cluster, workload and faults of a simulation.
+
+    Times are simulated milliseconds. `*_every_ms` is a mean interval, or None for never.
+    """
 
     voters: int = 3
     observers: int = 0
@@ -50,7 +53,7 @@ class WorldOptions:
     resign_every_ms: int | None = None
     space_every_ms: int | None = None
     snapshot_every_ms: int | None = None
-    """Of all nodes together, by time; see also `snapshot_bytes`."""
+    """The interval between time-based snapshots, over all nodes together. See also `snapshot_bytes`."""
     wipe_every_ms: int | None = None
     """A voter loses its disk and restarts with a new directory id. A majority always stays intact."""
     lasting_fault: str | None = None
@@ -116,7 +119,7 @@ class WorldOptions:
     work_ms: int = 0
     """What a member spends on one change. Above 0, clients have the workloads of `ensemble.workloads`."""
     is_undisturbed: bool = False
-    """There are no faults, so the laws of `ensemble.timeliness` apply."""
+    """There are no faults, so the invariants of `ensemble.timeliness` apply."""
 
     # ---- voters ------------------------------------------------------------------------------------------
     spares: int = 0
@@ -130,11 +133,11 @@ class WorldOptions:
     is_mixed: bool = False
     """The brokers behave like Apache Kafka's, and so does each controller with a new directory, at even odds."""
     kafka_voters: int = 0
-    """So many of the first voters behave like Kafka's."""
+    """The number of initial voters that behave like Kafka controllers."""
     kafka_has_pre_vote: bool = True
-    """Kafka 3.9 has none."""
+    """Whether the Kafka nodes support pre-vote. Kafka 3.9 does not."""
     fitness_every_ms: int | None = None
-    """So often a controller of Quorate changes its verdict on itself."""
+    """A Quorate controller starts or stops declining leadership."""
     has_config_drift: bool = False
     """The voters have random configurations, and the run ends with the changes of `availability`."""
 
@@ -173,7 +176,7 @@ class WorldOptions:
 
     @property
     def snapshot_interval_ms(self) -> int:
-        """Of each node; 0: none."""
+        """The snapshot interval of each node, or 0 for none."""
         return (self.snapshot_every_ms or 0) * (self.voters + self.observers + self.brokers + self.spares)
 
     def replica_limits(self) -> ReplicaLimits:
@@ -425,7 +428,7 @@ def _with_disks(options: WorldOptions, seed: int) -> WorldOptions:
 
 
 def with_small_limits(options: WorldOptions, seed: int) -> WorldOptions:
-    """Draws slices, batches, segments and retention. A separate generator keeps the other options stable."""
+    """Adds random slice, batch, segment and retention limits. A separate generator keeps the other options stable."""
     rng = random.Random(f"limits {seed}")
     return attrs.evolve(
         options,
@@ -630,7 +633,7 @@ def with_value(options: WorldOptions, name: str, value: Any) -> WorldOptions:
 
 
 def difference(generated: WorldOptions, options: WorldOptions) -> str:
-    """Returns the command-line arguments that turn `drawn` into `options`."""
+    """Returns the command-line arguments that turn the generated options into `options`."""
     left_out = [
         name
         for name in WITHOUT

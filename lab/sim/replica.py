@@ -1,4 +1,4 @@
-"""The `Replica` that ships, on a simulated clock, disk and network: the counterpart of `RaftNode`.
+"""The production `Replica` on a simulated clock, disk and network: the counterpart of `RaftNode`.
 
 Time does not pass within a turn. With time limits of 0 each turn makes one step of each kind of work, so events arrive
 between any two steps. Some turns are delayed, as on a busy event loop.
@@ -95,7 +95,7 @@ class _DiskCall:
 
 
 class _SlowApplier(Applier):
-    """Its start lasts until `until_ms`, like that of a node with a large state."""
+    """An applier whose initial load lasts until `until_ms`, like that of a node with a large state."""
 
     until_ms = 0
 
@@ -221,7 +221,7 @@ class SimReplica(Replica):
         process.on_turn_ended(is_busy=is_busy)
 
     def _pause_ms(self) -> int:
-        """Between two turns of a replica that has work left."""
+        """Returns a random pause between two turns of a replica that has work left."""
         longest = self._process.options.slice_pause_ms
         return self._rng.choice([0, 0, 0, self._rng.randint(0, longest)]) if longest else 0
 
@@ -287,7 +287,7 @@ class SimReplica(Replica):
         self.note(text)
 
     def on_loaded_slice(self) -> None:
-        """The simulator has no garbage collection to spare."""
+        """Does nothing: the simulator does not tune garbage collection."""
 
     # ---- the disk ----------------------------------------------------------------------------------------
 

@@ -1,6 +1,6 @@
-"""Name lookups that take longer than a connection may, as when the first name server is down.
+"""Name lookups that take longer than the connection timeout, as when the first name server is down.
 
-Each process has the `AddressCache` that ships. A connection lasts until one of its two processes ends.
+Each process has the production `AddressCache`. A connection lasts until one of its two processes exits.
 """
 
 from collections.abc import Callable
