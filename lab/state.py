@@ -30,7 +30,7 @@ class State:
     version: str = VERSION
 
     def document(self) -> dict[str, Any]:
-        clicks = [[one.at_ms, one.action, list(one.nodes), one.value] for one in self.clicks]
+        clicks = [[click.at_ms, click.action, list(click.nodes), click.value] for click in self.clicks]
         return attrs.asdict(self) | {"clicks": clicks}
 
     def text(self) -> str:
@@ -43,8 +43,8 @@ class State:
 def from_text(text: str) -> State:
     """Also takes a lesson's name, NAME/STEP, a whole address, and a text that a mail program has wrapped."""
     text = "".join(text.rpartition(" --open ")[2].rpartition("#")[2].split()).strip("'\"`<>.")
-    if found := re.fullmatch(r"([\w-]+)(?:/(\d{1,4}))?", text):
-        return State(found[1].lower(), int(found[2] or 1))
+    if match := re.fullmatch(r"([\w-]+)(?:/(\d{1,4}))?", text):
+        return State(match[1].lower(), int(match[2] or 1))
     lesson, _, packed = text.partition(".")
     unpacker = zlib.decompressobj()
     try:
@@ -82,7 +82,9 @@ def from_document(document: dict[str, Any]) -> State:
 
 def _click(document: object) -> Click:
     match document:
-        case [int(at_ms), str(action), list(nodes), str(value)] if all(isinstance(one, str) for one in nodes):
+        case [int(at_ms), str(action), list(nodes), str(value)] if all(
+            isinstance(node, str) for node in nodes
+        ):
             return Click(at_ms, action, tuple(nodes), value)
         case _:
             raise LabError("A click of this state is damaged. Choose a lesson from the menu.")

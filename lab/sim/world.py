@@ -93,7 +93,9 @@ class World:
         ]
         self._voters = _voters_record(self.first_voters)
         spares = [NodeId(FIRST_SPARE + index) for index in range(self.options.spares)]
-        self._bootstrap = tuple(_endpoint(one) for one in (*(key.id for key in self.first_voters), *spares))
+        self._bootstrap = tuple(
+            _endpoint(node_id) for node_id in (*(key.id for key in self.first_voters), *spares)
+        )
         self.laws = Laws(self.first_voters, self.network, self.marks)
         self.clients = Clients(self.schedule, self.values, self.marks, self._fork())
         self.sessions: Sessions | None = None
@@ -278,12 +280,12 @@ class World:
         if node.is_broker:
             return SimBroker(node, self.options, self.images, self.parcels, self.wires, self._fork())
         config = controller_config(node.id, self.options)
-        made = _controller_class(node)(node, config, self.images, self.parcels, self._fork())
+        controller = _controller_class(node)(node, config, self.images, self.parcels, self._fork())
         if self.options.eligible_leaders:
-            made.active.step(BootstrapRead(_WITH_ELIGIBLE_LEADERS), 0)
+            controller.active.step(BootstrapRead(_WITH_ELIGIBLE_LEADERS), 0)
         if self.failover is not None:
-            self.failover.hosts.attach(node, made)
-        return made
+            self.failover.hosts.attach(node, controller)
+        return controller
 
     def _node(self, key: ReplicaKey, *, durable: bool, formatted: bool) -> SimNode:
         config = self._config(key, durable=durable)
@@ -308,7 +310,7 @@ class World:
         return QuorumConfig(
             replica=key,
             cluster_id=CLUSTER_ID,
-            bootstrap=tuple(one for one in self._bootstrap if one.port != FIRST_PORT + key.id),
+            bootstrap=tuple(endpoint for endpoint in self._bootstrap if endpoint.port != FIRST_PORT + key.id),
             durable=durable,
             fetch_max_bytes=self.options.fetch_max_bytes,
             snapshot_max_bytes=self.options.snapshot_max_bytes,
@@ -459,9 +461,14 @@ class World:
         for node in self.nodes:
             if node.up and not node.is_voter:
                 voters = node.core.voters
-                known = [*node.core.config.bootstrap, *(voters.endpoint(one) for one in voters.ids)]
-                there = [self.network.nodes.get(one.port) for one in known if one is not None]
-                if not any(one in self.nodes for one in there):
+                endpoints = [
+                    *node.core.config.bootstrap,
+                    *(voters.endpoint(node_id) for node_id in voters.ids),
+                ]
+                listeners = [
+                    self.network.nodes.get(endpoint.port) for endpoint in endpoints if endpoint is not None
+                ]
+                if not any(other in self.nodes for other in listeners):
                     node.crash()
                     node.start()
 
@@ -475,7 +482,9 @@ class World:
             if leader is None or not node.up or leader.core.voters.contains(node.key):
                 continue
             voters = node.core.voters
-            if voters.ids and not any(voters.contains(one.key) for one in self.nodes if one is not node):
+            if voters.ids and not any(
+                voters.contains(other.key) for other in self.nodes if other is not node
+            ):
                 self.trace.fault(node.name, "knows no voter that still exists, and gets a new directory")
                 node.crash()
                 self._wipe(node)
