@@ -22,10 +22,10 @@ class State:
     lesson: str
     step: int = 1
     seed: int | None = None
-    """None selects the step's own."""
+    """None selects the step's default seed."""
     options: dict[str, int] = attrs.Factory(dict)
     clicks: tuple[Click, ...] = ()
-    """The reader's. The step's script ends at the first of them."""
+    """The reader's clicks. The step's script ends at the first of them."""
     at_ms: int = 0
     version: str = VERSION
 
@@ -34,14 +34,16 @@ class State:
         return attrs.asdict(self) | {"clicks": clicks}
 
     def text(self) -> str:
-        """Needs no quoting in a shell or an address. zlib's checksum detects a damaged copy."""
+        """Encodes the state as text that needs no quoting in a shell or URL. zlib's checksum detects a damaged
+        copy.
+        """
         _, *values = self.document().values()
         packed = zlib.compress(json.dumps(values, separators=(",", ":")).encode(), 9)
         return f"{self.lesson}.{base64.urlsafe_b64encode(packed).decode().rstrip('=')}"
 
 
 def from_text(text: str) -> State:
-    """Also takes a lesson's name, NAME/STEP, a whole address, and a text that a mail program has wrapped."""
+    """Decodes a state text. Also accepts a lesson name, NAME/STEP, a whole URL, and line-wrapped text."""
     text = "".join(text.rpartition(" --open ")[2].rpartition("#")[2].split()).strip("'\"`<>.")
     if match := re.fullmatch(r"([\w-]+)(?:/(\d{1,4}))?", text):
         return State(match[1].lower(), int(match[2] or 1))

@@ -1,4 +1,4 @@
-"""One simulation: nodes, clients and faults drawn from a seed.
+"""One simulation: nodes, clients and faults generated from a seed.
 
 In the safety phase faults occur, and the invariants must hold after every event. In the liveness phase all
 faults end. Within a time limit the cluster must then elect a leader, acknowledge a write and converge.
@@ -473,7 +473,8 @@ class World:
                     node.start()
 
     def _format_stranded_observers(self) -> None:
-        """Follows docs/recovery.md for an observer whose log names no other voter that exists: it trusts no server.
+        """Reformats each observer whose log lists no other existing voter, as in docs/recovery.md. It trusts no
+        server.
 
         The log may name the observer itself, which then has not learnt of its removal from the voters.
         """
