@@ -65,8 +65,12 @@ class NodeCertificates:
         self._config = config
         self._controller_listener = next(iter(config.controller_listener_names), "")
         self._clients = {self._controller_listener: config.controller_security, **(connects or {})}
-        settings = {name: one.tls for name, one in self._clients.items() if one.tls is not None}
-        settings |= {name: one.tls for name, one in config.listener_security.items() if one.tls is not None}
+        settings = {name: client.tls for name, client in self._clients.items() if client.tls is not None}
+        settings |= {
+            name: listener.tls
+            for name, listener in config.listener_security.items()
+            if listener.tls is not None
+        }
         self.by_listener = {
             name: TlsContexts(tls, self._use(name), reread=partial(self._reread, name, tls))
             for name, tls in settings.items()
@@ -105,11 +109,13 @@ class NodeCertificates:
         """
 
         async def check_in_thread() -> None:
-            found = image()
-            brokers = found.cluster.brokers if found and of_all_brokers else [self._config.node_id]
+            current_image = image()
+            brokers = (
+                current_image.cluster.brokers if current_image and of_all_brokers else [self._config.node_id]
+            )
             with self._reporting_errors():  # no thread can be started
                 await trio.to_thread.run_sync(
-                    self.check, wall_ms() / 1000, found, brokers, abandon_on_cancel=True
+                    self.check, wall_ms() / 1000, current_image, brokers, abandon_on_cancel=True
                 )
 
         async def repeat() -> None:
@@ -153,7 +159,9 @@ class NodeCertificates:
             name=name,
             serves=listener is not None,
             connects=client is not None,
-            host=next((one.host for one in config.advertised_listeners if one.name == name), None),
+            host=next(
+                (endpoint.host for endpoint in config.advertised_listeners if endpoint.name == name), None
+            ),
         )
         # Only a node that has the listener too knows the rules by which its peers make principals.
         by_certificate = listener is not None and listener.protocol is SecurityProtocol.SSL
@@ -175,7 +183,9 @@ class NodeCertificates:
         try:
             return self._config.source.provided_now(is_wanted)
         except InvalidSettings as error:
-            raise _not_provided("; ".join(f"{one.key}: {one.why}" for one in error.problems)) from None
+            raise _not_provided(
+                "; ".join(f"{problem.key}: {problem.why}" for problem in error.problems)
+            ) from None
 
     def _reread(self, name: str, settings: TlsSettings) -> TlsSettings:
         def report_problem(key: str, why: str) -> None:

@@ -77,20 +77,20 @@ async def freeze_as_state_changes(current: Callable[[], ChangingState]) -> None:
     last, collections, freezes, is_replaced = current(), _middle_collections(), 0, False
     while True:
         await trio.sleep(_STATE_CHECK_S)
-        now = current()
-        is_large, is_new = now.items >= _LARGE_STATE, now.identity != last.identity
+        state = current()
+        is_large, is_new = state.items >= _LARGE_STATE, state.identity != last.identity
         has_grown = _middle_collections() >= collections + _MIDDLE_COLLECTIONS
-        if not (is_new or has_grown or (is_large and now.offset >= last.offset + _RECORDS)):
+        if not (is_new or has_grown or (is_large and state.offset >= last.offset + _RECORDS)):
             continue
         is_replaced = is_replaced or (is_new and last.items >= _LARGE_STATE)
-        if (is_replaced or freezes > max(now.items, _LARGE_STATE) // _ITEMS_PER_FREEZE) and not (
-            is_large and now.leads
+        if (is_replaced or freezes > max(state.items, _LARGE_STATE) // _ITEMS_PER_FREEZE) and not (
+            is_large and state.leads
         ):
             gc.unfreeze()
             freezes, is_replaced = 0, False
         gc.collect(_ALL)
         gc.freeze()
-        last, collections, freezes = now, _middle_collections(), freezes + 1
+        last, collections, freezes = state, _middle_collections(), freezes + 1
 
 
 def _middle_collections() -> int:

@@ -264,8 +264,8 @@ class _HttpConnection:
                     event = self._http.next_event()
                 except h11.RemoteProtocolError as error:
                     error.__traceback__ = None  # h11's frames refer to the error, which is a reference cycle
-                    what = str(error).partition(":")[0]  # what follows is whatever the client sent
-                    rejection = error_response(error.error_status_hint, f"This is not HTTP/1.1: {what}")
+                    reason = str(error).partition(":")[0]  # what follows is whatever the client sent
+                    rejection = error_response(error.error_status_hint, f"This is not HTTP/1.1: {reason}")
                     raise _Rejected(rejection) from error
                 if isinstance(event, h11.Request):
                     request = event

@@ -44,9 +44,9 @@ def image_samples(image: MetadataImage) -> Iterator[Sample]:
     yield VERSION.of(image.features.metadata_version)
     yield TOPICS.of(image.topics.topic_count)
     yield PARTITIONS.of(image.topics.partition_count)
-    counted = Counter(_state(broker) for broker in image.cluster.brokers.values())
+    counts = Counter(_state(broker) for broker in image.cluster.brokers.values())
     for state in _BROKER_STATES:
-        yield BROKERS.of(counted[state], state)
+        yield BROKERS.of(counts[state], state)
     yield CONTROLLERS.of(len(image.cluster.registered_controllers))
 
 

@@ -27,11 +27,11 @@ class NodeCollector(Collector):
         self._sources = tuple(sources)
 
     def collect(self) -> Iterator[Metric]:
-        found: dict[Family, list[Sample]] = {}
+        by_family: dict[Family, list[Sample]] = {}
         for source in self._sources:
             for sample in source():
-                found.setdefault(sample.family, []).append(sample)
-        return (_metric(family, samples) for family, samples in found.items())
+                by_family.setdefault(sample.family, []).append(sample)
+        return (_metric(family, samples) for family, samples in by_family.items())
 
 
 def registry_of(sources: Sequence[Source]) -> CollectorRegistry:

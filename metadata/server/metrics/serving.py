@@ -39,7 +39,7 @@ async def serve_metrics(
         [
             ProcessMetrics(lag).samples,
             *(() if node is None else (partial(node_samples, node),)),
-            lambda: () if (now := image()) is None else image_samples(now),
+            lambda: () if (current := image()) is None else image_samples(current),
             of_the_role,
             partial(certificate_samples, certificates),
             lambda: listener_samples([*listeners(), endpoint]),

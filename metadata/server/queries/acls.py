@@ -17,11 +17,11 @@ def describe_acls_response(image: MetadataImage, request: DescribeAclsRequest) -
     """Raises:
     RequestRejected: INVALID_REQUEST, for a filter with an unknown enum value.
     """
-    wanted = convert_acl(request, AclFilter)
-    check_filter(wanted)
+    acl_filter = convert_acl(request, AclFilter)
+    check_filter(acl_filter)
     by_resource: defaultdict[tuple[int, str, int], list[AclDescription]] = defaultdict(list)
     for acl in image.acls.by_id.values():
-        if wanted.matches(acl):
+        if acl_filter.matches(acl):
             by_resource[acl.resource_type, acl.resource_name, acl.pattern_type].append(
                 AclDescription(
                     principal=acl.principal,
@@ -36,12 +36,12 @@ def describe_acls_response(image: MetadataImage, request: DescribeAclsRequest) -
                 resource_type=resource_type,
                 resource_name=name,
                 pattern_type=pattern_type,
-                acls=tuple(sorted(found, key=_in_order)),
+                acls=tuple(sorted(acls, key=_in_order)),
             )
-            for (resource_type, name, pattern_type), found in sorted(by_resource.items())
+            for (resource_type, name, pattern_type), acls in sorted(by_resource.items())
         )
     )
 
 
-def _in_order(one: AclDescription) -> tuple[str, str, int, int]:
-    return one.principal, one.host, one.operation, one.permission_type
+def _in_order(acl: AclDescription) -> tuple[str, str, int, int]:
+    return acl.principal, acl.host, acl.operation, acl.permission_type

@@ -68,18 +68,18 @@ def _finalized(image: MetadataImage, kraft_version: int) -> tuple[FinalizedFeatu
     )
 
 
-def _as_forwarded(own: Iterable[ApiVersion], controller: ApiVersionsResponse) -> Iterator[ApiVersion]:
-    theirs = {one.api_key: one for one in controller.api_keys}
-    for one in own:
-        if not APIS[one.api_key].forwardable:
-            yield one
+def _as_forwarded(broker_apis: Iterable[ApiVersion], controller: ApiVersionsResponse) -> Iterator[ApiVersion]:
+    controller_apis = {api.api_key: api for api in controller.api_keys}
+    for api in broker_apis:
+        if not APIS[api.api_key].forwardable:
+            yield api
             continue
-        other = theirs.get(one.api_key)
-        if other is None:
+        controller_api = controller_apis.get(api.api_key)
+        if controller_api is None:
             continue
         first, last = (
-            max(one.min_version, other.min_version),
-            min(one.max_version, other.max_version),
+            max(api.min_version, controller_api.min_version),
+            min(api.max_version, controller_api.max_version),
         )
         if first <= last:
-            yield ApiVersion(api_key=one.api_key, min_version=first, max_version=last)
+            yield ApiVersion(api_key=api.api_key, min_version=first, max_version=last)

@@ -70,8 +70,8 @@ def _with_fenced(
     image: MetadataImage, viewpoint: Viewpoint, nodes: tuple[VisibleNode, ...]
 ) -> tuple[VisibleNode, ...]:
     """The request is for registrations: a broker is listed even if the active controller has its id."""
-    every = {node.id: node for node in (*nodes, *visible_brokers(image, viewpoint, with_fenced=True))}
-    return tuple(every[node_id] for node_id in sorted(every))
+    by_id = {node.id: node for node in (*nodes, *visible_brokers(image, viewpoint, with_fenced=True))}
+    return tuple(by_id[node_id] for node_id in sorted(by_id))
 
 
 def _described(
@@ -81,7 +81,7 @@ def _described(
     controller_id: NodeId,
     permits: Permits,
 ) -> DescribeClusterResponse:
-    asked = request.include_cluster_authorized_operations
+    with_operations = request.include_cluster_authorized_operations
     return DescribeClusterResponse(
         endpoint_type=request.endpoint_type,
         cluster_id=cluster_id,
@@ -97,7 +97,7 @@ def _described(
             )
             for node in nodes
         ),
-        cluster_authorized_operations=operations_on_cluster(permits) if asked else NOT_ASKED,
+        cluster_authorized_operations=operations_on_cluster(permits) if with_operations else NOT_ASKED,
     )
 
 

@@ -29,11 +29,11 @@ def list_config_resources_response(
             ErrorCode.unsupported_version,
             f"Resource type {unknown[0]} is not known; the known types are {sorted(kinds)}.",
         )
-    asked = set(request.resource_types) or kinds
+    requested = set(request.resource_types) or kinds
     return ListConfigResourcesResponse(
         config_resources=tuple(
             ConfigResource(resource_name=name, resource_type=kind)
-            for kind in sorted(asked)
+            for kind in sorted(requested)
             for name in _names(image, kind)
         )
     )
@@ -47,6 +47,6 @@ def _names(image: MetadataImage, kind: int) -> Iterable[str]:
             brokers = image.cluster.brokers
             return [str(broker_id) for broker_id in sorted(brokers) if not brokers[broker_id].fenced]
         case ResourceType.GROUP | ResourceType.CLIENT_METRICS:
-            return [name for (of, name), _ in image.configs.resources() if of == kind]
+            return [name for (owner_kind, name), _ in image.configs.resources() if owner_kind == kind]
         case _:  # checked before
             return ()

@@ -145,12 +145,12 @@ class _Describer:
             raise RequestRejected(unknown_topic(name), f"There is no topic named {name!r}.")
         is_alike = kind in _ALIKE_WITHOUT_OVERRIDES and name and not self._image.configs.of(kind, name)
         key = (kind, None if is_alike else name, keys)
-        found = self._described.get(key)
-        if found is None:
-            found = self._described[key] = self._describe(
+        configs = self._described.get(key)
+        if configs is None:
+            configs = self._described[key] = self._describe(
                 kind, name, None if keys is None else frozenset(keys)
             )
-        return found
+        return configs
 
     def _describe(
         self, kind: int, name: str, keys: frozenset[str] | None
@@ -170,10 +170,10 @@ class _Describer:
             case ResourceType.BROKER_LOGGER:
                 return self._shown(self._of_loggers(name, keys))
             case _:
-                known = ", ".join(f"{one.value} ({one.name})" for one in ResourceType)
+                known_types = ", ".join(f"{member.value} ({member.name})" for member in ResourceType)
                 raise RequestRejected(
                     ErrorCode.invalid_request,
-                    f"Resource type {kind} is not known. The known types are {known}.",
+                    f"Resource type {kind} is not known. The known types are {known_types}.",
                 )
 
     def _of_topic(
@@ -183,12 +183,12 @@ class _Describer:
         if inherited is None:
             defaults = self._shown(effective_topic_configs({}, self._node_configs, keys))
             inherited = self._inherited[keys] = {config.name: config for config in defaults}
-        own = [name for name in overrides if not keys or name in keys]
-        if not own:
+        overridden_keys = [name for name in overrides if not keys or name in keys]
+        if not overridden_keys:
             return tuple(inherited.values())
-        mine = self._shown(effective_topic_configs(overrides, self._node_configs, own))
-        every = inherited | {config.name: config for config in mine}
-        return tuple(every[name] for name in sorted(every))
+        overridden = self._shown(effective_topic_configs(overrides, self._node_configs, overridden_keys))
+        by_name = inherited | {config.name: config for config in overridden}
+        return tuple(by_name[name] for name in sorted(by_name))
 
     def _of_broker(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
         if name == _CLUSTER_DEFAULT:
@@ -199,15 +199,15 @@ class _Describer:
             return self._of_awaited_broker(name, keys)
         self._check_is_this_node(name)
         configs = effective_broker_configs(self._node_configs, keys, self._node.own_keys)
-        seen = self._node.observed() if keys else {}
-        return configs + [_observed(name, seen[name]) for name in seen if name in (keys or ())]
+        observed = self._node.observed() if keys else {}
+        return configs + [_observed(name, observed[name]) for name in observed if name in (keys or ())]
 
     def _of_awaited_broker(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
         """After a recovery, its configs are corrected before it starts. Its file is unknown here."""
-        own = _dynamic_configs(self._image, ResourceType.BROKER, name)
-        configs = attrs.evolve(self._node_configs, broker_dynamic=own, static={})
+        overrides = _dynamic_configs(self._image, ResourceType.BROKER, name)
+        configs = attrs.evolve(self._node_configs, broker_dynamic=overrides, static={})
         dynamic = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
-        return [one for one in effective_broker_configs(configs, keys, {}) if one.source in dynamic]
+        return [config for config in effective_broker_configs(configs, keys, {}) if config.source in dynamic]
 
     def _of_loggers(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
         if self._node.log_levels is None:
@@ -279,8 +279,8 @@ def _shown(config: EffectiveConfig, request: DescribeConfigsRequest) -> Describe
         config_source=config.source,
         is_sensitive=config.sensitive,
         synonyms=tuple(
-            DescribeConfigsSynonym(name=one.name, value=one.value, source=one.source)
-            for one in (config.synonyms if request.include_synonyms else ())
+            DescribeConfigsSynonym(name=synonym.name, value=synonym.value, source=synonym.source)
+            for synonym in (config.synonyms if request.include_synonyms else ())
         ),
         config_type=config.type,
         documentation=config.documentation if request.include_documentation else None,

@@ -60,10 +60,10 @@ def find_coordinator_response(
             ErrorCode.cluster_authorization_failed, "finding a share coordinator needs CLUSTER_ACTION"
         )
     keys = request.coordinator_keys if version >= _KEYS_SINCE else (request.key,)
-    found = tuple(_coordinator(image, request.key_type, key, viewpoint, permits) for key in keys)
+    coordinators = tuple(_coordinator(image, request.key_type, key, viewpoint, permits) for key in keys)
     if version >= _KEYS_SINCE:
-        return FindCoordinatorResponse(coordinators=found)
-    (only,) = found
+        return FindCoordinatorResponse(coordinators=coordinators)
+    (only,) = coordinators
     return FindCoordinatorResponse(
         error_code=only.error_code,
         error_message=only.error_message,
@@ -124,8 +124,8 @@ def partition_of(key: str, count: int) -> int:
     """
     code = 0
     units = key.encode("utf-16-be", "surrogatepass")
-    for at in range(0, len(units), 2):
-        code = (31 * code + (units[at] << 8 | units[at + 1])) & 0xFFFFFFFF
+    for position in range(0, len(units), 2):
+        code = (31 * code + (units[position] << 8 | units[position + 1])) & 0xFFFFFFFF
     signed = code - (1 << 32) if code >> 31 else code
     return 0 if signed == -(1 << 31) else abs(signed) % count
 

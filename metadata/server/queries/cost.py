@@ -103,7 +103,9 @@ def _of_metadata(request: MetadataRequest, image: MetadataImage, authorizes: boo
     brokers = len(image.cluster.brokers)
     if not request.topics:  # all of them, or (but for version 0) none: that response is cached
         return brokers + topics.partition_count + topics.topic_count * per_topic
-    named = [topics.by_name(one.name or "") or topics.by_id(one.topic_id) for one in request.topics[:_SLOW]]
+    named = [
+        topics.by_name(topic.name or "") or topics.by_id(topic.topic_id) for topic in request.topics[:_SLOW]
+    ]
     return brokers + sum([per_topic + (1 if topic is None else topic.partition_count) for topic in named])
 
 

@@ -36,8 +36,8 @@ def user_scram_credentials_response(
 
 
 def _result(image: MetadataImage, user: str) -> DescribeUserScramCredentialsResult:
-    found = image.credentials.mechanisms_of(user)
-    if not found:
+    by_mechanism = image.credentials.mechanisms_of(user)
+    if not by_mechanism:
         return DescribeUserScramCredentialsResult(
             user=user,
             error_code=ErrorCode.resource_not_found,
@@ -46,7 +46,7 @@ def _result(image: MetadataImage, user: str) -> DescribeUserScramCredentialsResu
     return DescribeUserScramCredentialsResult(
         user=user,
         credential_infos=tuple(
-            CredentialInfo(mechanism=mechanism, iterations=found[mechanism].iterations)
-            for mechanism in sorted(found)
+            CredentialInfo(mechanism=mechanism, iterations=by_mechanism[mechanism].iterations)
+            for mechanism in sorted(by_mechanism)
         ),
     )
