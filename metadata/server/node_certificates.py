@@ -1,7 +1,7 @@
-"""Loads and renews a node's certificates, and warns of their faults and their expiry (shell).
+"""Loads and renews a node's certificates, and warns of their problems and their expiry (shell).
 
 One task reads the stores every second, in a thread, whether they come from files or from config providers. It also
-reports the changes that do not take effect: edits of the node's file, and dynamic broker configs.
+reports changes that do not take effect: edits of the configuration file, and dynamic broker configs.
 """
 
 import contextlib
@@ -57,7 +57,10 @@ class NodeCertificates:
         connects: Mapping[str, ClientSettings] | None = None,
         zookeeper: TlsSettings | None = None,
     ) -> None:
-        """`connects`: by listener, the settings for other nodes than the controllers. `zookeeper`: for the ensemble.
+        """Loads the keystores and truststores.
+
+        `connects` has the client settings for nodes other than the controllers, by listener. `zookeeper` has the
+        TLS settings for connections to the ensemble.
 
         Raises:
             TlsConfigError: a store cannot be loaded.
@@ -91,7 +94,7 @@ class NodeCertificates:
         return ClientLogin(self._clients[name], self.by_listener.get(name))
 
     def expiring(self, now_s: float) -> "Iterator[tuple[str, str, Certificate]]":
-        """(listener, store, the certificate at whose expiry that store stops working)."""
+        """Yields each listener and store, with the certificate whose expiry makes that store stop working."""
         for name, contexts in self.by_listener.items():
             for store, certificate in contexts.expiring(now_s).items():
                 yield name, store, certificate
@@ -128,7 +131,7 @@ class NodeCertificates:
             nursery.start_soon(repeat)
 
     def check(self, now_s: float, image: MetadataImage | None = None, brokers: Iterable[int] = ()) -> None:
-        """One round: renewals, expiry, changes without effect. Blocks."""
+        """Checks once for renewals, expiry, and configuration changes without effect. This call blocks."""
         for name, contexts in self.by_listener.items():
             with self._reporting_errors():
                 if contexts.renew(now_s) or name not in self._checked:
@@ -142,7 +145,9 @@ class NodeCertificates:
 
     @contextlib.contextmanager
     def _reporting_errors(self) -> Iterator[None]:
-        """Logs each type of error once. None ends the node, because the loaded certificates still work."""
+        """Suppresses errors, logging each type once. The node continues, because the loaded certificates still
+        work.
+        """
         try:
             yield
         except Exception as error:  # noqa: BLE001  logged
@@ -171,7 +176,9 @@ class NodeCertificates:
         return use
 
     def _for_zookeeper(self, settings: TlsSettings) -> TlsContexts | None:
-        """A controller serves without ZooKeeper, so these files do not keep it from starting."""
+        """Loads the TLS contexts for ZooKeeper. A failure only warns, because a controller serves without
+        ZooKeeper.
+        """
         use = TlsUse(name=_ZOOKEEPER, connects=True)
         try:
             return TlsContexts(settings, use, reread=partial(self._reread_zookeeper, settings))
@@ -224,7 +231,7 @@ class NodeCertificates:
                 )
 
     def _announce_expiry(self, now_s: float) -> None:
-        """Once for each certificate, and once a day from `WARN_BEFORE_S` before its expiry on."""
+        """Logs each certificate's expiry once, and then daily from `WARN_BEFORE_S` before it."""
         from quorate.metadata.network.security.certificates import time_text
 
         for name, store, certificate in self.expiring(now_s):
@@ -270,8 +277,9 @@ class NodeCertificates:
         self._ignored = ignored
 
     def _ignored_configs(self, image: MetadataImage, broker: int) -> dict[str, str]:
-        """The dynamic TLS configs that differ from the file. Repeating a location, as Kafka needs for a reload, is
-        fine.
+        """Returns the dynamic TLS configs that differ from the static configuration.
+
+        Repeating a store's location, as Kafka requires for a reload, is not a difference.
         """
         texts = self._config.source.raw.texts if broker == self._config.node_id else {}
         ignored = {}

@@ -1,4 +1,4 @@
-"""Keeps a large image, or a large tree of znodes, out of garbage collections (shell).
+"""Excludes a large metadata image or znode tree from garbage collections, with `gc.freeze` (shell).
 
 A collection visits every object that is not frozen: with 100,000 new or changed topics it stops the event loop for
 hundreds of milliseconds. So objects are frozen while topics change. An image has no cycles, and its frozen objects are
@@ -19,16 +19,18 @@ from quorate.metadata.image.image import MetadataImage
 _LARGE_TOPICS: Final = 2_000
 _LARGE_PARTITIONS: Final = 100_000
 _RECORDS: Final = 5_000
-"""Between two freezes."""
+"""The minimum number of records between two freezes."""
 _RECORDS_WITHOUT_GROWTH: Final = 200_000
-"""New leaders and deletions leave few objects. But they copy many pages, which each freeze would visit."""
+"""The same without new partitions. Elections and deletions add few objects, but copy many pages that a freeze
+visits.
+"""
 _FREEZES: Final = 1_000
-"""Between two collections of everything."""
+"""The number of freezes between two collections that include frozen objects."""
 _CHECK_S: Final = 1.0
 _STATE_CHECK_S: Final = 0.25
 _LARGE_STATE: Final = 20_000
 _MIDDLE_COLLECTIONS: Final = 4
-"""Between two freezes. Each means that some thousand objects more are alive."""
+"""The generation-1 collections that trigger a freeze. Each means some thousand more live objects."""
 _ITEMS_PER_FREEZE: Final = 1_000
 """A larger state waits for more freezes before everything is collected."""
 _YOUNG: Final = 0
@@ -38,7 +40,7 @@ _ALL: Final = 2
 
 
 async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -> None:
-    """Runs until cancelled."""
+    """Freezes live objects periodically while the topics of a large image change. Runs until cancelled."""
     seen, partitions = id(MetadataImage.EMPTY.topics), 0
     frozen_offset, freezes, has_just_frozen = 0, 0, False
     while True:
@@ -63,7 +65,7 @@ def _is_large(image: MetadataImage) -> bool:
 
 
 class ChangingState(NamedTuple):
-    """A state that is changed in place."""
+    """A summary of a mutable state, such as a znode tree, from which the next freeze is scheduled."""
 
     identity: int
     """It changes when a snapshot replaces the state. The former one may be cyclic garbage."""
@@ -73,7 +75,10 @@ class ChangingState(NamedTuple):
 
 
 async def freeze_as_state_changes(current: Callable[[], ChangingState]) -> None:
-    """Runs until cancelled. A leader with a large state never collects everything: the pause could cost it its role."""
+    """Freezes live objects periodically while a mutable state changes. Runs until cancelled.
+
+    A leader with a large state never collects frozen objects, because the pause could cost it the leadership.
+    """
     last, collections, freezes, is_replaced = current(), _middle_collections(), 0, False
     while True:
         await trio.sleep(_STATE_CHECK_S)

@@ -41,7 +41,7 @@ class HttpLimits:
     header_bytes: int = 8 * 1024
     """The size of a request line with its headers."""
     connections: int = 16
-    """A further one closes the oldest: idle clients must not make a liveness probe fail."""
+    """Beyond this limit the oldest connection is closed, so that idle clients cannot fail a liveness probe."""
     request_s: float = 10.0
     """The time from a new connection, or from a request's first byte, to the request's last byte."""
     idle_s: float = 120.0
@@ -81,7 +81,7 @@ def error_response(status: int, why: str, *headers: tuple[str, str]) -> HttpResp
 
 
 class _Rejected(Exception):
-    """The client gets this response, and its connection is closed."""
+    """Raised to send the client an error response and close its connection."""
 
     def __init__(self, response: HttpResponse) -> None:
         super().__init__(response.body.decode().strip())

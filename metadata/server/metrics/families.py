@@ -41,7 +41,7 @@ class Family:
     """The name of Kafka's corresponding metric, if there is one."""
 
     def of(self, value: "float | str | Histogram", *labels: str) -> "Sample":
-        """A value; `labels` in the order of their declaration."""
+        """Returns a sample of this metric. `labels` are in the order of their declaration."""
         return Sample(self, value, labels)
 
 
@@ -67,7 +67,7 @@ def gauge(
 def counter(
     name: str, meaning: str, *, unit: str = "", labels: tuple[str, ...] = (), kafka: str = ""
 ) -> Family:
-    """`name` without `_total`."""
+    """Declares a counter. `_total` is appended to `name`."""
     return Family(
         name=f"{PREFIX}{name}_total",
         kind=Kind.COUNTER,

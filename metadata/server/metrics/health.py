@@ -16,7 +16,7 @@ Checks = Mapping[str, str | None]
 """For each check, why it fails; None: it passes."""
 
 ALIVE: Final[Checks] = {"ping": None}
-"""A node ends itself when its disk or its state fails. So it is alive as long as its event loop responds."""
+"""The liveness checks. A node exits when its disk or state fails, so it is alive while its event loop responds."""
 
 
 def shutdown_check(*, stopping: bool) -> Checks:

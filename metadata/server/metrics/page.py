@@ -21,7 +21,7 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class NodeCollector(Collector):
-    """Reads the sources at each scrape."""
+    """A Prometheus collector that reads the node's metric sources at each scrape."""
 
     def __init__(self, sources: Sequence[Source]) -> None:
         self._sources = tuple(sources)

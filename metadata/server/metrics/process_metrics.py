@@ -43,7 +43,7 @@ OF_THE_LIBRARY: Final[tuple[Family, ...]] = (
     _of_the_library("open_fds", "Open file descriptors.", ""),
     _of_the_library("max_fds", "Limit on open file descriptors.", ""),
 )
-"""On Linux; elsewhere they are missing."""
+"""The process metrics that prometheus-client provides, on Linux only."""
 
 
 class LoopLag:
@@ -53,7 +53,7 @@ class LoopLag:
         self.seconds = Histogram(_LAG_BOUNDS_S)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Samples the delay until cancelled."""
         while True:
             due = trio.current_time() + _LAG_SAMPLE_S
             await trio.sleep_until(due)

@@ -33,7 +33,10 @@ async def serve_metrics(
     stop: trio.Event,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Until cancelled. `node`: None in ZooKeeper mode; `image`: None where there is none at the moment."""
+    """Serves metrics and health probes until cancelled.
+
+    `node` is None in ZooKeeper mode. `image` returns None while the node has no image.
+    """
     lag = LoopLag()
     registry = registry_of(
         [

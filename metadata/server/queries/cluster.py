@@ -69,7 +69,7 @@ def describe_cluster_response(
 def _with_fenced(
     image: MetadataImage, viewpoint: Viewpoint, nodes: tuple[VisibleNode, ...]
 ) -> tuple[VisibleNode, ...]:
-    """The request is for registrations: a broker is listed even if the active controller has its id."""
+    """Adds all registered brokers, including fenced ones. A broker replaces an active controller with its id."""
     by_id = {node.id: node for node in (*nodes, *visible_brokers(image, viewpoint, with_fenced=True))}
     return tuple(by_id[node_id] for node_id in sorted(by_id))
 

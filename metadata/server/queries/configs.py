@@ -40,7 +40,7 @@ _CLUSTER_DEFAULT: Final = ""
 
 
 MAX_DISTINCT_CONFIGS: Final = 2_000_000
-"""For one response. Configs that several resources inherit unchanged count once."""
+"""The most configs in one response. Configs that several resources inherit unchanged count once."""
 _ALIKE_WITHOUT_OVERRIDES: Final = frozenset(
     {ResourceType.TOPIC, ResourceType.GROUP, ResourceType.CLIENT_METRICS}
 )
@@ -129,7 +129,9 @@ class _Describer:
         )
 
     def _check_permitted(self, kind: int, name: str) -> None:
-        """Runs first, so that an unauthorized client does not even learn whether the resource exists."""
+        """Checks DESCRIBE_CONFIGS. It runs first, so an unauthorized client cannot learn whether the resource
+        exists.
+        """
         resource = _AUTHORIZED_BY_NAME.get(kind, Resource.CLUSTER)
         named = CLUSTER_NAME if resource is Resource.CLUSTER else name
         if not self._permits(Operation.DESCRIBE_CONFIGS, resource, named):
@@ -203,7 +205,10 @@ class _Describer:
         return configs + [_observed(name, observed[name]) for name in observed if name in (keys or ())]
 
     def _of_awaited_broker(self, name: str, keys: Collection[str] | None) -> list[EffectiveConfig]:
-        """After a recovery, its configs are corrected before it starts. Its file is unknown here."""
+        """Returns the dynamic configs of a broker that has not returned after a recovery.
+
+        They are corrected before it starts. Its static configuration is unknown here.
+        """
         overrides = _dynamic_configs(self._image, ResourceType.BROKER, name)
         configs = attrs.evolve(self._node_configs, broker_dynamic=overrides, static={})
         dynamic = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
@@ -240,7 +245,7 @@ def _dynamic_configs(image: MetadataImage, kind: int, name: str) -> dict[str, st
 
 
 def _observed(name: str, value: str) -> EffectiveConfig:
-    """An observation is returned only if it is requested by name, because it cannot be set."""
+    """Presents an observation as a read-only config. It is returned only if it is requested by name."""
     return EffectiveConfig(
         name=name,
         value=value,

@@ -1,7 +1,8 @@
-"""An estimate of the work of a read, before it runs (pure).
+"""Estimates the cost of a read request before it runs (pure).
 
-The unit is the work of one partition in Metadata that has no stencil, about ten microseconds. The estimate counts the
-request's elements and the parts of the image that the response visits. Computing it takes little time for any request.
+The unit is the work of encoding one partition in Metadata without a byte template, about ten microseconds. The
+estimate counts the request's elements and the parts of the image that the response visits. Computing it takes
+little time for any request.
 """
 
 from typing import Any, Final
@@ -41,7 +42,7 @@ _BROKERS_PER_UNIT: Final = 10
 
 
 def cost_of(request: Any, image: MetadataImage, *, authorizes: bool = False) -> int:
-    """`authorizes`: whether ACLs decide which topics the client sees."""
+    """Estimates the cost of a read. `authorizes` says whether ACLs decide which topics the client sees."""
     match request:
         case MetadataRequest():
             return _of_metadata(request, image, authorizes)

@@ -46,7 +46,7 @@ SAME_EVERYWHERE: Final[Mapping[type, Callable[[MetadataImage, Any], Any]]] = {
 """Responses that depend on the image only, not on the node or the client."""
 
 MAX_AUTO_CREATED_TOPICS: Final = 100
-"""For one Metadata request; its client asks again for the others."""
+"""The most topics that one Metadata request creates. Its client asks again for the others."""
 
 Read = Callable[[Call, MetadataImage], Any]
 """Builds a response. May raise RequestRejected."""
