@@ -62,10 +62,10 @@ class ReportedQuorum:
             high_watermark=partition.high_watermark,
             voters=frozenset(
                 ReplicaKey(
-                    NodeId(one.replica_id),
-                    None if one.replica_directory_id == ZERO_UUID else one.replica_directory_id,
+                    NodeId(voter.replica_id),
+                    None if voter.replica_directory_id == ZERO_UUID else voter.replica_directory_id,
                 )
-                for one in partition.current_voters
+                for voter in partition.current_voters
             ),
         )
 
@@ -93,8 +93,10 @@ class ReportedQuorum:
 
     def __str__(self) -> str:
         voters = ", ".join(
-            str(one.id) if one.directory_id is None else f"{one.id} on {uuid_to_text(one.directory_id)}"
-            for one in sorted(self.voters, key=lambda one: one.id)
+            str(voter.id)
+            if voter.directory_id is None
+            else f"{voter.id} on {uuid_to_text(voter.directory_id)}"
+            for voter in sorted(self.voters, key=lambda voter: voter.id)
         )
         if self.leader_id < 0:
             return f"no leader in epoch {self.epoch}; voters: {voters}"
@@ -106,18 +108,18 @@ def group_by_quorum(
 ) -> dict[ReportedQuorum, tuple[Address, ...]]:
     """Groups the servers by their quorums. More than one group is a conflict."""
     reports = [(address, ReportedQuorum.from_response(response)) for address, response in responses.items()]
-    found: dict[ReportedQuorum, tuple[Address, ...]] = {}
+    groups: dict[ReportedQuorum, tuple[Address, ...]] = {}
     # Leaders first: their reports are current, and every other report only has to match one.
-    for address, quorum in sorted(reports, key=lambda one: one[1] is None or not one[1].leads):
+    for address, quorum in sorted(reports, key=lambda report: report[1] is None or not report[1].leads):
         if quorum is not None and quorum.leader_id >= 0:
-            known = next((one for one in found if one.is_consistent_with(quorum)), quorum)
-            found[known] = (*found.get(known, ()), address)
-    return found
+            group = next((candidate for candidate in groups if candidate.is_consistent_with(quorum)), quorum)
+            groups[group] = (*groups.get(group, ()), address)
+    return groups
 
 
-def describe_conflict(found: Mapping[ReportedQuorum, tuple[Address, ...]]) -> str | None:
+def describe_conflict(groups: Mapping[ReportedQuorum, tuple[Address, ...]]) -> str | None:
     """Describes the quorums, one on each line; None if there is at most one."""
-    if len(found) < 2:
+    if len(groups) < 2:
         return None
-    lines = [f"{', '.join(map(str, addresses))}: {quorum}" for quorum, addresses in found.items()]
-    return "\n".join([f"these servers belong to {len(found)} separate quorums:", *lines])
+    lines = [f"{', '.join(map(str, addresses))}: {quorum}" for quorum, addresses in groups.items()]
+    return "\n".join([f"these servers belong to {len(groups)} separate quorums:", *lines])

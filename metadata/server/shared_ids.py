@@ -47,8 +47,10 @@ def controller_with(
     if node_id not in cluster.controllers:
         return None
     registered = cluster.registered_controllers.get(NodeId(node_id))
-    own = frozenset(log_dirs)
-    if registered is None or not any(one.id == node_id and one.directory_id not in own for one in observers):
+    broker_dirs = frozenset(log_dirs)
+    if registered is None or not any(
+        observer.id == node_id and observer.directory_id not in broker_dirs for observer in observers
+    ):
         return None
     return f"controller {node_id} at {first_address(registered.listeners)}"
 
@@ -57,12 +59,12 @@ def shared_ids(
     cluster: ClusterImage, voters: VoterSet, observers: Collection[ReplicaKey], kafkas_voters: Collection[int]
 ) -> dict[int, str]:
     """The problem and its remedy for each shared node id."""
-    found: dict[int, str] = {}
+    problems: dict[int, str] = {}
     for broker_id, broker in sorted(cluster.brokers.items()):
         controller = controller_with(broker_id, broker.log_dirs, cluster, voters, observers, kafkas_voters)
         if controller is not None:
-            found[broker_id] = describe_shared_id(broker, controller)
-    return found
+            problems[broker_id] = describe_shared_id(broker, controller)
+    return problems
 
 
 def ids_taken_by_brokers(
@@ -114,7 +116,10 @@ class HasAddress(Protocol):
 
 def first_address(listeners: Iterable[HasAddress]) -> str:
     """The address of a node's first listener, for messages."""
-    return next((str(Endpoint(one.name, one.host, one.port)) for one in listeners), "an unknown address")
+    return next(
+        (str(Endpoint(listener.name, listener.host, listener.port)) for listener in listeners),
+        "an unknown address",
+    )
 
 
 def observed(problems: Mapping[int, str]) -> str:
@@ -133,13 +138,13 @@ def observed(problems: Mapping[int, str]) -> str:
 def read_observed(value: str | None) -> dict[int, str]:
     """The problems by node id. The value comes from another process: whatever `observed` cannot write is ignored."""
     try:
-        found: object = json.loads(value or "{}")
+        decoded: object = json.loads(value or "{}")
     except (ValueError, RecursionError):
         return {}
-    if not isinstance(found, dict):
+    if not isinstance(decoded, dict):
         return {}
     return {
         int(key): text[:_MAX_PROBLEM_CHARACTERS]
-        for key, text in cast("dict[str, object]", found).items()
+        for key, text in cast("dict[str, object]", decoded).items()
         if _NODE_ID.fullmatch(key) and isinstance(text, str)
     }

@@ -47,7 +47,7 @@ def unwrapped(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
     composer = _composer_for(header)
     yield composer.same_header(header)
     records = chain.from_iterable(_read_lazily(batch) for batch in rest if not batch.is_control)
-    yield from composer.data(encode_run(one) if isinstance(one, Run) else one for one in records)
+    yield from composer.data(encode_run(entry) if isinstance(entry, Run) else entry for entry in records)
     yield composer.footer()
 
 
@@ -82,7 +82,7 @@ def in_format_1(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
     content = PackedContent(stored_format(first))
     yield composer.same_header(first[0])
     records = content.read(chain(first[1:], rest))
-    yield from composer.data(encode_run(one) if isinstance(one, Run) else one for one in records)
+    yield from composer.data(encode_run(entry) if isinstance(entry, Run) else entry for entry in records)
     if content.footer is not None:
         yield composer.footer()
 
@@ -119,21 +119,21 @@ class PackedContent:
             self._reader.finish()
             self.footer = batch
             return
-        for one in self._reader.read(batch):
-            if isinstance(one, FeatureLevelRecord) and one.name == METADATA_VERSION:
-                self.metadata_version = one.feature_level
-            yield one
+        for entry in self._reader.read(batch):
+            if isinstance(entry, FeatureLevelRecord) and entry.name == METADATA_VERSION:
+                self.metadata_version = entry.feature_level
+            yield entry
 
     def _records(self, batches: Iterable[RecordBatch]) -> Iterator[AnyRecord | FlatPartition]:
         for batch in batches:
-            for one in self.records_and_blocks(batch):
-                yield from self._of_block(one) if isinstance(one, Block) else (one,)
+            for entry in self.records_and_blocks(batch):
+                yield from self._of_block(entry) if isinstance(entry, Block) else (entry,)
 
     def _of_block(self, block: Block) -> Iterator[TopicRecord | FlatPartition]:
-        at = 0
+        slot = 0
         for part in block.parts:
             if part.name != self._topic:
                 self._topic = part.name
                 yield TopicRecord(name=part.name, topic_id=uuid_from_bytes(part.key))
-            yield from map(block.page.flat, range(at, at + part.size))
-            at += part.size
+            yield from map(block.page.flat, range(slot, slot + part.size))
+            slot += part.size

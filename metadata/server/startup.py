@@ -120,7 +120,7 @@ class Running:
 
     @classmethod
     def of(cls, cluster_id: str, bound: Iterable[BoundListener], metrics: BoundMetrics | None) -> "Running":
-        endpoints = {one.name: one.advertised for one in bound}
+        endpoints = {listener.name: listener.advertised for listener in bound}
         return cls(cluster_id=cluster_id, endpoints=endpoints, metrics=metrics.address if metrics else None)
 
 
@@ -174,13 +174,13 @@ def explaining_set_back(directory: Path, rejoin: str) -> Iterator[None]:
     try:
         yield
     except (LogSetBack, ExceptionGroup) as error:
-        found = error.subgroup(LogSetBack) if isinstance(error, ExceptionGroup) else error
-        if found is None:
+        reverted = error.subgroup(LogSetBack) if isinstance(error, ExceptionGroup) else error
+        if reverted is None:
             raise
         raise StorageRefused(
             "This node stops: its log has records that the quorum does not have",
             where=directory,
-            why=f"{first_error(found)}.\nThis happens when voters were reverted to older copies of their disks, "
+            why=f"{first_error(reverted)}.\nThis happens when voters were reverted to older copies of their disks, "
             "such as volume snapshots",
             remedy="keep this directory: it may have the last copy of acknowledged changes. To go on with the\n"
             f"quorum's log, {rejoin}.\n"
@@ -318,8 +318,13 @@ def make_listeners(
 
     limiter = connection_limiter(config)
     return [
-        make(one.name, service, security=security(config.listener_security.get(one.name)), limiter=limiter)
-        for one in config.listeners
+        make(
+            listener.name,
+            service,
+            security=security(config.listener_security.get(listener.name)),
+            limiter=limiter,
+        )
+        for listener in config.listeners
     ]
 
 
@@ -334,7 +339,7 @@ def _address_limits(config: NodeConfig) -> dict[str, int]:
     limits: dict[str, int] = {}
     for host, limit in config.max_connections_of_hosts:
         try:
-            found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+            address_infos = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
             _log.warning(
                 f"the host {host!a} of max.connections.per.ip.overrides is unknown, so it has the general limit",
@@ -342,7 +347,7 @@ def _address_limits(config: NodeConfig) -> dict[str, int]:
                 what_to_do="correct the name, or write its IP address, and restart this node",
             )
             continue
-        limits |= {str(address[0]): limit for *_, address in found}
+        limits |= {str(address[0]): limit for *_, address in address_infos}
     return limits
 
 
@@ -380,15 +385,15 @@ async def bound_sockets(config: NodeConfig) -> AsyncIterator[tuple[list[BoundLis
     """
     bound: list[BoundListener] = []
     metrics = None
-    advertised = {one.name: one for one in config.advertised_listeners}
+    advertised = {endpoint.name: endpoint for endpoint in config.advertised_listeners}
     try:
         for listener in config.listeners:
-            where = Address(listener.host, listener.port)
-            sources = await _bind(config, where, f"listener {listener.name}", "listeners")
+            bind_address = Address(listener.host, listener.port)
+            sources = await _bind(config, bind_address, f"listener {listener.name}", "listeners")
             port = sources[0].socket.getsockname()[1]
-            known = advertised.get(listener.name, listener)
-            reached = Endpoint(listener.name, known.host, known.port or port)
-            bound.append(BoundListener(name=listener.name, advertised=reached, sources=sources))
+            configured = advertised.get(listener.name, listener)
+            reachable = Endpoint(listener.name, configured.host, configured.port or port)
+            bound.append(BoundListener(name=listener.name, advertised=reachable, sources=sources))
         if config.metrics_listener is not None:
             sources = await _bind(config, config.metrics_listener, "metrics", "quorate.metrics.listener")
             address = Address(config.metrics_listener.host, sources[0].socket.getsockname()[1])
@@ -396,24 +401,28 @@ async def bound_sockets(config: NodeConfig) -> AsyncIterator[tuple[list[BoundLis
         yield bound, metrics
     finally:
         with trio.CancelScope(shield=True):  # a cancelled task would close the first one only
-            for one in (*bound, *(() if metrics is None else (metrics,))):
-                for source in one.sources:
+            for binding in (*bound, *(() if metrics is None else (metrics,))):
+                for source in binding.sources:
                     await trio.aclose_forcefully(source)
 
 
-async def _bind(config: NodeConfig, where: Address, what: str, setting: str) -> list[trio.SocketListener]:
-    ports = [one.port for one in (*config.listeners, config.metrics_listener) if one is not None]
-    is_shared = where.port != 0 and ports.count(where.port) > 1
+async def _bind(
+    config: NodeConfig, address: Address, purpose: str, setting: str
+) -> list[trio.SocketListener]:
+    ports = [
+        endpoint.port for endpoint in (*config.listeners, config.metrics_listener) if endpoint is not None
+    ]
+    is_shared = address.port != 0 and ports.count(address.port) > 1
     try:
-        sources = await listen(where, backlog=config.listen_backlog, one_family=is_shared)
+        sources = await listen(address, backlog=config.listen_backlog, one_family=is_shared)
     except OSError as problem:
         remedy = remedy_for(problem, f"`{setting}` in this node's configuration")
         raise CannotListen(
-            f"Cannot listen on {where} ({what} of node {config.node_id})",
+            f"Cannot listen on {address} ({purpose} of node {config.node_id})",
             why=problem.strerror or str(problem),
             remedy=remedy,
         ) from problem
-    warn_if_only_loopback(where, sources, f"use 0.0.0.0 in `{setting}`")
+    warn_if_only_loopback(address, sources, f"use 0.0.0.0 in `{setting}`")
     return sources
 
 
@@ -421,12 +430,12 @@ def registered_listeners(config: NodeConfig, bound: Iterable[BoundListener]) -> 
     """The listeners for a node's registration request."""
     return tuple(
         brokers.Listener(
-            name=one.name,
-            host=one.advertised.host,
-            port=one.advertised.port,
-            security_protocol=config.security_protocols[one.name],
+            name=listener.name,
+            host=listener.advertised.host,
+            port=listener.advertised.port,
+            security_protocol=config.security_protocols[listener.name],
         )
-        for one in bound
+        for listener in bound
     )
 
 
@@ -434,9 +443,9 @@ def registered_features(ranges: Iterable[FeatureRange]) -> tuple[brokers.Feature
     """The supported feature levels for a node's registration request."""
     return tuple(
         brokers.Feature(
-            name=one.name,
-            min_supported_version=one.min_supported_version,
-            max_supported_version=one.max_supported_version,
+            name=feature.name,
+            min_supported_version=feature.min_supported_version,
+            max_supported_version=feature.max_supported_version,
         )
-        for one in ranges
+        for feature in ranges
     )

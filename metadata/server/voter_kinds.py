@@ -40,13 +40,13 @@ def voter_kinds(
 ) -> dict[NodeId, VoterKind]:
     """Returns the kind of each voter, and of each controller that is joining them."""
     registered = cluster.registered_controllers
-    kafkas = {key.id for key in fetchers.in_kafkas_form if voters.contains(key)}
+    kafka_ids = {key.id for key in fetchers.in_kafkas_form if voters.contains(key)}
     fetching = {key.id for key in fetchers.in_any_form if voters.contains(key)}
 
     def kind_of(voter_id: NodeId) -> VoterKind:
         if voter_id == own_id:
             return VoterKind.QUORATE
-        if voter_id in kafkas:
+        if voter_id in kafka_ids:
             return VoterKind.KAFKA
         if voter_id in fetching:
             return VoterKind.QUORATE
@@ -67,10 +67,10 @@ def registered_as_kafkas(cluster: ClusterImage, voters: VoterSet) -> list[NodeId
 
     A static quorum's log names no voters, so there every such controller counts.
     """
-    kafkas = [node.id for node in cluster.registered_controllers.values() if not node.is_quorate]
+    kafka_ids = [node.id for node in cluster.registered_controllers.values() if not node.is_quorate]
     if len(voters) == 0:
-        return sorted(kafkas)
-    return sorted(node_id for node_id in kafkas if node_id in voters.ids)
+        return sorted(kafka_ids)
+    return sorted(node_id for node_id in kafka_ids if node_id in voters.ids)
 
 
 def of_kafka(kinds: Mapping[NodeId, VoterKind]) -> list[NodeId]:

@@ -26,11 +26,11 @@ class _Network(NamedTuple):
 
 def is_in_network(host: str, network: str) -> bool:
     """`network`: an address, with or without `/BITS`."""
-    given, wanted = _STORED_NETWORKS[host], _STORED_NETWORKS[network]
-    if given is None or wanted is None or len(given.address) != len(wanted.address):
+    client, subnet = _STORED_NETWORKS[host], _STORED_NETWORKS[network]
+    if client is None or subnet is None or len(client.address) != len(subnet.address):
         return False
-    shift = given.bits - wanted.bits
-    return int.from_bytes(given.address) >> shift == int.from_bytes(wanted.address) >> shift
+    shift = client.bits - subnet.bits
+    return int.from_bytes(client.address) >> shift == int.from_bytes(subnet.address) >> shift
 
 
 def java_spelling(host: str) -> str:
@@ -65,7 +65,7 @@ def _stored_address(text: str) -> bytes | None:
 
 def _ipv4(text: str) -> bytes | None:
     parts = [number(part) for part in text.split(".", 4)]
-    valid = [one for one in parts if one is not None and 0 <= one <= 255]
+    valid = [octet for octet in parts if octet is not None and 0 <= octet <= 255]
     return bytes(valid) if len(valid) == len(parts) == 4 else None
 
 
@@ -75,8 +75,8 @@ def _ipv6(text: str) -> bytes | None:
     missing = _IPV6_GROUPS - len(head) - len(tail)
     if missing < 0 or bool(missing) != bool(gap):
         return None
-    groups = [number(one, 16) if len(one) <= 4 else None for one in (*head, *["0"] * missing, *tail)]
-    valid = [(one & 0xFFFF).to_bytes(2) for one in groups if one is not None]
+    groups = [number(group, 16) if len(group) <= 4 else None for group in (*head, *["0"] * missing, *tail)]
+    valid = [(group & 0xFFFF).to_bytes(2) for group in groups if group is not None]
     return b"".join(valid) if len(valid) == _IPV6_GROUPS else None
 
 

@@ -117,17 +117,17 @@ class _TopicDescriber:
         )
 
     def _entries(self) -> Sequence[Topic | MetadataResponseTopic]:
-        wanted = self._request.topics
+        requested = self._request.topics
         # v0 has no null: there an empty list asks for all.
-        if wanted is None or (self._version == 0 and not wanted):
+        if requested is None or (self._version == 0 and not requested):
             return self._all()
-        for topic in wanted:
+        for topic in requested:
             if self._version < _FIRST_WITH_TOPIC_IDS and (topic.topic_id != ZERO_UUID or topic.name is None):
                 raise RequestRejected(
                     ErrorCode.invalid_request,
                     f"Metadata version {self._version} cannot ask for topics by id; use version 12 or names",
                 )
-        return tuple(map(self._one, dict.fromkeys(wanted)))
+        return tuple(map(self._one, dict.fromkeys(requested)))
 
     def _all(self) -> list[Topic]:
         return [
@@ -136,25 +136,25 @@ class _TopicDescriber:
             if self._permits(Operation.DESCRIBE, Resource.TOPIC, topic.name, log_if_denied=False)
         ]
 
-    def _one(self, wanted: MetadataRequestTopic) -> Topic | MetadataResponseTopic:
-        if wanted.topic_id != ZERO_UUID:
-            found = self._image.topics.by_id(wanted.topic_id)
+    def _one(self, requested: MetadataRequestTopic) -> Topic | MetadataResponseTopic:
+        if requested.topic_id != ZERO_UUID:
+            topic = self._image.topics.by_id(requested.topic_id)
             error = ErrorCode.unknown_topic_id
         else:
-            found = self._image.topics.by_name(wanted.name or "")
-            error = unknown_topic(wanted.name or "")
-        name = wanted.name if found is None else found.name
+            topic = self._image.topics.by_name(requested.name or "")
+            error = unknown_topic(requested.name or "")
+        name = requested.name if topic is None else topic.name
         if name is not None and not self._permits(Operation.DESCRIBE, Resource.TOPIC, name):
-            return _unauthorized(wanted)
-        if found is not None:
-            return self._image.topics.by_key[found.key]
-        if wanted.name in self._may_not_make:
-            return _unauthorized(wanted)
+            return _unauthorized(requested)
+        if topic is not None:
+            return self._image.topics.by_key[topic.key]
+        if requested.name in self._may_not_make:
+            return _unauthorized(requested)
         return MetadataResponseTopic(
             error_code=error,
-            name=wanted.name,
-            topic_id=wanted.topic_id,
-            is_internal=wanted.name in INTERNAL_TOPICS,
+            name=requested.name,
+            topic_id=requested.topic_id,
+            is_internal=requested.name in INTERNAL_TOPICS,
         )
 
     def _operations(self, name: str) -> int:
@@ -195,8 +195,8 @@ def _partition(
     )
 
 
-def _unauthorized(wanted: MetadataRequestTopic) -> MetadataResponseTopic:
+def _unauthorized(requested: MetadataRequestTopic) -> MetadataResponseTopic:
     """Repeats only what the request had: a name does not reveal the id, nor an id the name."""
     return MetadataResponseTopic(
-        error_code=ErrorCode.topic_authorization_failed, name=wanted.name, topic_id=wanted.topic_id
+        error_code=ErrorCode.topic_authorization_failed, name=requested.name, topic_id=requested.topic_id
     )

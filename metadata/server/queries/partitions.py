@@ -75,10 +75,10 @@ class PartitionView:
     def offline_replicas(self, partition: PartitionRegistration) -> tuple[int, ...]:
         """The replicas on an unknown, fenced or unreachable broker, or in an offline directory."""
         online = self._online
-        places = zip(partition.replicas, partition.directories, strict=True)
+        locations = zip(partition.replicas, partition.directories, strict=True)
         return tuple([
             replica
-            for replica, directory in places
+            for replica, directory in locations
             if not (online.get((replica, directory.int)) or self._is_online(replica, directory))
         ])  # fmt: skip
 
@@ -88,8 +88,8 @@ class PartitionView:
         try:
             return bytes(map(self._statuses.__getitem__, zip(brokers, page.directories, strict=True)))
         except KeyError:
-            places = set(zip(brokers, page.directories, strict=True))
-            for broker, directory in places.difference(self._statuses):
+            locations = set(zip(brokers, page.directories, strict=True))
+            for broker, directory in locations.difference(self._statuses):
                 is_online = self._is_online(broker, uuid_from_bytes(directory))
                 status = self.leader_error(broker), is_online, self._is_fenced(broker)
                 self._statuses[broker, directory] = _STATUSES.index(status)
@@ -108,13 +108,13 @@ class PartitionView:
         return view
 
     def _is_online(self, replica: int, directory: uuid.UUID) -> bool:
-        found = self._online.get(place := (replica, directory.int))
-        if found is None:
+        is_online = self._online.get(location := (replica, directory.int))
+        if is_online is None:
             broker = self._image.cluster.broker(replica)
-            found = self._online[place] = (
+            is_online = self._online[location] = (
                 broker is not None
                 and not broker.fenced
                 and visible_endpoint(broker, self._viewpoint) is not None
                 and broker.has_online_directory(directory)
             )
-        return found
+        return is_online

@@ -26,10 +26,10 @@ _NOT_LEADER: Final = "This node does not lead the metadata quorum; ask its leade
 
 
 def describe_quorum_response(status: QuorumStatus, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
-    asked = [
+    requested = [
         (topic.topic_name, part.partition_index) for topic in request.topics for part in topic.partitions
     ]
-    if asked != [(METADATA_TOPIC, _PARTITION)]:
+    if requested != [(METADATA_TOPIC, _PARTITION)]:
         return _unknown_partitions(request)
     partition = DescribeQuorumResponsePartitionData(
         partition_index=_PARTITION,
@@ -61,7 +61,9 @@ def _state(status: ReplicaStatus) -> DescribeQuorumReplicaState:
 def _node(node_id: NodeId, endpoints: tuple[Endpoint, ...]) -> DescribeQuorumNode:
     return DescribeQuorumNode(
         node_id=node_id,
-        listeners=tuple(Listener(name=one.name, host=one.host, port=one.port) for one in endpoints),
+        listeners=tuple(
+            Listener(name=endpoint.name, host=endpoint.host, port=endpoint.port) for endpoint in endpoints
+        ),
     )
 
 

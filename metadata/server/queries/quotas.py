@@ -46,40 +46,41 @@ def client_quotas_response(
 
 
 def _checked(components: tuple[ComponentData, ...]) -> dict[str, ComponentData]:
-    found: dict[str, ComponentData] = {}
-    for one in components:
-        if not one.entity_type:
+    by_type: dict[str, ComponentData] = {}
+    for component in components:
+        if not component.entity_type:
             raise RequestRejected(ErrorCode.invalid_request, "Unexpected empty entity type.")
-        if one.entity_type in found:
+        if component.entity_type in by_type:
             raise RequestRejected(
                 ErrorCode.invalid_request,
-                f"Entity type {one.entity_type} cannot appear more than once in the filter.",
+                f"Entity type {component.entity_type} cannot appear more than once in the filter.",
             )
-        if one.entity_type not in _TYPES:
+        if component.entity_type not in _TYPES:
             raise RequestRejected(
                 ErrorCode.unsupported_version,
-                f"Unsupported entity type {one.entity_type}: quotas are for {', '.join(_TYPES)}.",
+                f"Unsupported entity type {component.entity_type}: quotas are for {', '.join(_TYPES)}.",
             )
-        _check_match(one)
-        found[one.entity_type] = one
-    if "ip" in found and len(found) > 1:
+        _check_match(component)
+        by_type[component.entity_type] = component
+    if "ip" in by_type and len(by_type) > 1:
         raise RequestRejected(
             ErrorCode.invalid_request,
             "Invalid entity filter component combination: ip must be the only type.",
         )
-    return found
+    return by_type
 
 
-def _check_match(one: ComponentData) -> None:
-    if one.match_type not in {kind.value for kind in _Match}:
+def _check_match(component: ComponentData) -> None:
+    if component.match_type not in {kind.value for kind in _Match}:
         raise RequestRejected(
             ErrorCode.invalid_request,
-            f"Unexpected match type {one.match_type}: 0 exact, 1 default, 2 specified.",
+            f"Unexpected match type {component.match_type}: 0 exact, 1 default, 2 specified.",
         )
-    if (one.match_type == _Match.EXACT) != (one.match is not None):
-        what = "needs" if one.match_type == _Match.EXACT else "takes no"
+    if (component.match_type == _Match.EXACT) != (component.match is not None):
+        verb = "needs" if component.match_type == _Match.EXACT else "takes no"
         raise RequestRejected(
-            ErrorCode.invalid_request, f"Match type {one.match_type} of {one.entity_type} {what} name."
+            ErrorCode.invalid_request,
+            f"Match type {component.match_type} of {component.entity_type} {verb} name.",
         )
 
 

@@ -141,7 +141,9 @@ class _Cache:
         key = read.key
         if key is None:
             return
-        self._entries = {old: one for old, one in self._entries.items() if old != key and not one.is_stale}
+        self._entries = {
+            old: entry for old, entry in self._entries.items() if old != key and not entry.is_stale
+        }
         size_bytes = len(data) + len(repr(key))
         if size_bytes > MAX_CACHED_BYTES:
             return

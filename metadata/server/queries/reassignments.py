@@ -17,12 +17,12 @@ def partition_reassignments_response(
     image: MetadataImage, request: ListPartitionReassignmentsRequest
 ) -> ListPartitionReassignmentsResponse:
     """The reassignments of the requested partitions, or of all. Unknown partitions are left out."""
-    found = _everywhere(image) if request.topics is None else _named(image, request)
+    by_topic = _everywhere(image) if request.topics is None else _named(image, request)
     return ListPartitionReassignmentsResponse(
         topics=tuple(
             OngoingTopicReassignment(name=name, partitions=partitions)
-            for name, every in found
-            if (partitions := tuple(_ongoing(every)))
+            for name, candidates in by_topic
+            if (partitions := tuple(_ongoing(candidates)))
         )
     )
 
@@ -36,14 +36,14 @@ def _everywhere(image: MetadataImage) -> Iterator[tuple[str, Iterable[tuple[int,
 def _named(
     image: MetadataImage, request: ListPartitionReassignmentsRequest
 ) -> Iterator[tuple[str, Iterable[tuple[int, PartitionRegistration]]]]:
-    for wanted in request.topics or ():
-        topic = image.topics.by_name(wanted.name)
+    for requested in request.topics or ():
+        topic = image.topics.by_name(requested.name)
         if topic is not None:
             yield (
                 topic.name,
                 [
                     (index, partition)
-                    for index in wanted.partition_indexes
+                    for index in requested.partition_indexes
                     if (partition := topic.partition(index)) is not None
                 ],
             )

@@ -56,22 +56,22 @@ class VisibleNode:
 
 def visible_endpoint(broker: BrokerRegistration, viewpoint: Viewpoint) -> BrokerEndpoint | None:
     """The endpoint at which the client reaches the broker; None if it cannot."""
-    same = broker.listener(viewpoint.listener_name)
-    if same is None and isinstance(viewpoint, AtController) and broker.listeners:
+    endpoint = broker.listener(viewpoint.listener_name)
+    if endpoint is None and isinstance(viewpoint, AtController) and broker.listeners:
         return broker.listeners[0]
-    return same
+    return endpoint
 
 
 def visible_brokers(
     image: MetadataImage, viewpoint: Viewpoint, *, with_fenced: bool = False
 ) -> tuple[VisibleNode, ...]:
     """The brokers that the client can reach, by id; fenced ones only if asked for."""
-    seen: list[VisibleNode] = []
+    nodes: list[VisibleNode] = []
     for broker_id in sorted(image.cluster.brokers):
         broker = image.cluster.brokers[broker_id]
         endpoint = visible_endpoint(broker, viewpoint)
         if endpoint is not None and (with_fenced or not broker.fenced):
-            seen.append(
+            nodes.append(
                 VisibleNode(
                     id=broker_id,
                     host=endpoint.host,
@@ -81,7 +81,7 @@ def visible_brokers(
                     kind="lightweight" if broker.is_lightweight else "kafka",
                 )
             )
-    return tuple(seen)
+    return tuple(nodes)
 
 
 def visible_active_controller(image: MetadataImage, viewpoint: AtController) -> VisibleNode | None:
@@ -102,15 +102,15 @@ def visible_active_controller(image: MetadataImage, viewpoint: AtController) -> 
 
 def visible_controllers(image: MetadataImage, viewpoint: AtController) -> tuple[VisibleNode, ...]:
     """All controllers that have the client's listener, by id."""
-    seen: dict[NodeId, VisibleNode] = {}
+    nodes: dict[NodeId, VisibleNode] = {}
     for controller_id, controller in image.cluster.controllers.items():
         endpoint = controller.listener(viewpoint.listener_name)
         if endpoint is not None:
-            seen[controller_id] = VisibleNode(id=controller_id, host=endpoint.host, port=endpoint.port)
+            nodes[controller_id] = VisibleNode(id=controller_id, host=endpoint.host, port=endpoint.port)
     active = visible_active_controller(image, viewpoint)
     if active is not None:
-        seen[active.id] = active
-    return tuple(seen[controller_id] for controller_id in sorted(seen))
+        nodes[active.id] = active
+    return tuple(nodes[controller_id] for controller_id in sorted(nodes))
 
 
 def visible_nodes(image: MetadataImage, viewpoint: Viewpoint) -> tuple[tuple[VisibleNode, ...], NodeId]:
