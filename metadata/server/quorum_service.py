@@ -1,4 +1,4 @@
-"""What every server on this Raft offers, whatever its log holds: Raft's requests and DescribeQuorum (shell)."""
+"""Serves the Raft requests and DescribeQuorum, which every quorum server offers whatever its log holds (shell)."""
 
 from collections.abc import Callable, Iterable
 
@@ -13,7 +13,7 @@ from quorate.metadata.server.queries.quorum import describe_quorum_response
 
 
 class QuorumService:
-    """A part of a server's `call.Service`. The server authorizes each call and decides when it may be served."""
+    """The quorum APIs of a server's `call.Service`. The server authorizes each call and decides when to serve it."""
 
     def __init__(self, node: RaftNode, leader_remarks: Callable[[], Iterable[str]] = tuple) -> None:
         """`leader_remarks`: problems that the leader's state machine knows of, for DescribeQuorum."""
@@ -22,7 +22,11 @@ class QuorumService:
         self._leader_remarks = leader_remarks
 
     def describe_quorum(self, request: DescribeQuorumRequest) -> DescribeQuorumResponse:
-        """A leader with a stalled disk does not call itself the leader: the quorum has continued without it."""
+        """Builds the DescribeQuorum response, with this node's problems as remarks.
+
+        A leader with a stalled disk does not report itself as the leader, because the quorum has continued without
+        it.
+        """
         node = self._node
         status = node.quorum_status()
         remarks = [*status.remarks, *(self._leader_remarks() if status.leads else ())]

@@ -49,7 +49,7 @@ class ReportedQuorum:
 
     @classmethod
     def from_response(cls, response: DescribeQuorumResponse) -> "ReportedQuorum | None":
-        """None if the response names no voters."""
+        """Returns the quorum that a response describes, or None if it names no voters."""
         if not response.topics or not response.topics[0].partitions:
             return None
         partition = response.topics[0].partitions[0]

@@ -83,7 +83,7 @@ def ids_taken_by_brokers(
 
 
 def describe_shared_id(broker: BrokerRegistration, controller: str) -> str:
-    """The message for logs, `quorum status` and `brokers describe`."""
+    """Describes an id conflict and its remedy, for logs, `quorum status` and `brokers describe`."""
     remedy = (
         "Give the broker another node.id and a new directory, and unregister this one."
         if broker.is_lightweight

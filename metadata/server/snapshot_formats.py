@@ -29,7 +29,10 @@ def format_to_fetch(batches: Iterable[RecordBatch]) -> int:
 
 
 def in_small_batches(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
-    """As `in_format_1`, but it also converts Kafka's batches, which have up to 8 MiB. Every release reads that."""
+    """Converts a snapshot to format 1 in small batches, which every release reads.
+
+    Unlike `in_format_1`, it also converts wrapped Kafka batches, which have up to 8 MiB.
+    """
     rest = iter(batches)
     first = [*islice(rest, 2)]
     convert = unwrapped if format_to_fetch(first) == WRAPPED_FORMAT else in_format_1
@@ -98,7 +101,7 @@ class PackedContent:
         self._topic: str | None = None
 
     def read(self, batches: Iterable[RecordBatch]) -> Iterator[AnyRecord | Run]:
-        """Takes the batches after the header.
+        """Yields the records of the batches that follow the header.
 
         Raises:
             MalformedRecord: a record or a block cannot be read.
@@ -110,7 +113,7 @@ class PackedContent:
                 yield from cast(Iterator[AnyRecord], group)
 
     def records_and_blocks(self, batch: RecordBatch) -> Iterator[AnyRecord | Block]:
-        """Takes the next batch after the header, and leaves its topics in blocks.
+        """Yields the contents of the next batch after the header, leaving its topics packed in blocks.
 
         Raises:
             MalformedRecord: a record or a block cannot be read.

@@ -1,7 +1,7 @@
-"""Tells the voters of Apache Kafka from those of Quorate, and so whether a quorum is *mixed* (pure).
+"""Distinguishes Kafka voters from Quorate voters, and so determines whether a quorum is *mixed* (pure).
 
-The form in which a replica fetches is the best evidence, because it belongs to one directory. A registration belongs
-to a node id, so it describes a replaced voter until the new one has registered.
+The record format in which a replica fetches is the best evidence, because it belongs to one directory. A
+registration belongs to a node id, so it describes a replaced voter until the new one has registered.
 """
 
 import enum
@@ -63,7 +63,7 @@ def voter_kinds(
 
 
 def registered_as_kafkas(cluster: ClusterImage, voters: VoterSet) -> list[NodeId]:
-    """Returns the voters whose registration is one of Kafka's. That is all that a follower or a log can tell.
+    """Returns the voters that are registered as Kafka controllers. A follower or a log has no other evidence.
 
     A static quorum's log names no voters, so there every such controller counts.
     """
@@ -74,7 +74,7 @@ def registered_as_kafkas(cluster: ClusterImage, voters: VoterSet) -> list[NodeId
 
 
 def of_kafka(kinds: Mapping[NodeId, VoterKind]) -> list[NodeId]:
-    """Returns the voters that are known to be Kafka's."""
+    """Returns the voters that are known to be Kafka controllers."""
     return sorted(voter_id for voter_id, kind in kinds.items() if kind is VoterKind.KAFKA)
 
 

@@ -1,4 +1,4 @@
-"""The ids that each scheme of an ACL takes, by the rules of ZooKeeper's authentication providers (pure)."""
+"""Validates and matches the ids of each ACL scheme, by the rules of ZooKeeper's authentication providers (pure)."""
 
 import ipaddress
 import re
@@ -25,7 +25,7 @@ class _Network(NamedTuple):
 
 
 def is_in_network(host: str, network: str) -> bool:
-    """`network`: an address, with or without `/BITS`."""
+    """Whether the host is in `network`, which is an address with or without `/BITS`."""
     client, subnet = _STORED_NETWORKS[host], _STORED_NETWORKS[network]
     if client is None or subnet is None or len(client.address) != len(subnet.address):
         return False
@@ -34,7 +34,7 @@ def is_in_network(host: str, network: str) -> bool:
 
 
 def java_spelling(host: str) -> str:
-    """Java writes all groups of an IPv6 address."""
+    """Formats a host address as Java does, with all groups of an IPv6 address written out."""
     bare, percent, zone = host.partition("%")
     address = _ipv6(bare) if ":" in bare else None
     if address is None:
@@ -56,7 +56,7 @@ def _address(text: str) -> bytes | None:
 
 
 def _stored_address(text: str) -> bytes | None:
-    """Also with a zone, or with an IPv4 address at its end: release 0.2.0 accepted these."""
+    """Parses an address in a stored ACL. It may have a zone or an IPv4 suffix, which release 0.2.0 accepted."""
     try:
         return _address(text) or ipaddress.ip_address(text).packed
     except ValueError:
@@ -83,7 +83,7 @@ def _ipv6(text: str) -> bytes | None:
 _STORED_NETWORKS: Final = Memo[str, _Network | None](
     lambda text: _network(text, _stored_address), by_key_length
 )
-"""Every access to a znode may look at each network in its ACL."""
+"""A cache of parsed networks, because every access to a znode may check each network in its ACL."""
 _NEW_NETWORKS: Final = Memo[str, _Network | None](lambda text: _network(text, _address), by_key_length)
 
 IS_VALID: Final[Mapping[str, Callable[[str], bool]]] = {

@@ -196,7 +196,7 @@ def _partition(
 
 
 def _unauthorized(requested: MetadataRequestTopic) -> MetadataResponseTopic:
-    """Repeats only what the request had: a name does not reveal the id, nor an id the name."""
+    """Returns a denied topic's entry. It repeats only the requested name or id, so as not to reveal the other."""
     return MetadataResponseTopic(
         error_code=ErrorCode.topic_authorization_failed, name=requested.name, topic_id=requested.topic_id
     )

@@ -33,7 +33,7 @@ def unknown_topic(name: str) -> ErrorCode:
 
 
 class PartitionView:
-    """Partitions of one image from one viewpoint."""
+    """Computes, and caches, which leaders and replicas in an image are available to a client."""
 
     __slots__ = ("_fenced", "_image", "_leaders", "_online", "_statuses", "_viewpoint")
 

@@ -80,7 +80,7 @@ def sources_of(request: Any, image: MetadataImage, asked_from: Hashable) -> Sour
 
 @attrs.frozen
 class _Key:
-    """Equal for equal requests from the same viewpoint."""
+    """The cache key of a response. It is equal for equal requests from the same viewpoint."""
 
     api_key: int
     api_version: int
@@ -122,7 +122,7 @@ class _Entry:
 
 
 class _Cache:
-    """The latest responses, oldest first."""
+    """A bounded cache of the latest encoded responses, oldest first."""
 
     def __init__(self) -> None:
         self._entries: dict[_Key, _Entry] = {}
@@ -154,7 +154,7 @@ class _Cache:
 
 
 class ReadScheduler:
-    """`submit_slow` queues a read, and `run` executes the queued ones."""
+    """Runs quick reads on the event loop, and queues slow ones, which `run` executes in a worker thread."""
 
     def __init__(self) -> None:
         self.faults = 0
@@ -165,7 +165,7 @@ class ReadScheduler:
         self._cost = 0
         """The cost of the quick reads since `_run_postponed` last ran."""
         self._postponed: dict[Call, tuple[Callable[[Call], Any], int]] = {}
-        """Each is a request in progress, and the listeners limit those."""
+        """The quick reads that wait for a later turn. The listeners' limit on requests in flight bounds them."""
         self._turn_is_full = trio.lowlevel.ParkingLot()
 
     def submit_quick(self, call: Call, read: Callable[[Call], Any], cost: int) -> None:
@@ -262,7 +262,7 @@ class _Failure:
 
 
 def _build_response(call: Call, work: Callable[[], Any]) -> bytes | _Failure:
-    """Runs in the thread."""
+    """Builds and encodes a response in the worker thread. Errors are returned, not raised."""
     try:
         return call.response_frame(work())
     except RequestRejected as error:

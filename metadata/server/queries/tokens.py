@@ -1,6 +1,6 @@
 """The response to DescribeDelegationToken (pure; KIP-48, KIP-373).
 
-It includes the HMACs, so a client that may describe a token can also log in with it.
+It includes the HMACs, so a client that may describe a token can also authenticate with it.
 """
 
 from quorate.metadata.acls.permissions import Permits

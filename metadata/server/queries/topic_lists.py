@@ -1,8 +1,9 @@
-"""The list of topics in a response to Metadata or DescribeTopicPartitions (pure).
+"""Builds the list of topics in a response to Metadata or DescribeTopicPartitions (pure).
 
-A short list is a tuple of structures. A long one is written by `image.stencils`, which those structures teach.
-Its rows are gathered in the order of the list, a few hundred at a time, and are encoded when the writer takes them.
-So nothing encoded waits in memory, and a list above the limit of a response is not written to its end.
+A short list is a tuple of structures. A long one is written with byte templates (`image.stencils`) that are derived
+from the encoder of those structures. Its rows are gathered in list order, a few hundred at a time, and are encoded
+when the writer takes them. So nothing encoded waits in memory, and writing stops early if the list exceeds the
+response size limit.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -23,7 +24,7 @@ from quorate.metadata.protocol.writing import Encoded, write_data
 from quorate.metadata.server.queries.partitions import INTERNAL_TOPICS, PartitionView
 
 LONG_LIST_PARTITIONS: Final = 200
-"""A list with more partitions is written by stencils."""
+"""A list with more partitions is written with byte templates."""
 
 _T = TypeVar("_T")
 _RowKind: TypeAlias = tuple[Pattern, bytes]
@@ -33,7 +34,9 @@ _TopicKind: TypeAlias = tuple[int, bool, int, int]
 
 
 class TopicListFormat(Generic[_T]):
-    """How one version of a response lists topics. Its stencils depend on no image, so all responses share them."""
+    """Builds topic lists for one response version. All responses share its byte templates, which depend on no
+    image.
+    """
 
     def __init__(
         self,

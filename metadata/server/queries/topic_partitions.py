@@ -37,7 +37,7 @@ def topic_partitions_response(
     viewpoint: Viewpoint,
     permits: Permits = permit_everything,
 ) -> DescribeTopicPartitionsResponse:
-    """One page. Topics that the caller may not DESCRIBE are left out of all topics, and of the cursor.
+    """Returns one page of topics. A listing of all topics, and its cursor, skip those the caller may not DESCRIBE.
 
     Raises:
         RequestRejected: a cursor that points before the first partition.
@@ -65,7 +65,7 @@ def topic_partitions_response(
 
 
 class _Page:
-    """Builds one page."""
+    """Collects the topics of one response page, up to the partition limit."""
 
     def __init__(self, image: MetadataImage, limit: int, permits: Permits) -> None:
         self.topics: list[Topic | DescribeTopicPartitionsResponseTopic] = []

@@ -22,7 +22,7 @@ NO_NODE = NodeId(-1)
 
 @attrs.frozen(kw_only=True)
 class AtBroker:
-    """The client is connected to this broker."""
+    """The viewpoint of a client that is connected to this broker."""
 
     cluster_id: str
     node_id: NodeId
@@ -31,7 +31,7 @@ class AtBroker:
 
 @attrs.frozen(kw_only=True)
 class AtController:
-    """The client is connected to some controller; `leader` is the active one, as that controller knows it."""
+    """The viewpoint of a client that is connected to a controller. `leader` is the active one, as known there."""
 
     cluster_id: str
     leader: LeaderAndEpoch
