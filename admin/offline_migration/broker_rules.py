@@ -27,21 +27,25 @@ _RELEASE: Final = re.compile(r"([0-9]{1,3})\.([0-9]{1,3})(?:\.([0-9]{1,3}))?(?:\
 
 
 def check_brokers(
-    tree: Tree, found: Survey, inventories: Sequence[Inventory], lost: Collection[int], issues: IssueCollector
+    tree: Tree,
+    survey: Survey,
+    inventories: Sequence[Inventory],
+    lost: Collection[int],
+    issues: IssueCollector,
 ) -> None:
     """Adds the issues of all inventories."""
-    reading = found.reading
+    reading = survey.reading
     _check_complete(reading, inventories, lost, issues)
-    check_lost(reading, lost, {one.broker_id for one in inventories}, issues)
+    check_lost(reading, lost, {inventory.broker_id for inventory in inventories}, issues)
     active_ms = last_activity_ms(tree)
     for inventory in inventories:
         _check_identity(inventory, reading, active_ms, issues)
-        old = found.old_config(inventory.broker_id, inventory.file)
+        old = survey.old_config(inventory.broker_id, inventory.file)
         where = place(inventory.broker_id, inventory.server_properties)
         check_settings(where, old, reading, issues, knows_file=inventory.config is not None)
         _check_directories(inventory, issues)
     _check_directory_ids(inventories, issues)
-    if found.has_tokens and inventories:
+    if survey.has_tokens and inventories:
         _check_tokens(inventories, issues)
 
 
@@ -55,8 +59,8 @@ def last_activity_ms(tree: Tree) -> int:
 
 def parse_release(text: str) -> tuple[int, int, int] | None:
     """Of `2.8.2`, `2.8` or `2.8-IV1`."""
-    found = _RELEASE.fullmatch(text.strip())
-    return None if found is None else (int(found[1]), int(found[2]), int(found[3] or 0))
+    match = _RELEASE.fullmatch(text.strip())
+    return None if match is None else (int(match[1]), int(match[2]), int(match[3] or 0))
 
 
 def oldest_possible(settings: Mapping[str, str], cluster_id: str | None) -> tuple[int, int, int]:
@@ -70,7 +74,7 @@ def oldest_possible(settings: Mapping[str, str], cluster_id: str | None) -> tupl
 
 def oldest_release(inventories: Sequence[Inventory]) -> str:
     """The oldest release that any of the brokers can have run."""
-    releases = (oldest_possible(one.settings, one.cluster_id) for one in inventories)
+    releases = (oldest_possible(inventory.settings, inventory.cluster_id) for inventory in inventories)
     return release_text(min(releases, default=(0, 0, 0)))
 
 
@@ -82,36 +86,38 @@ def _check_complete(
     reading: Reading, inventories: Sequence[Inventory], lost: Collection[int], issues: IssueCollector
 ) -> None:
     seen: dict[int, Inventory] = {}
-    for one in inventories:
-        if (first := seen.setdefault(one.broker_id, one)) is not one:
-            words = f"Two inventories are of this broker, from {first.host} and {one.host}"
-            where = place(one.broker_id, one.server_properties)
-            issues.block(Category.BROKERS, where, "inventory-twice", words, "Give one file for each broker")
+    for inventory in inventories:
+        if (first := seen.setdefault(inventory.broker_id, inventory)) is not inventory:
+            message = f"Two inventories are of this broker, from {first.host} and {inventory.host}"
+            where = place(inventory.broker_id, inventory.server_properties)
+            issues.block(Category.BROKERS, where, "inventory-twice", message, "Give one file for each broker")
     for id in sorted(reading.assigned.keys() - seen.keys() - set(lost)):
-        words = f"Broker {id} has replicas ({reading.assigned[id]:,}), and its inventory is missing"
+        message = f"Broker {id} has replicas ({reading.assigned[id]:,}), and its inventory is missing"
         remedy = f"{_INSPECT}. {declare(id)}"
-        issues.block(Category.BROKERS, f"broker {id}", "inventory-missing", words, remedy)
+        issues.block(Category.BROKERS, f"broker {id}", "inventory-missing", message, remedy)
 
 
 def _check_identity(inventory: Inventory, reading: Reading, active_ms: int, issues: IssueCollector) -> None:
     where = place(inventory.broker_id, inventory.server_properties)
     if inventory.cluster_id not in (None, reading.cluster_id):
-        words = f"Its disks belong to cluster {inventory.cluster_id}, and ZooKeeper has {reading.cluster_id}"
+        message = (
+            f"Its disks belong to cluster {inventory.cluster_id}, and ZooKeeper has {reading.cluster_id}"
+        )
         remedy = "Check --zookeeper with its chroot, and which inventories you gave"
-        issues.block(Category.BROKERS, where, "other-cluster", words, remedy)
+        issues.block(Category.BROKERS, where, "other-cluster", message, remedy)
     if inventory.after_start:
-        words = "Its inventory was taken after a start in KRaft mode, so ZooKeeper's metadata is outdated"
+        message = "Its inventory was taken after a start in KRaft mode, so ZooKeeper's metadata is outdated"
         issues.block(
-            Category.BROKERS, where, "already-started", words, "Go on with `verify`, or back with `revert`"
+            Category.BROKERS, where, "already-started", message, "Go on with `verify`, or back with `revert`"
         )
     if inventory.taken_at_ms < active_ms:
-        words = (
+        message = (
             f"Its inventory is of {_time(inventory.taken_at_ms)}, and brokers ran until {_time(active_ms)}"
         )
         remedy = (
             "Inspect again, after the last broker has stopped. The clocks of brokers and ZooKeeper must agree"
         )
-        issues.block(Category.BROKERS, where, "inventory-outdated", words, remedy)
+        issues.block(Category.BROKERS, where, "inventory-outdated", message, remedy)
 
 
 def check_settings(
@@ -121,30 +127,32 @@ def check_settings(
     settings = old.values
     if knows_file and "password.encoder.secret" not in old.file:
         for key in filter(is_password, old.dynamic):
-            words = f"It has no password.encoder.secret, so it ignored its dynamic {key}; the new broker would use it"
+            message = f"It has no password.encoder.secret, so it ignored its dynamic {key}; the new broker would use it"
             remedy = (
                 "Remove that config from /config/brokers/ID with Kafka's zookeeper-shell. If it is meant to apply, "
                 "add the secret to the file, and inspect again"
             )
-            issues.block(Category.BROKER_CONFIGS, where, "password-ignored", words, remedy)
+            issues.block(Category.BROKER_CONFIGS, where, "password-ignored", message, remedy)
     _check_retention(where, old, issues)
     if settings.get("authorizer.class.name"):
-        acls = [one for one in reading.records() if isinstance(one, AccessControlEntryRecord)]
+        acls = [record for record in reading.records() if isinstance(record, AccessControlEntryRecord)]
         _check_deletions(old, acls, issues)
         _check_prefixes(old, acls, issues)
     if settings.get("authorizer.zookeeper.url"):
-        words = "authorizer.zookeeper.url is set: the ACLs of that ZooKeeper would be missing"
+        message = "authorizer.zookeeper.url is set: the ACLs of that ZooKeeper would be missing"
         remedy = "Add those ACLs to the cluster's own ZooKeeper, remove the key, and inspect again"
-        issues.block(Category.ACLS, where, "acls-elsewhere", words, remedy)
+        issues.block(Category.ACLS, where, "acls-elsewhere", message, remedy)
     for key in filter(old.is_on, ("remote.log.storage.system.enable", VENDORS_TIERING)):
         block_tiered_storage(issues, where, "The broker", key)
     if not is_true(settings.get("delete.topic.enable", "true")):
         for name in reading.pending_deletions:
-            words = (
+            message = (
                 f"The topic {name} is marked for deletion, which delete.topic.enable=false prevents ({where})"
             )
             remedy = "Delete this znode to keep the topic; or set delete.topic.enable=true, and inspect again"
-            issues.block(Category.TOPICS, f"{paths.DELETE_TOPICS}/{name}", "deletion-disabled", words, remedy)
+            issues.block(
+                Category.TOPICS, f"{paths.DELETE_TOPICS}/{name}", "deletion-disabled", message, remedy
+            )
 
 
 def _check_retention(where: str, old: OldConfig, issues: IssueCollector) -> None:
@@ -154,17 +162,17 @@ def _check_retention(where: str, old: OldConfig, issues: IssueCollector) -> None
     `log.retention.minutes` by Kafka's default, until the next start (KAFKA-17584).
     """
     retention = TOPIC_KEYS["retention.ms"]
-    of_topics = {one.name for key in TOPIC_KEYS.values() for one in key.synonyms}
+    of_topics = {synonym.name for key in TOPIC_KEYS.values() for synonym in key.synonyms}
     if "log.retention.ms" in old.values or of_topics.isdisjoint(old.dynamic):
         return
     stated = effective_topic_value(retention.name, {}, NodeConfigs(static=known(old.file))) or ""
     if stated.strip().isdecimal() and 0 < float(stated) < float(retention.default or 0):
-        words = (
+        message = (
             "Its file keeps messages for less than 7 days. Kafka before 3.7.2 and 3.8.1 keeps 7 days instead after "
             "a dynamic change, until it restarts (KAFKA-17584). The new broker deletes by the file"
         )
         remedy = "If clients need the older messages, set log.retention.ms with kafka-configs before the stop"
-        issues.warn(Category.BROKER_CONFIGS, where, "retention-in-doubt", words, remedy)
+        issues.warn(Category.BROKER_CONFIGS, where, "retention-in-doubt", message, remedy)
 
 
 def _check_prefixes(old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: IssueCollector) -> None:
@@ -173,38 +181,40 @@ def _check_prefixes(old: OldConfig, acls: Sequence[AccessControlEntryRecord], is
         return
     short = sorted(
         {
-            one.resource_name
-            for one in acls
-            if one.pattern_type == Pattern.PREFIXED and len(one.resource_name) == 1
+            acl.resource_name
+            for acl in acls
+            if acl.pattern_type == Pattern.PREFIXED and len(acl.resource_name) == 1
         }
     )
     if short:
-        words = f"Kafka 2.0 ignores prefixes of one character, and the new brokers obey them: {short!r:.200}"
+        message = (
+            f"Kafka 2.0 ignores prefixes of one character, and the new brokers obey them: {short!r:.200}"
+        )
         remedy = "On Kafka 2.0, remove those ACLs unless they are meant to apply"
-        issues.warn(Category.ACLS, "the prefixed ACLs", "short-prefix", words, remedy)
+        issues.warn(Category.ACLS, "the prefixed ACLs", "short-prefix", message, remedy)
 
 
 def _check_deletions(
     old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: IssueCollector
 ) -> None:
     """In KRaft mode, DELETE on the cluster allows the deletion of every topic. In ZooKeeper mode it means nothing."""
-    of_cluster = [one for one in acls if one.resource_type == Resource.CLUSTER]
+    of_cluster = [acl for acl in acls if acl.resource_type == Resource.CLUSTER]
     who = sorted(
         {
-            one.principal
-            for one in of_cluster
-            if one.permission_type == Permission.ALLOW and one.operation in (Operation.ALL, Operation.DELETE)
+            acl.principal
+            for acl in of_cluster
+            if acl.permission_type == Permission.ALLOW and acl.operation in (Operation.ALL, Operation.DELETE)
         }
     )
     if who:
-        words = f"{', '.join(who)!r:.200} may delete every topic in KRaft mode, by an ACL of the cluster"
+        message = f"{', '.join(who)!r:.200} may delete every topic in KRaft mode, by an ACL of the cluster"
         remedy = "If that is too much, replace that ACL by one for each other operation"
     elif not of_cluster and old.is_on("allow.everyone.if.no.acl.found"):
-        words = "Every user may delete every topic in KRaft mode, despite its ACLs: the cluster resource has no ACL"
+        message = "Every user may delete every topic in KRaft mode, despite its ACLs: the cluster resource has no ACL"
         remedy = "Add one with `kafka-acls --cluster`, since allow.everyone.if.no.acl.found is true"
     else:
         return
-    issues.warn(Category.ACLS, "the ACLs of the cluster", "deletes-all-topics", words, remedy)
+    issues.warn(Category.ACLS, "the ACLs of the cluster", "deletes-all-topics", message, remedy)
 
 
 def _check_directories(inventory: Inventory, issues: IssueCollector) -> None:
@@ -212,42 +222,49 @@ def _check_directories(inventory: Inventory, issues: IssueCollector) -> None:
         where = place(inventory.broker_id, directory.path)
         for name in directory.futures:
             remedy = "Start the old cluster, let the move finish, stop it, and inspect again"
-            words = "A move between log directories is unfinished"
-            issues.block(Category.PARTITIONS, f"{where}/{name}", "future-replica", words, remedy)
+            message = "A move between log directories is unfinished"
+            issues.block(Category.PARTITIONS, f"{where}/{name}", "future-replica", message, remedy)
         if not directory.clean_shutdown and directory.replicas:
-            words = (
+            message = (
                 "The broker did not shut down cleanly: its first start recovers these logs, and takes longer"
             )
-            issues.warn(Category.BROKERS, where, "unclean-stop", words, "")
-        old = sorted({one.topic for one in directory.replicas if one.message_format in (0, 1)})
+            issues.warn(Category.BROKERS, where, "unclean-stop", message, "")
+        old = sorted({replica.topic for replica in directory.replicas if replica.message_format in (0, 1)})
         if old:
-            words = (
+            message = (
                 f"Topics have messages in format v0 or v1 ({len(old):,}, first {old[0]}): new ones will be v2"
             )
             issues.warn(
-                Category.TOPICS, where, "old-format", words, "Upgrade clients that are older than 2.1"
+                Category.TOPICS, where, "old-format", message, "Upgrade clients that are older than 2.1"
             )
 
 
 def _check_directory_ids(inventories: Sequence[Inventory], issues: IssueCollector) -> None:
     seen: dict[str, str] = {}
     for inventory in inventories:
-        for one in inventory.directories:
-            where = place(inventory.broker_id, one.path)
-            if one.directory_id is not None and (first := seen.setdefault(one.directory_id, where)) != where:
-                words = f"It has the same directory.id as {first}"
+        for directory in inventory.directories:
+            where = place(inventory.broker_id, directory.path)
+            if (
+                directory.directory_id is not None
+                and (first := seen.setdefault(directory.directory_id, where)) != where
+            ):
+                message = f"It has the same directory.id as {first}"
                 remedy = "Remove that line from one meta.properties, and inspect again"
-                issues.block(Category.BROKERS, where, "directory-id-twice", words, remedy)
+                issues.block(Category.BROKERS, where, "directory-id-twice", message, remedy)
 
 
 def _check_tokens(inventories: Sequence[Inventory], issues: IssueCollector) -> None:
     first = inventories[0]
-    for one in inventories:
-        if one.token_secret != first.token_secret:
-            words = f"Its secret of delegation tokens differs from that of broker {first.broker_id}"
+    for inventory in inventories:
+        if inventory.token_secret != first.token_secret:
+            message = f"Its secret of delegation tokens differs from that of broker {first.broker_id}"
             remedy = "Give all brokers the same secret, and inspect again"
             issues.block(
-                Category.TOKENS, place(one.broker_id, one.server_properties), "token-secret", words, remedy
+                Category.TOKENS,
+                place(inventory.broker_id, inventory.server_properties),
+                "token-secret",
+                message,
+                remedy,
             )
     remedy = "Check that the controllers' files have the brokers' delegation.token.secret.key"
     issues.warn(Category.TOKENS, paths.TOKENS, "tokens", "The cluster has delegation tokens", remedy)

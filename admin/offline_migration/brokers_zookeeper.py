@@ -73,11 +73,11 @@ def secrets_of(config: pathlib.Path, warn: Warn) -> tuple[str, ...]:
         InvalidSettings
     """
     settings = log_dirs.read_settings(config)
-    found = tuple(
+    secrets = tuple(
         settings[key] for key in ("password.encoder.secret", "password.encoder.old.secret") if key in settings
     )
-    if not any("${" in one for one in found):
-        return found
+    if not any("${" in secret for secret in secrets):
+        return secrets
     with contextlib.suppress(InvalidSettings):  # a config provider that only Kafka has
         return encoder_secrets(config, warn)
     return ()

@@ -96,16 +96,16 @@ def check_no_quorum(tree: Tree, issues: IssueCollector) -> None:
     remedy = "Finish that migration, or roll it back completely"
     node = tree.get(paths.CONTROLLER)
     if node is not None and not node.stat.ephemeral_owner and claim_in(tree) is None:
-        words = "A quorum of controllers has claimed the cluster"
-        issues.block(Category.CLUSTER, paths.CONTROLLER, "other-migration", words, remedy)
+        message = "A quorum of controllers has claimed the cluster"
+        issues.block(Category.CLUSTER, paths.CONTROLLER, "other-migration", message, remedy)
     node = tree.get(paths.MIGRATION)
     try:
         is_copied = node is not None and bool(node.data) and decode_migration(node.data).is_copied
     except ZnodeFormatError:
         is_copied = True
     if is_copied:
-        words = "A quorum of controllers has copied the cluster"
-        issues.block(Category.CLUSTER, paths.MIGRATION, "other-migration", words, remedy)
+        message = "A quorum of controllers has copied the cluster"
+        issues.block(Category.CLUSTER, paths.MIGRATION, "other-migration", message, remedy)
 
 
 def check_stopped(tree: Tree, issues: IssueCollector) -> None:

@@ -99,7 +99,10 @@ class BrokerCheck:
         """The number of values, and the differences: of the listeners, or of all else."""
         # A dynamic value removes the synonyms that it overrides.
         shadowed = {
-            one.name for key in self._old.dynamic if key in BROKER_KEYS for one in BROKER_KEYS[key].synonyms
+            synonym.name
+            for key in self._old.dynamic
+            if key in BROKER_KEYS
+            for synonym in BROKER_KEYS[key].synonyms
         }
         prefixes = ("controller.", *(f"listener.name.{name.lower()}." for name in self._controllers))
         keys = [
@@ -110,7 +113,7 @@ class BrokerCheck:
             and (key in self._old.dynamic or key not in shadowed)
             and key_for(ResourceType.BROKER, key) is not None
         ]
-        differences = [words for key in keys for words in self._difference(key)]
+        differences = [difference for key in keys for difference in self._difference(key)]
         lost = [] if listeners else [key for key in self.hidden if key not in self._running.values]
         return len(keys), differences + [f"broker {self._id}: {key} is missing" for key in lost]
 
@@ -119,7 +122,7 @@ class BrokerCheck:
         for name, value in known(running.values).items():
             if name in overrides or name not in TOPIC_KEYS:
                 continue
-            synonyms = {one.name for one in TOPIC_KEYS[name].synonyms}
+            synonyms = {synonym.name for synonym in TOPIC_KEYS[name].synonyms}
             is_known = not synonyms.isdisjoint(self._wanted) or (
                 self._knows_file and bool(synonyms) and (name in running.given or name in _RETENTION)
             )
@@ -138,33 +141,35 @@ class BrokerCheck:
             for name in ("cleanup.policy", *_RETENTION)
         )
         return "${" in policy or (
-            "delete" in policy and not all(one.strip().startswith("-") for one in limits)
+            "delete" in policy and not all(limit.strip().startswith("-") for limit in limits)
         )
 
     def _difference(self, name: str) -> Iterator[str]:
         key = key_for(ResourceType.BROKER, name)
         assert key is not None
         default = key.default if key.name == name else None
-        wanted, found = self._wanted.get(name, default), self._running.values.get(name, default)
+        expected, actual = self._wanted.get(name, default), self._running.values.get(name, default)
         if name in self._running.hidden:
             return
-        if self._canonical(name, wanted) != self._canonical(name, found):
-            yield f"broker {self._id}: {name} is {found or 'not set'} instead of {wanted or 'not set'}"
+        if self._canonical(name, expected) != self._canonical(name, actual):
+            yield f"broker {self._id}: {name} is {actual or 'not set'} instead of {expected or 'not set'}"
 
     def _canonical(self, name: str, value: str | None) -> object:
         key = key_for(ResourceType.BROKER, name)
         if name not in LISTENER_KEYS:
             return key.canonical(value) if key and value else ""
-        entries = (one.replace(" ", "").upper() for one in (value or "").split(","))
-        return {one for one in entries if name != _MAP or one.partition(":")[0] not in self._controllers}
+        entries = (entry.replace(" ", "").upper() for entry in (value or "").split(","))
+        return {
+            entry for entry in entries if name != _MAP or entry.partition(":")[0] not in self._controllers
+        }
 
 
 def controller_differences(
     manifest: Manifest, controllers: Mapping[int, Running], accepted: Collection[str]
 ) -> tuple[int, list[str]]:
     """The number of values, and the differences."""
-    olds = [manifest.old_config(one) for one in manifest.brokers if one.config is not None]
-    new = [server_properties.carried(one, manifest.target) for one in olds]
+    olds = [manifest.old_config(broker) for broker in manifest.brokers if broker.config is not None]
+    new = [server_properties.carried(old, manifest.target) for old in olds]
     wanted = controller_config.shared(new, IssueCollector(frozenset()))
     before = ComparedSettings.of(-1, wanted)
     keys = _OF_CONTROLLERS - {*accepted, *(key for key, value in known(wanted).items() if "${" in value)}
@@ -176,9 +181,9 @@ def controller_differences(
         texts[AUTHORIZER] = before.values[AUTHORIZER]
         compared += len(keys)
         differences += (
-            f"controller {id}: {one.key} is {shown(one.key, one.new)} instead of {shown(one.key, one.old)}"
-            for one in settings_differences(ComparedSettings.of(id, texts), before, Handover.MIGRATION)
-            if one.key in keys and _is_unintended(one)
+            f"controller {id}: {diff.key} is {shown(diff.key, diff.new)} instead of {shown(diff.key, diff.old)}"
+            for diff in settings_differences(ComparedSettings.of(id, texts), before, Handover.MIGRATION)
+            if diff.key in keys and _is_unintended(diff)
         )
     return compared, differences
 

@@ -50,14 +50,16 @@ def converted_configs(
             continue
         value = kept.pop(key)
         heirs = [
-            prefix + one for one in _SUCCESSORS if key == prefix + _DIFFERENCE and prefix + one not in kept
+            prefix + successor
+            for successor in _SUCCESSORS
+            if key == prefix + _DIFFERENCE and prefix + successor not in kept
         ]
         kept.update(dict.fromkeys(heirs, value))
         if heirs:
             issues.warn(category, path, "config-renamed", f"{key} becomes {' and '.join(heirs)}", "")
         else:
-            words = f"{key} is dropped: Kafka {target} in KRaft mode does not use it"
-            issues.warn(category, path, "config-dropped", words, "")
+            message = f"{key} is dropped: Kafka {target} in KRaft mode does not use it"
+            issues.warn(category, path, "config-dropped", message, "")
     if kind != TOPIC:
         for key in [key for key in kept if is_for_the_file(name, key)]:
             del kept[key]
@@ -66,8 +68,8 @@ def converted_configs(
             kept["metric.reporters"] = ",".join(
                 filter(None, (kept["metric.reporters"].strip(), JMX_REPORTER))
             )
-            words = "metric.reporters gets JmxReporter: Kafka 4 has JMX only if it is listed"
-            issues.warn(category, path, "config-changed", words, "")
+            message = "metric.reporters gets JmxReporter: Kafka 4 has JMX only if it is listed"
+            issues.warn(category, path, "config-changed", message, "")
     for why in _rejections(kind, name, kept, target):
         remedy = (
             "Change or delete the config with kafka-configs while the old cluster runs, or with "
@@ -81,13 +83,13 @@ def converted_configs(
 
 
 def block_tiered_storage(issues: IssueCollector, where: str, who: str, key: str) -> None:
-    words = f"{who} uses tiered storage ({key}), and inventories do not cover remote segments"
-    issues.block(Category.TOPICS, where, "tiered-storage", words, "Use the migration of your own Kafka")
+    message = f"{who} uses tiered storage ({key}), and inventories do not cover remote segments"
+    issues.block(Category.TOPICS, where, "tiered-storage", message, "Use the migration of your own Kafka")
 
 
 def _is_dropped(kind: int, key: str, prefix: str, target: Target) -> bool:
     """A broker's unknown keys stay: they may be a plugin's."""
-    if key in [prefix + one for one in _REMOVED_IN_4]:
+    if key in [prefix + removed for removed in _REMOVED_IN_4]:
         return target is Target.KAFKA_4_4
     if kind == TOPIC:
         return key == _FORMAT or key not in _RELEASES[target].topic_keys

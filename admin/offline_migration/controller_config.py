@@ -89,22 +89,22 @@ class OldBroker:
 
 
 def old_brokers(
-    found: Survey, inventories: Sequence[Inventory], files: Sequence[Mapping[str, str]]
+    survey: Survey, inventories: Sequence[Inventory], files: Sequence[Mapping[str, str]]
 ) -> list[OldBroker]:
     """With secrets from the files that belong to the inventories. Brokers with such a file come first."""
     secrets = (file.get(key, "") for file in files for key in (TOKEN_SECRET, "delegation.token.master.key"))
     by_mark = {secret_mark(secret): secret for secret in secrets if secret}
     with_file, without = list[OldBroker](), list[OldBroker]()
-    for one in inventories:
-        own = next((file for file in files if _is_of(file, one)), None)
-        file = {**(one.file if own is None else own)}
-        if one.token_secret is not None:
-            file[TOKEN_SECRET] = by_mark.get(one.token_secret)
+    for inventory in inventories:
+        own = next((file for file in files if _is_of(file, inventory)), None)
+        file = {**(inventory.file if own is None else own)}
+        if inventory.token_secret is not None:
+            file[TOKEN_SECRET] = by_mark.get(inventory.token_secret)
         (without if own is None else with_file).append(
             OldBroker(
-                where=f"broker {one.broker_id}, {one.server_properties}",
-                config=found.old_config(one.broker_id, file),
-                is_complete=own is not None or one.config is not None,
+                where=f"broker {inventory.broker_id}, {inventory.server_properties}",
+                config=survey.old_config(inventory.broker_id, file),
+                is_complete=own is not None or inventory.config is not None,
             )
         )
     return with_file + without
@@ -121,13 +121,13 @@ def controller_settings(
     has_tokens: bool,
 ) -> dict[str, str | None]:
     """What the files of `count` controllers have in common. None: the value is missing."""
-    if not any(one.is_complete for one in brokers) and brokers:
-        words = (
+    if not any(broker.is_complete for broker in brokers) and brokers:
+        message = (
             "The inventories are of an earlier release, and lack the settings that move to the controllers"
         )
-        issues.warn(Category.CLUSTER, _WHERE, "controller-settings", words, _GIVE_FILE)
-    brokers = [one for one in brokers if one.is_complete] or brokers
-    new = [server_properties.carried(one.config, target, choices.for_brokers) for one in brokers]
+        issues.warn(Category.CLUSTER, _WHERE, "controller-settings", message, _GIVE_FILE)
+    brokers = [broker for broker in brokers if broker.is_complete] or brokers
+    new = [server_properties.carried(broker.config, target, choices.for_brokers) for broker in brokers]
     if of is ControllersOf.QUORATE:
         for broker, values in zip(brokers, new, strict=True):
             _check_plugins(broker.where, values, choices, issues)
@@ -173,38 +173,38 @@ def check_stores(
             by_name = path.rpartition(".")[2].upper()
             is_java = (by_name if path_key in choices.settings else kind or by_name) in _JAVA_STORES
         if is_java:
-            words = (
+            message = (
                 f"{path_key} is {path}, a JKS or JCEKS store, with which Quorate's controllers do not start"
             )
             remedy = (
                 "Convert it with `keytool -importkeystore -deststoretype PKCS12`, and add "
                 f"--controller-set {path_key}=FILE --controller-set {type_key}=PKCS12"
             )
-            issues.block(Category.CLUSTER, _WHERE, JAVA_STORE, words, remedy)
+            issues.block(Category.CLUSTER, _WHERE, JAVA_STORE, message, remedy)
 
 
 def shared(brokers: Sequence[Configs], issues: IssueCollector) -> dict[str, str | None]:
     """One value for each key that moves. `brokers`: the values of their new files."""
     moving = {*MOVING, *inherited_keys()}
     settings: dict[str, str | None] = {}
-    for key in sorted(moving.intersection(key for one in brokers for key in one)):
+    for key in sorted(moving.intersection(key for broker in brokers for key in broker)):
         if key == TOKEN_SECRET:  # the brokers' secrets are compared by their marks
-            settings[key] = next((one[key] for one in brokers if one.get(key) is not None), None)
+            settings[key] = next((broker[key] for broker in brokers if broker.get(key) is not None), None)
             continue
         default = "false" if key == ALLOW_EVERYONE else key in BROKER_KEYS and BROKER_KEYS[key].default
-        values = [one.get(key) or default or "" for one in brokers]
+        values = [broker.get(key) or default or "" for broker in brokers]
         value = settings[key] = _one_of(key, values)
         if not server_properties.is_accepted(key, value, Target.KAFKA_4_4) or not value:
             del settings[key]  # `prepare` refuses it, or only the brokers of 3.9 accept it
-        elif len({_one_of(key, [one]) for one in values}) > 1:
-            words = f"The brokers have different values of {key}; the controllers get {value!r:.200}"
+        elif len({_one_of(key, [candidate]) for candidate in values}) > 1:
+            message = f"The brokers have different values of {key}; the controllers get {value!r:.200}"
             remedy = "Choose another value with --controller-set KEY=VALUE"
-            issues.warn(Category.BROKER_CONFIGS, _WHERE, "brokers-differ", words, remedy)
+            issues.warn(Category.BROKER_CONFIGS, _WHERE, "brokers-differ", message, remedy)
     return settings
 
 
 def principals(super_users: str | None) -> list[str]:
-    return [one.strip() for one in (super_users or "").split(";") if one.strip()]
+    return [principal.strip() for principal in (super_users or "").split(";") if principal.strip()]
 
 
 def file_name(controller: Controller) -> str:
@@ -219,7 +219,7 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
         "node.id": str(own.id),
         "listeners": f"{name.partition(',')[0]}://{own.address}",
         LISTENER_NAMES: name,
-        "controller.quorum.bootstrap.servers": ",".join(one.address for one in voters),
+        "controller.quorum.bootstrap.servers": ",".join(voter.address for voter in voters),
         "metadata.log.dir": directory,
         "log.dirs": directory,  # Kafka's controllers would look into /tmp/kafka-logs
     }
@@ -239,29 +239,29 @@ def _check_choices(
     """Names the protections that the operator gives up. `shared` loses none, and --controller-set accepts the loss."""
     controllers = ComparedSettings.of(-1, {key: value for key, value in settings.items() if value != ""})
     before = ComparedSettings.of(-1, shared(brokers, IssueCollector(frozenset())))
-    for one in differences(controllers, before, Handover.MIGRATION) if brokers else ():
-        if one.key in choices.settings and one.blocks(Handover.MIGRATION):
-            words = (
-                f"{one.key} is {shown(one.key, one.new)} there, and {shown(one.key, one.old)} on the brokers: "
-                f"{rule_of(one.key).why}"
+    for diff in differences(controllers, before, Handover.MIGRATION) if brokers else ():
+        if diff.key in choices.settings and diff.blocks(Handover.MIGRATION):
+            message = (
+                f"{diff.key} is {shown(diff.key, diff.new)} there, and {shown(diff.key, diff.old)} on the brokers: "
+                f"{rule_of(diff.key).why}"
             )
             remedy = "If that is not intended, leave this key out of --controller-set"
-            issues.warn(Category.BROKER_CONFIGS, _WHERE, "accepted-difference", words, remedy)
+            issues.warn(Category.BROKER_CONFIGS, _WHERE, "accepted-difference", message, remedy)
 
 
 def _check_complete(settings: Configs, of: ControllersOf, issues: IssueCollector) -> None:
     missing = [key for key, value in settings.items() if value is None]
     in_jaas_file = [key for key in missing if of is ControllersOf.KAFKA and key.endswith(".jaas.config")]
     if in_jaas_file:
-        words, remedy = (
+        message, remedy = (
             f"They lack {', '.join(in_jaas_file)}",
             f"Start them with a JAAS file. Or: {_GIVE_FILE}",
         )
-        issues.warn(Category.CLUSTER, _WHERE, "controller-jaas", words, remedy)
+        issues.warn(Category.CLUSTER, _WHERE, "controller-jaas", message, remedy)
     if lacking := [key for key in missing if key not in in_jaas_file]:
-        words = f"They lack {', '.join(lacking)}: secrets come only from a broker's file, not from JAAS or --override"
+        message = f"They lack {', '.join(lacking)}: secrets come only from a broker's file, not from JAAS or --override"
         remedy = f"{_GIVE_FILE}. An empty value leaves a key out"
-        issues.block(Category.CLUSTER, _WHERE, "controller-secret", words, remedy)
+        issues.block(Category.CLUSTER, _WHERE, "controller-secret", message, remedy)
 
 
 def _is_of(file: Mapping[str, str], inventory: Inventory) -> bool:
@@ -270,13 +270,13 @@ def _is_of(file: Mapping[str, str], inventory: Inventory) -> bool:
         return (
             file.get("broker.id") == str(inventory.broker_id) and inventory.settings.items() <= file.items()
         )
-    shown = without_secrets({key: one for key, one in file.items() if not key.startswith("quorate.")})
-    return shown == {key: one for key, one in inventory.config.items() if not key.startswith("quorate.")}
+    shown = without_secrets({key: text for key, text in file.items() if not key.startswith("quorate.")})
+    return shown == {key: text for key, text in inventory.config.items() if not key.startswith("quorate.")}
 
 
 def _one_of(key: str, values: Sequence[str]) -> str:
     if key == SUPER_USERS:
-        return ";".join(sorted({one for value in values for one in principals(value)}))
+        return ";".join(sorted({principal for value in values for principal in principals(value)}))
     if key in _FALSE_IS_SAFE and not any("${" in value for value in values):
         return str(all(map(is_true, values))).lower()
     if key in (AUTHORIZER, *POLICIES):
@@ -308,18 +308,18 @@ def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issu
             other = (
                 f"Kafka's default principals, also on the brokers, with --controller-set {PRINCIPAL_BUILDER}="
             )
-        words = f"{key} is {value!r:.200}, and Quorate's controllers cannot load Java classes"
+        message = f"{key} is {value!r:.200}, and Quorate's controllers cannot load Java classes"
         remedy = f"Use Kafka's controllers with --controllers-of kafka; or choose {other}"
-        issues.block(Category.BROKER_CONFIGS, where, "java-plugin", words, remedy)
+        issues.block(Category.BROKER_CONFIGS, where, "java-plugin", message, remedy)
 
 
 def _of_kafka(values: Configs, old: OldConfig, issues: IssueCollector) -> Configs:
     """Kafka's controllers apply the cluster's dynamic number of threads as a live change, like its brokers."""
     plugins = dict(_java_classes(values))
     if plugins:
-        words = f"They need the archives of {', '.join(sorted(set(plugins.values())))}, and the keys that these read"
+        message = f"They need the archives of {', '.join(sorted(set(plugins.values())))}, and the keys that these read"
         issues.warn(
-            Category.CLUSTER, _WHERE, "java-plugin", words, "Add the keys with --controller-set KEY=VALUE"
+            Category.CLUSTER, _WHERE, "java-plugin", message, "Add the keys with --controller-set KEY=VALUE"
         )
     threads = {
         key: value for key, value in old.defaults.items() if key in ("num.io.threads", "num.network.threads")
@@ -334,8 +334,8 @@ def _listener(
     """Adds the listener's security, as the brokers' new files expect it. Returns the nodes' principal, if known."""
     own = (broker.get(LISTENER_NAMES) or "CONTROLLER").partition(",")[0].strip().upper()
     prefix = f"listener.name.{own.lower()}."
-    entries = (one.strip().upper().partition(":") for one in (broker.get(_MAP) or "").split(","))
-    protocol = next((one.strip() for name, _, one in entries if name.strip() == own), "PLAINTEXT")
+    entries = (entry.strip().upper().partition(":") for entry in (broker.get(_MAP) or "").split(","))
+    protocol = next((security.strip() for name, _, security in entries if name.strip() == own), "PLAINTEXT")
     settings[_MAP] = f"{own}:{protocol}"
     kinds = ("ssl.",) * protocol.endswith("SSL") + ("sasl.",) * protocol.startswith("SASL")
     for key, value in broker.items():
@@ -344,9 +344,11 @@ def _listener(
         if is_own and base.startswith(kinds) and (of is ControllersOf.KAFKA or base in SECURITY_KEYS):
             settings[key] = value
     if protocol.endswith("SSL"):
-        words = "They name a broker's stores. Each controller needs them at those paths, with a key for its own host"
-        words += ", as PKCS12 or PEM" * (of is ControllersOf.QUORATE)
-        issues.warn(Category.CLUSTER, _WHERE, "controller-tls", words, "Or name others with --controller-set")
+        message = "They name a broker's stores. Each controller needs them at those paths, with a key for its own host"
+        message += ", as PKCS12 or PEM" * (of is ControllersOf.QUORATE)
+        issues.warn(
+            Category.CLUSTER, _WHERE, "controller-tls", message, "Or name others with --controller-set"
+        )
     if protocol.startswith("SASL"):
         mechanism = broker.get(_MECHANISM) or "GSSAPI"
         if of is ControllersOf.QUORATE:
@@ -368,11 +370,11 @@ def _check_login(broker: Configs, prefix: str, mechanism: str, issues: IssueColl
         how = f"a Java class ({handler})"
     else:
         return
-    words = f"The brokers log in to each other with {how}, which Quorate's controllers do not have"
+    message = f"The brokers log in to each other with {how}, which Quorate's controllers do not have"
     remedy = (
         "Use Kafka's controllers with --controllers-of kafka; or do without SASL: --controller-security SSL"
     )
-    issues.block(Category.CLUSTER, _WHERE, "controller-login", words, remedy)
+    issues.block(Category.CLUSTER, _WHERE, "controller-login", message, remedy)
 
 
 def _logins(settings: dict[str, str | None], prefix: str, mechanism: str) -> str | None:
@@ -380,20 +382,21 @@ def _logins(settings: dict[str, str | None], prefix: str, mechanism: str) -> str
     settings |= {"sasl.enabled.mechanisms": mechanism, _MECHANISM: mechanism}
     if not _has_users(mechanism):
         return None
-    login = settings.get(f"{prefix}{mechanism.lower()}.sasl.jaas.config")
+    jaas_config = settings.get(f"{prefix}{mechanism.lower()}.sasl.jaas.config")
     if mechanism != "PLAIN":
         # A controller knows SCRAM's users only once it is in the quorum. Every run derives the same login.
         user, password = (
-            hmac.new((login or "").encode(), one, hashlib.sha256).hexdigest() for one in (b"u", b"p")
+            hmac.new((jaas_config or "").encode(), label, hashlib.sha256).hexdigest()
+            for label in (b"u", b"p")
         )
         user = f"controller{user[:8]}"
-        login = login and (
+        jaas_config = jaas_config and (
             "org.apache.kafka.common.security.plain.PlainLoginModule required "
             f'username="{user}" password="{password}" user_{user}="{password}";'
         )
         settings |= {"sasl.enabled.mechanisms": f"PLAIN,{mechanism}", _MECHANISM: "PLAIN"}
-    settings[f"{prefix}plain.sasl.jaas.config"] = login
-    named = _USERNAME.search(login or "")
+    settings[f"{prefix}plain.sasl.jaas.config"] = jaas_config
+    named = _USERNAME.search(jaas_config or "")
     return None if named is None else f"User:{named[1]}"
 
 
@@ -404,9 +407,9 @@ def _super_users(settings: dict[str, str | None], nodes: str | None, issues: Iss
     if nodes is not None and is_new:
         settings[SUPER_USERS] = ";".join([*users, nodes])
     if _ANONYMOUS in principals(settings.get(SUPER_USERS)):
-        words = (
+        message = (
             f"{_ANONYMOUS} {'becomes' if is_new and nodes == _ANONYMOUS else 'is'} a super user there: a client "
             "without a login may change all metadata, also through a broker's listener without logins"
         )
         remedy = "Keep clients away from such listeners, or give the nodes logins: --controller-security"
-        issues.warn(Category.ACLS, _WHERE, "anonymous-super-user", words, remedy)
+        issues.warn(Category.ACLS, _WHERE, "anonymous-super-user", message, remedy)

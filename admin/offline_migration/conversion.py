@@ -105,48 +105,50 @@ class Conversion:
 
 def convert(tree: Tree, order: Order) -> Conversion:
     """Collects all issues, instead of failing at the first."""
-    order = attrs.evolve(order, inventories=sorted(order.inventories, key=lambda one: one.broker_id))
-    controller_ids = [one.id for one in order.controllers]
-    found = survey(tree, order.target, order.secrets, controller_ids, order.inventories)
-    issues = IssueCollector(frozenset(), list(found.issues))
+    order = attrs.evolve(
+        order, inventories=sorted(order.inventories, key=lambda inventory: inventory.broker_id)
+    )
+    controller_ids = [controller.id for controller in order.controllers]
+    surveyed = survey(tree, order.target, order.secrets, controller_ids, order.inventories)
+    issues = IssueCollector(frozenset(), list(surveyed.issues))
     claims.check_stopped(tree, issues)
-    check_brokers(tree, found, order.inventories, order.lost, issues)
-    check_controller_ids(issues, controller_ids, {one.broker_id for one in order.inventories})
-    converter = _Converter(found, order, issues)
+    check_brokers(tree, surveyed, order.inventories, order.lost, issues)
+    check_controller_ids(issues, controller_ids, {inventory.broker_id for inventory in order.inventories})
+    converter = _Converter(surveyed, order, issues)
     image, rejected = try_copy(converter.batches(), MetadataImage.EMPTY)
     issues.found += rejected
     brokers = tuple(map(converter.broker_plan, order.inventories))
-    _check_tree(order, brokers, found.reading.pending_deletions, issues)
+    _check_tree(order, brokers, surveyed.reading.pending_deletions, issues)
     notices = in_order(dict.fromkeys(issues.found))  # the manifest does not depend on the controllers' files
     of_controllers = controller_settings(
-        old_brokers(found, order.inventories, order.files),
+        old_brokers(surveyed, order.inventories, order.files),
         order.target,
         order.controllers_of,
         order.choices,
         len(order.controllers),
         issues,
-        has_tokens=found.has_tokens,
+        has_tokens=surveyed.has_tokens,
     )
     if order.controllers_of is ControllersOf.QUORATE:
         check_stores(of_controllers, order.choices, order.is_java_store, issues)
     ordered = in_order(dict.fromkeys(map(_after_the_stop, issues.found)))
-    if any(one.severity is Severity.BLOCKER for one in ordered):
+    if any(issue.severity is Severity.BLOCKER for issue in ordered):
         return Conversion(issues=ordered)
     image = attrs.evolve(
         image, provenance=Provenance(offset=0, epoch=1, append_time_ms=last_activity_ms(tree))
     )
     manifest = Manifest(
-        cluster_id=found.reading.cluster_id or "",
+        cluster_id=surveyed.reading.cluster_id or "",
         target=order.target,
         controllers_of=order.controllers_of,
         controllers=order.controllers,
         brokers=brokers,
         topics=converter.topics,
         features=dict(image.features.levels),
-        controller_epoch=found.reading.controller_epoch or 0,
+        controller_epoch=surveyed.reading.controller_epoch or 0,
         oldest_release=oldest_release(order.inventories),
-        notices=tuple(Notice(code=one.code, where=one.path, words=one.words) for one in notices),
-        file_configs=found.file_configs or None,
+        notices=tuple(Notice(code=issue.code, where=issue.path, words=issue.words) for issue in notices),
+        file_configs=surveyed.file_configs or None,
     )
     return Conversion(
         issues=ordered, image=image, manifest=_with_settings(manifest, image), of_controllers=of_controllers
@@ -163,21 +165,25 @@ def _check_tree(
     order: Order, brokers: Sequence[BrokerPlan], deleted: Collection[str], issues: IssueCollector
 ) -> None:
     """Before Kafka 2.4 the disks have no cluster id, so only their replicas tell that the tree is another's."""
-    directories = [one for broker in brokers for one in broker.directories]
-    strays = sum(name.rpartition("-")[0] not in deleted for one in directories for name in one.strays)
+    directories = [directory for broker in brokers for directory in broker.directories]
+    strays = sum(
+        name.rpartition("-")[0] not in deleted for directory in directories for name in directory.strays
+    )
     unsure = [
-        one for one in order.inventories if one.cluster_id is None and "zookeeper.connect" in one.settings
+        inventory
+        for inventory in order.inventories
+        if inventory.cluster_id is None and "zookeeper.connect" in inventory.settings
     ]
-    chroots = {_chroot(one.settings["zookeeper.connect"]) for one in unsure}
-    if strays and not any(one.replicas for one in directories):
-        words = f"It knows none of the brokers' replicas ({strays:,}): all would be set aside"
+    chroots = {_chroot(inventory.settings["zookeeper.connect"]) for inventory in unsure}
+    if strays and not any(directory.replicas for directory in directories):
+        message = f"It knows none of the brokers' replicas ({strays:,}): all would be set aside"
     elif strays and order.zookeeper and chroots - {_chroot(order.zookeeper)}:
         used = min(chroots - {_chroot(order.zookeeper)})
-        words = f"It lacks replicas ({strays:,}), and the brokers used the chroot /{used}"
+        message = f"It lacks replicas ({strays:,}), and the brokers used the chroot /{used}"
     else:
         return
     remedy = "Give --zookeeper the brokers' zookeeper.connect, with its chroot"
-    issues.block(Category.CLUSTER, paths.TOPICS, "other-tree", words, remedy)
+    issues.block(Category.CLUSTER, paths.TOPICS, "other-tree", message, remedy)
 
 
 def _chroot(connect: str) -> str:
@@ -185,19 +191,19 @@ def _chroot(connect: str) -> str:
 
 
 class _Converter:
-    def __init__(self, found: Survey, order: Order, issues: IssueCollector) -> None:
+    def __init__(self, surveyed: Survey, order: Order, issues: IssueCollector) -> None:
         self.topics: dict[str, TopicPlan] = {}
-        self._found = found
+        self._found = surveyed
         self._order = order
         self._issues = issues
-        self._stateless = set(found.reading.defaulted)
-        self._inspected = {one.broker_id for one in order.inventories}
+        self._stateless = set(surveyed.reading.defaulted)
+        self._inspected = {inventory.broker_id for inventory in order.inventories}
         self._unclean = [
-            one.broker_id
-            for one in order.inventories
-            if found.old_config(one.broker_id, one.file).is_on(UNCLEAN_ELECTION)
+            inventory.broker_id
+            for inventory in order.inventories
+            if surveyed.old_config(inventory.broker_id, inventory.file).is_on(UNCLEAN_ELECTION)
         ]
-        self._knows_starts = all(one.config is not None for one in order.inventories)
+        self._knows_starts = all(inventory.config is not None for inventory in order.inventories)
         self._sole: Counter[int] = Counter()
         self._assigned: dict[tuple[str, int], tuple[int, ...]] = {}
         self._copies: defaultdict[tuple[str, int], dict[int, Copy]] = defaultdict(dict)
@@ -211,9 +217,9 @@ class _Converter:
             copy = Copy(replica, directory.path, directory.clean_shutdown, starts.get(replica.name, 0))
             first = self._copies[replica.topic, replica.partition].setdefault(broker, copy)
             if first.directory != directory.path:
-                words = f"The broker has this replica in {first.directory} too"
+                message = f"The broker has this replica in {first.directory} too"
                 self._issues.block(
-                    Category.PARTITIONS, _place(broker, copy), "replica-twice", words, _MOVE_AWAY
+                    Category.PARTITIONS, _place(broker, copy), "replica-twice", message, _MOVE_AWAY
                 )
 
     def batches(self) -> Iterator[Batch]:
@@ -252,11 +258,11 @@ class _Converter:
             self._check_topic_id(id, copies)
             choice = self._choice(key, state, copies)
             plans.append(PartitionPlan(choice.isr[0] if choice.isr else NONE, choice.end_offset))
-            starts.append(max((copies[one].start for one in choice.isr if one in copies), default=0))
+            starts.append(max((copies[broker].start for broker in choice.isr if broker in copies), default=0))
             if len(choice.isr) == 1:
                 self._sole[choice.isr[0]] += 1
             epochs.append(
-                max([state.leader_epoch, *(one.replica.leader_epoch for one in copies.values())]) + 1
+                max([state.leader_epoch, *(other.replica.leader_epoch for other in copies.values())]) + 1
             )
             # A leader that never registers has no session that could expire.
             yield attrs.evolve(
@@ -286,15 +292,15 @@ class _Converter:
     def _check_topic_id(self, id: str, copies: Mapping[int, Copy]) -> None:
         for broker, copy in copies.items():
             if copy.replica.topic_id not in (None, id):
-                words = (
+                message = (
                     f"Its partition.metadata has the topic id {copy.replica.topic_id}, and the topic has {id}"
                 )
                 remedy = "If it has this topic's messages, delete its partition.metadata, and inspect again"
-                if any(one.replica.topic_id == id and one.end for one in copies.values()):
+                if any(other.replica.topic_id == id and other.end for other in copies.values()):
                     remedy += (
                         ". If it is of an earlier topic, move it out of log.dirs: another broker has this one"
                     )
-                self._issues.block(Category.TOPICS, _place(broker, copy), "topic-id-differs", words, remedy)
+                self._issues.block(Category.TOPICS, _place(broker, copy), "topic-id-differs", message, remedy)
 
     def _choice(self, key: tuple[str, int], state: PartitionRecord, copies: Mapping[int, Copy]) -> Choice:
         if not self._inspected.issuperset(state.replicas):
@@ -310,22 +316,24 @@ class _Converter:
         for broker in state.replicas:
             end = copies[broker].end if broker in copies else 0
             if end > choice.end_offset:
-                words = (
+                message = (
                     f"It ends at offset {end}, and will follow broker {choice.isr[0]}, at {choice.end_offset}"
                 )
                 remedy = (
                     "Copy the directory first if you need these messages: the old cluster would drop them too"
                 )
                 self._issues.warn(
-                    Category.PARTITIONS, _place(broker, copies[broker]), "truncated", words, remedy
+                    Category.PARTITIONS, _place(broker, copies[broker]), "truncated", message, remedy
                 )
             if end < choice.end_offset and (source := self._unclean_source(key[0])):
-                words = f"Broker {broker} is behind, and would lead if it started first: {source}"
+                message = f"Broker {broker} is behind, and would lead if it started first: {source}"
                 remedy = (
                     "Set it to false until all brokers have started: in ZooKeeper with Kafka's zookeeper-shell; in "
                     "server.properties on every broker, and inspect again"
                 )
-                self._issues.block(Category.PARTITIONS, paths.state(*key), "unclean-election", words, remedy)
+                self._issues.block(
+                    Category.PARTITIONS, paths.state(*key), "unclean-election", message, remedy
+                )
         return choice
 
     def _unclean_source(self, topic: str) -> str | None:
@@ -339,13 +347,14 @@ class _Converter:
         """An id that is given twice makes brokers drop new messages as duplicates (KAFKA-15552)."""
         records = self._found.reading.records()
         following = max(
-            (one.next_producer_id for one in records if isinstance(one, ProducerIdsRecord)), default=0
+            (record.next_producer_id for record in records if isinstance(record, ProducerIdsRecord)),
+            default=0,
         )
         copies = (copy for copies in self._copies.values() for copy in copies.values())
         used = max((copy.replica.producer_id for copy in copies), default=NONE)
         if used >= following:
-            words = f"The logs have producer id {used}, and ZooKeeper would give {following} next: ids go above both"
-            self._issues.warn(Category.PRODUCER_IDS, paths.PRODUCER_IDS, "producer-ids-raised", words, "")
+            message = f"The logs have producer id {used}, and ZooKeeper would give {following} next: ids go above both"
+            self._issues.warn(Category.PRODUCER_IDS, paths.PRODUCER_IDS, "producer-ids-raised", message, "")
             following = used + BLOCK_SIZE
         if following:
             record = ProducerIdsRecord(broker_id=NodeId(NONE), broker_epoch=NONE, next_producer_id=following)
@@ -361,7 +370,7 @@ class _Converter:
             config=inventory.config,
             sole_copies=self._sole[inventory.broker_id],
             directories=tuple(
-                self._directory_plan(inventory.broker_id, one) for one in inventory.directories
+                self._directory_plan(inventory.broker_id, directory) for directory in inventory.directories
             ),
         )
 
@@ -373,15 +382,15 @@ class _Converter:
                 staying[replica.topic].append(replica.partition)
                 continue
             strays.append(replica.name)
-            words = (
+            message = (
                 f"It is not assigned there, and will be renamed to …-stray (end offset {replica.end_offset})"
             )
             where = place(broker, f"{directory.path}/{replica.name}")
-            self._issues.warn(Category.PARTITIONS, where, "stray", words, "Delete it once you are sure")
-        drawn = derived_id(self._found.reading.cluster_id, broker, directory.path, directory.fingerprint)
+            self._issues.warn(Category.PARTITIONS, where, "stray", message, "Delete it once you are sure")
+        new_id = derived_id(self._found.reading.cluster_id, broker, directory.path, directory.fingerprint)
         return DirectoryPlan(
             path=directory.path,
-            directory_id=directory.directory_id or uuid_to_text(drawn),
+            directory_id=directory.directory_id or uuid_to_text(new_id),
             fingerprint=directory.fingerprint,
             replicas={topic: tuple(sorted(indexes)) for topic, indexes in staying.items()},
             strays=tuple(sorted(strays)),
@@ -406,7 +415,8 @@ def _with_settings(manifest: Manifest, image: MetadataImage) -> Manifest:
         acls=tuple(sorted(Acl(*attrs.astuple(acl)) for acl in image.acls.by_id.values())),
         users={
             user: {
-                SCRAM_MECHANISMS[number]: one.iterations for number, one in users.mechanisms_of(user).items()
+                SCRAM_MECHANISMS[number]: credential.iterations
+                for number, credential in users.mechanisms_of(user).items()
             }
             for user in users.users()
         },

@@ -58,7 +58,7 @@ class Converted:
     @property
     def suffix(self) -> str:
         """Of the names of the controllers' files."""
-        return WITHHELD * any(one.code in controller_config.INCOMPLETE for one in self.issues)
+        return WITHHELD * any(issue.code in controller_config.INCOMPLETE for issue in self.issues)
 
 
 def converted(
@@ -72,11 +72,11 @@ def converted(
     Raises:
         Refused: another conversion has claimed the cluster, or has its files in the directory.
     """
-    made = conversion.convert(tree, order)
-    if made.manifest is None or made.image is None:
-        return Converted(issues=made.issues)
-    manifest, backup = _repeated(tree, made.manifest, made.image, directory) or _with_backup(
-        made.manifest, made.image
+    output = conversion.convert(tree, order)
+    if output.manifest is None or output.image is None:
+        return Converted(issues=output.issues)
+    manifest, backup = _repeated(tree, output.manifest, output.image, directory) or _with_backup(
+        output.manifest, output.image
     )
     manifest = _earlier_form(directory / MANIFEST_FILE, manifest)
     if claim_in(tree) not in (None, Claim(content_digest(manifest))):
@@ -92,8 +92,8 @@ def converted(
         raise _occupied(path)
     if (path := directory / BACKUP_FILE).exists() and path.read_bytes() != backup:
         raise _occupied(path)
-    done = Converted(issues=made.issues, manifest=manifest, backup=backup)
-    files = _controller_files(manifest, made.of_controllers, directory, metadata_dir, done.suffix)
+    done = Converted(issues=output.issues, manifest=manifest, backup=backup)
+    files = _controller_files(manifest, output.of_controllers, directory, metadata_dir, done.suffix)
     return attrs.evolve(done, files=dict(files))
 
 
@@ -143,22 +143,22 @@ def _earlier_form(path: pathlib.Path, manifest: Manifest) -> Manifest:
     """An earlier release may have made this conversion, with other notices and no epochs. That one is claimed."""
     if not path.exists():
         return manifest
-    found = read_manifest(path)
-    if any(topic.leader_epochs is not None for topic in found.topics.values()):
+    stored = read_manifest(path)
+    if any(topic.leader_epochs is not None for topic in stored.topics.values()):
         return manifest
     topics = {name: attrs.evolve(topic, leader_epochs=None) for name, topic in manifest.topics.items()}
-    return found if attrs.evolve(manifest, topics=topics, notices=found.notices) == found else manifest
+    return stored if attrs.evolve(manifest, topics=topics, notices=stored.notices) == stored else manifest
 
 
 def _controller_files(
     manifest: Manifest, common: Mapping[str, str | None], out: pathlib.Path, metadata_dir: str, suffix: str
 ) -> Iterator[tuple[str, bytes]]:
     voters = manifest.controllers
-    for one in voters:
-        directory = os.path.join(metadata_dir, f"controller-{one.id}")
+    for voter in voters:
+        directory = os.path.join(metadata_dir, f"controller-{voter.id}")
         yield (
-            controller_config.file_name(one) + suffix,
-            controller_config.controller_file(one, voters, directory, common),
+            controller_config.file_name(voter) + suffix,
+            controller_config.controller_file(voter, voters, directory, common),
         )
     if manifest.controllers_of is ControllersOf.KAFKA:
         restored = os.path.abspath(out / EXPORT_DIRECTORY)
