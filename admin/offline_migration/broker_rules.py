@@ -1,4 +1,4 @@
-"""Whether the inventories are complete, current and of this cluster, and what the brokers' settings prevent (pure)."""
+"""Checks that the inventories are complete and current, and that the brokers' settings allow a migration (pure)."""
 
 import datetime
 import re
@@ -58,15 +58,15 @@ def last_activity_ms(tree: Tree) -> int:
 
 
 def parse_release(text: str) -> tuple[int, int, int] | None:
-    """Of `2.8.2`, `2.8` or `2.8-IV1`."""
+    """Parses a Kafka release such as `2.8.2`, `2.8` or `2.8-IV1`. Returns None for other text."""
     match = _RELEASE.fullmatch(text.strip())
     return None if match is None else (int(match[1]), int(match[2]), int(match[3] or 0))
 
 
 def oldest_possible(settings: Mapping[str, str], cluster_id: str | None) -> tuple[int, int, int]:
-    """The oldest release that a broker can have run: by its protocol, and by whether it stored the cluster id.
+    """Returns the oldest release that a broker can have run, judged by its protocol version and stored cluster id.
 
-    A directory id shows no release, because a new broker that was started too early draws one.
+    A directory id proves nothing, because a new broker that was started too early generates one.
     """
     protocol = parse_release(settings.get("inter.broker.protocol.version", "")) or (0, 0, 0)
     return max((protocol[0], protocol[1], 0), (2, 0, 0) if cluster_id is None else (2, 4, 0))
@@ -123,7 +123,7 @@ def _check_identity(inventory: Inventory, reading: Reading, active_ms: int, issu
 def check_settings(
     where: str, old: OldConfig, reading: Reading, issues: IssueCollector, *, knows_file: bool = True
 ) -> None:
-    """What one broker's configuration prevents. `plan` asks too."""
+    """Adds the issues in one broker's configuration. Both `plan` and `convert` use it."""
     settings = old.values
     if knows_file and "password.encoder.secret" not in old.file:
         for key in filter(is_password, old.dynamic):
@@ -156,7 +156,7 @@ def check_settings(
 
 
 def _check_retention(where: str, old: OldConfig, issues: IssueCollector) -> None:
-    """An old broker may have kept more than its configs say, and no file or znode shows whether it did.
+    """Warns if an old broker may have retained more than its configuration says, which no file or znode would show.
 
     Before 3.7.2 and 3.8.1, a live change of any default of topics replaces `log.retention.hours` and
     `log.retention.minutes` by Kafka's default, until the next start (KAFKA-17584).
@@ -176,7 +176,10 @@ def _check_retention(where: str, old: OldConfig, issues: IssueCollector) -> None
 
 
 def _check_prefixes(old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: IssueCollector) -> None:
-    """Only the authorizer's class hints at the release, so the warning reaches some releases that need none."""
+    """Warns about one-character ACL prefixes, which Kafka 2.0 ignores.
+
+    Only the authorizer's class hints at the release, so some later releases get the warning too.
+    """
     if not (old.values.get("authorizer.class.name") or "").strip().endswith(".SimpleAclAuthorizer"):
         return
     short = sorted(
@@ -197,7 +200,7 @@ def _check_prefixes(old: OldConfig, acls: Sequence[AccessControlEntryRecord], is
 def _check_deletions(
     old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: IssueCollector
 ) -> None:
-    """In KRaft mode, DELETE on the cluster allows the deletion of every topic. In ZooKeeper mode it means nothing."""
+    """Warns about DELETE permission on the cluster, which allows deleting every topic only in KRaft mode."""
     of_cluster = [acl for acl in acls if acl.resource_type == Resource.CLUSTER]
     who = sorted(
         {

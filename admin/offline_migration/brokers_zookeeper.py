@@ -1,4 +1,4 @@
-"""ZooKeeper as the steps on other hosts than that of `convert` ask it. It may be stopped, so they can go on."""
+"""Optional ZooKeeper access for the steps on broker hosts. They continue with a warning if ZooKeeper is down."""
 
 import contextlib
 import pathlib
@@ -25,6 +25,8 @@ _T = TypeVar("_T")
 
 @attrs.frozen
 class BrokersZooKeeper:
+    """How a step on a broker's host connects to ZooKeeper."""
+
     warn: Warn
     config: pathlib.Path | None
     """The broker's server.properties."""
@@ -39,7 +41,7 @@ class BrokersZooKeeper:
             check_hosts(self.hosts)
 
     def ask(self, otherwise: str, work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T | None:
-        """None: it has failed, and a warning that begins with `otherwise` has said why.
+        """Runs `work` in a new session. On failure it warns, beginning with `otherwise`, and returns None.
 
         Raises:
             Blocked: by `work`.

@@ -31,7 +31,7 @@ _WAIT: Final = "quorateWait"
 
 @attrs.frozen(kw_only=True)
 class Wait:
-    """ZooKeeper has the metadata that the cluster returns to, and these brokers' disks are not compared yet."""
+    """A rollback that has restored ZooKeeper's metadata, and waits until these brokers' disks are compared with it."""
 
     brokers: tuple[int, ...]
     backup_end: int | None
@@ -44,7 +44,7 @@ class Wait:
 
 @attrs.frozen
 class Claim:
-    """The members of `/controller` that Kafka ignores."""
+    """A conversion's claim, stored in fields of `/controller` that Kafka ignores."""
 
     conversion: str
     """The `content_digest` of the manifest."""
@@ -52,7 +52,7 @@ class Claim:
     """`revert` has begun to write a backup to ZooKeeper."""
     wait: Wait | None = None
     backup_sha256: str = attrs.field(default="", eq=False)
-    """Of the conversion's backup. Release 0.2.0 did not write it."""
+    """The SHA-256 of the conversion's backup. Release 0.2.0 did not write it."""
     reports: Mapping[int, int] = attrs.field(factory=dict, eq=False)
     """By broker whose disks are reverted: how far it had fetched the metadata log."""
 
@@ -73,7 +73,7 @@ class Claim:
 
 
 def claim_in(tree: Tree) -> Claim | None:
-    """None: `/controller` is missing, or another's."""
+    """Returns the conversion's claim, or None if `/controller` is missing or was written by something else."""
     node = tree.get(paths.CONTROLLER)
     try:
         members = {} if node is None else decoded(node.data)
@@ -92,7 +92,7 @@ def claim_in(tree: Tree) -> Claim | None:
 
 
 def check_no_quorum(tree: Tree, issues: IssueCollector) -> None:
-    """After a live migration has begun, the newest metadata may be in its quorum."""
+    """Adds a blocker if a live migration has begun, because its quorum may have newer metadata than ZooKeeper."""
     remedy = "Finish that migration, or roll it back completely"
     node = tree.get(paths.CONTROLLER)
     if node is not None and not node.stat.ephemeral_owner and claim_in(tree) is None:
@@ -109,7 +109,7 @@ def check_no_quorum(tree: Tree, issues: IssueCollector) -> None:
 
 
 def check_stopped(tree: Tree, issues: IssueCollector) -> None:
-    """No broker may be registered, or be the controller."""
+    """Adds a blocker for each broker that is still registered or is the controller."""
     remedy = "Stop it. The znode of a killed broker lasts for zookeeper.session.timeout.ms"
     running = [path for path in tree if paths.parent(path) == paths.BROKER_IDS]
     for path in running:

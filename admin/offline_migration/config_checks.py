@@ -36,13 +36,15 @@ from quorate.metadata.zookeeper.kafka_znodes.issues import IssueCollector
 _MAP: Final = "listener.security.protocol.map"
 _OF_KRAFT: Final = (*server_properties.FIXED_KEYS, "sasl.mechanism.controller.protocol")
 _OF_CONTROLLERS: Final = frozenset({*MOVING, "min.insync.replicas", UNCLEAN_ELECTION}) - {AUTHORIZER}
-"""The authorizer has a check of its own, and the brokers apply the other defaults of topics."""
+"""The keys that are compared on controllers. The authorizer is checked separately, and brokers apply the other
+topic defaults.
+"""
 _RETENTION: Final = ("retention.ms", "retention.bytes")
 
 
 @attrs.frozen
 class Running:
-    """What a node describes as the effective configs of itself, or of a topic."""
+    """The effective configs of a node or a topic, as DescribeConfigs reports them."""
 
     values: Configs
     given: frozenset[str] = frozenset()
@@ -52,7 +54,7 @@ class Running:
 
 
 class BrokerCheck:
-    """One broker. `accepted`: keys that the operator has changed on purpose."""
+    """Compares one broker's running configuration with its old one. `accepted` has the keys changed on purpose."""
 
     def __init__(
         self, manifest: Manifest, plan: BrokerPlan, running: Running, accepted: Collection[str]
@@ -96,7 +98,7 @@ class BrokerCheck:
         return any(map(is_about_retention, self.compare(listeners=False)[1]))
 
     def compare(self, *, listeners: bool) -> tuple[int, list[str]]:
-        """The number of values, and the differences: of the listeners, or of all else."""
+        """Compares either the listener keys or all others. Returns the number of keys and the differences."""
         # A dynamic value removes the synonyms that it overrides.
         shadowed = {
             synonym.name
@@ -167,7 +169,7 @@ class BrokerCheck:
 def controller_differences(
     manifest: Manifest, controllers: Mapping[int, Running], accepted: Collection[str]
 ) -> tuple[int, list[str]]:
-    """The number of values, and the differences."""
+    """Compares the controllers' configs with the old brokers'. Returns the number of values and the differences."""
     olds = [manifest.old_config(broker) for broker in manifest.brokers if broker.config is not None]
     new = [server_properties.carried(old, manifest.target) for old in olds]
     wanted = controller_config.shared(new, IssueCollector(frozenset()))
@@ -189,7 +191,7 @@ def controller_differences(
 
 
 def _is_unintended(difference: Difference) -> bool:
-    """The controllers may have further super users, another class as a policy, and a new secret."""
+    """Returns whether to report a difference. Extra super users, another policy class and a new secret are allowed."""
     if difference.key in (SUPER_USERS, TOKEN_SECRET, *POLICIES):
         return difference.blocks(Handover.MIGRATION)
     return difference.is_certain

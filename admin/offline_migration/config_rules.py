@@ -1,4 +1,4 @@
-"""What the target release makes of the configs of topics and brokers in ZooKeeper (pure)."""
+"""Converts ZooKeeper's topic and broker configs for the target Kafka release, and validates them (pure)."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -88,7 +88,7 @@ def block_tiered_storage(issues: IssueCollector, where: str, who: str, key: str)
 
 
 def _is_dropped(kind: int, key: str, prefix: str, target: Target) -> bool:
-    """A broker's unknown keys stay: they may be a plugin's."""
+    """Returns whether the target release drops a key. Unknown broker keys stay, because a plugin may use them."""
     if key in [prefix + removed for removed in _REMOVED_IN_4]:
         return target is Target.KAFKA_4_4
     if kind == TOPIC:
@@ -97,7 +97,7 @@ def _is_dropped(kind: int, key: str, prefix: str, target: Target) -> bool:
 
 
 def _rejections(kind: int, name: str, settings: Mapping[str, str], target: Target) -> Iterator[str]:
-    """Those of single values, or else that of their combination."""
+    """Yields the validation errors of individual values or, if there are none, that of their combination."""
     checked = {key: value for key, value in settings.items() if key != "remote.storage.enable"}
     singles = [why for key, value in checked.items() if (why := _rejection(kind, name, {key: value}, target))]
     yield from singles or filter(None, [_rejection(kind, name, checked, target)])

@@ -1,4 +1,4 @@
-"""The controllers' files: what moves there from the brokers, and what cannot (pure).
+"""Derives the controllers' configuration files from the brokers' configuration (pure).
 
 In ZooKeeper mode a broker authorizes and checks the requests that change metadata. In KRaft mode it forwards them, and
 the active controller decides by its own file.
@@ -47,7 +47,7 @@ from quorate.metadata.server.config.unused_keys import BUILT_IN_CLASSES
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
 
 OWN_KEYS: Final = ("node.id", "process.roles", "listeners", "metadata.log.dir", "log.dirs")
-"""They differ between the controllers, so the operator cannot set them for all."""
+"""The keys that differ between controllers, so that the operator cannot set them for all."""
 LISTENER_NAMES: Final = "controller.listener.names"
 DIRECTORY: Final = "/var/lib/quorate"
 INCOMPLETE: Final = ("controller-secret", "controller-login")
@@ -66,7 +66,7 @@ _GIVE_FILE: Final = "Add --server-properties with a copy of a broker's file, or 
 
 @attrs.frozen(kw_only=True)
 class ControllerChoices:
-    """What the operator decides."""
+    """The operator's overrides for the controllers' configuration."""
 
     security: Protocol | None = None
     """None: as between brokers."""
@@ -91,7 +91,7 @@ class OldBroker:
 def old_brokers(
     survey: Survey, inventories: Sequence[Inventory], files: Sequence[Mapping[str, str]]
 ) -> list[OldBroker]:
-    """With secrets from the files that belong to the inventories. Brokers with such a file come first."""
+    """Returns the brokers' old configurations, with secrets from matching `files`. Brokers with a file come first."""
     secrets = (file.get(key, "") for file in files for key in (TOKEN_SECRET, "delegation.token.master.key"))
     by_mark = {secret_mark(secret): secret for secret in secrets if secret}
     with_file, without = list[OldBroker](), list[OldBroker]()
@@ -120,7 +120,7 @@ def controller_settings(
     *,
     has_tokens: bool,
 ) -> dict[str, str | None]:
-    """What the files of `count` controllers have in common. None: the value is missing."""
+    """Returns the settings that all `count` controllers share. A missing value is None."""
     if not any(broker.is_complete for broker in brokers) and brokers:
         message = (
             "The inventories are of an earlier release, and lack the settings that move to the controllers"
@@ -154,7 +154,9 @@ def check_stores(
     is_java_store: Callable[[str], bool | None],
     issues: IssueCollector,
 ) -> None:
-    """Quorate's controllers do not start with JKS or JCEKS. `is_java_store` reads a file; None: it is not at hand.
+    """Adds a blocker for each JKS or JCEKS store, which Quorate controllers cannot load.
+
+    `is_java_store` examines a file, and returns None if the file is not available.
 
     Java reads PKCS12 under the type JKS too, so the type and the name count only without the file.
     """
@@ -184,7 +186,7 @@ def check_stores(
 
 
 def shared(brokers: Sequence[Configs], issues: IssueCollector) -> dict[str, str | None]:
-    """One value for each key that moves. `brokers`: the values of their new files."""
+    """Chooses one value for each key that moves to the controllers, from the brokers' new configurations."""
     moving = {*MOVING, *inherited_keys()}
     settings: dict[str, str | None] = {}
     for key in sorted(moving.intersection(key for broker in brokers for key in broker)):
@@ -212,7 +214,7 @@ def file_name(controller: Controller) -> str:
 
 
 def controller_file(own: Controller, voters: Sequence[Controller], directory: str, common: Configs) -> bytes:
-    """`directory`: its metadata.log.dir."""
+    """Returns the content of one controller's properties file. `directory` is its metadata.log.dir."""
     name = common.get(LISTENER_NAMES) or "CONTROLLER"
     identity = {
         "process.roles": "controller",
@@ -265,7 +267,7 @@ def _check_complete(settings: Configs, of: ControllersOf, issues: IssueCollector
 
 
 def _is_of(file: Mapping[str, str], inventory: Inventory) -> bool:
-    """A copy for --zookeeper-config may have a login to ZooKeeper besides."""
+    """Returns whether a properties file belongs to an inventory's broker. It may have extra ZooKeeper credentials."""
     if inventory.config is None:
         return (
             file.get("broker.id") == str(inventory.broker_id) and inventory.settings.items() <= file.items()
@@ -314,7 +316,10 @@ def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issu
 
 
 def _of_kafka(values: Configs, old: OldConfig, issues: IssueCollector) -> Configs:
-    """Kafka's controllers apply the cluster's dynamic number of threads as a live change, like its brokers."""
+    """Returns the extra settings for Kafka controllers: the principal builder and the thread counts.
+
+    Like brokers, they apply the cluster's dynamic thread counts as a live change.
+    """
     plugins = dict(_java_classes(values))
     if plugins:
         message = f"They need the archives of {', '.join(sorted(set(plugins.values())))}, and the keys that these read"
@@ -384,7 +389,7 @@ def _logins(settings: dict[str, str | None], prefix: str, mechanism: str) -> str
         return None
     jaas_config = settings.get(f"{prefix}{mechanism.lower()}.sasl.jaas.config")
     if mechanism != "PLAIN":
-        # A controller knows SCRAM's users only once it is in the quorum. Every run derives the same login.
+        # A controller learns the SCRAM users only after joining the quorum. Every run derives the same credentials.
         user, password = (
             hmac.new((jaas_config or "").encode(), label, hashlib.sha256).hexdigest()
             for label in (b"u", b"p")
@@ -401,7 +406,7 @@ def _logins(settings: dict[str, str | None], prefix: str, mechanism: str) -> str
 
 
 def _super_users(settings: dict[str, str | None], nodes: str | None, issues: IssueCollector) -> None:
-    """Controllers elect a leader before they know any ACL."""
+    """Adds the nodes' principal to super.users, because controllers elect a leader before they know any ACL."""
     users = principals(settings.get(SUPER_USERS))
     is_new = nodes is not None and nodes not in users
     if nodes is not None and is_new:

@@ -1,4 +1,4 @@
-"""Znodes and inventories become the first image of the new quorum, and a manifest (pure).
+"""Converts znodes and inventories into the new quorum's first metadata image and a manifest (pure).
 
 The result depends on nothing else: every run gives the same bytes.
 """
@@ -74,7 +74,7 @@ _MOVE_AWAY: Final = "Move the directory that is outdated out of log.dirs, and in
 
 @attrs.frozen(kw_only=True)
 class Order:
-    """What the operator asks for."""
+    """The operator's inputs and options for a conversion."""
 
     target: Target
     controllers_of: ControllersOf
@@ -94,17 +94,20 @@ class Order:
 
 @attrs.frozen(kw_only=True)
 class Conversion:
-    """`image` and `manifest` are None if there is a blocker. The manifest lacks the backup's digest."""
+    """The result of a conversion. `image` and `manifest` are None if there is a blocker.
+
+    The manifest does not have the backup's digest yet.
+    """
 
     issues: tuple[Issue, ...]
     image: MetadataImage | None = None
     manifest: Manifest | None = None
     of_controllers: Mapping[str, str | None] = attrs.field(factory=dict, repr=False)
-    """What their files have in common. None: the value is missing."""
+    """The settings that all controllers share. A missing value is None."""
 
 
 def convert(tree: Tree, order: Order) -> Conversion:
-    """Collects all issues, instead of failing at the first."""
+    """Builds the image and the manifest. It collects all issues instead of failing at the first."""
     order = attrs.evolve(
         order, inventories=sorted(order.inventories, key=lambda inventory: inventory.broker_id)
     )
@@ -156,7 +159,10 @@ def convert(tree: Tree, order: Order) -> Conversion:
 
 
 def _after_the_stop(issue: Issue) -> Issue:
-    """The metadata can move without the controllers' files, so their faults do not prolong the outage."""
+    """Turns a blocker in the controllers' files into a warning, so that it does not prolong the outage.
+
+    The metadata can be converted without those files.
+    """
     is_of_files = issue.code in (*INCOMPLETE, JAVA_STORE)
     return attrs.evolve(issue, severity=Severity.WARNING) if is_of_files else issue
 
@@ -164,7 +170,7 @@ def _after_the_stop(issue: Issue) -> Issue:
 def _check_tree(
     order: Order, brokers: Sequence[BrokerPlan], deleted: Collection[str], issues: IssueCollector
 ) -> None:
-    """Before Kafka 2.4 the disks have no cluster id, so only their replicas tell that the tree is another's."""
+    """Adds a blocker if the replicas suggest another cluster's znodes. Before Kafka 2.4, disks have no cluster id."""
     directories = [directory for broker in brokers for directory in broker.directories]
     strays = sum(
         name.rpartition("-")[0] not in deleted for directory in directories for name in directory.strays
@@ -337,14 +343,16 @@ class _Converter:
         return choice
 
     def _unclean_source(self, topic: str) -> str | None:
-        """Any broker could be the old controller, and elect by its own value."""
+        """Returns which setting enables unclean election for a topic, if any. Any broker could be the old
+        controller.
+        """
         own = self._found.configs.get((TOPIC, topic), {}).get(UNCLEAN_ELECTION)
         if own is not None:
             return f"the topic has {UNCLEAN_ELECTION}=true" if is_true(own) else None
         return f"broker {self._unclean[0]} ran with {UNCLEAN_ELECTION}=true" if self._unclean else None
 
     def _producer_ids(self) -> Iterator[Batch]:
-        """An id that is given twice makes brokers drop new messages as duplicates (KAFKA-15552)."""
+        """Yields a next producer id above all used ones. A reused id makes brokers drop messages (KAFKA-15552)."""
         records = self._found.reading.records()
         following = max(
             (record.next_producer_id for record in records if isinstance(record, ProducerIdsRecord)),
@@ -361,7 +369,7 @@ class _Converter:
             yield Batch(category=Category.PRODUCER_IDS, path=paths.PRODUCER_IDS, records=(record,))
 
     def broker_plan(self, inventory: Inventory) -> BrokerPlan:
-        """After `batches`."""
+        """Returns a broker's entry in the manifest. `batches` must have been consumed first."""
         return BrokerPlan(
             id=inventory.broker_id,
             host=inventory.host,

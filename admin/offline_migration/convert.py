@@ -57,7 +57,7 @@ class Converted:
 
     @property
     def suffix(self) -> str:
-        """Of the names of the controllers' files."""
+        """The suffix that marks the controllers' files as incomplete, or an empty string."""
         return WITHHELD * any(issue.code in controller_config.INCOMPLETE for issue in self.issues)
 
 
@@ -67,7 +67,8 @@ def converted(
     directory: pathlib.Path,
     metadata_dir: str = controller_config.DIRECTORY,
 ) -> Converted:
-    """Changes nothing. `metadata_dir` has a directory for each controller, on its host.
+    """Computes the conversion's output without writing it. `metadata_dir` is the parent of the controllers'
+    directories.
 
     Raises:
         Refused: another conversion has claimed the cluster, or has its files in the directory.
@@ -98,7 +99,7 @@ def converted(
 
 
 def write_controller_files(files: Mapping[str, bytes], directory: pathlib.Path) -> list[pathlib.Path]:
-    """Returns those that were edited since an earlier run, and stay as they are."""
+    """Writes the controllers' files. Returns those that it skipped because they were edited since an earlier run."""
     edited = []
     for name, content in files.items():
         path = directory / name
@@ -140,7 +141,10 @@ def _repeated(
 
 
 def _earlier_form(path: pathlib.Path, manifest: Manifest) -> Manifest:
-    """An earlier release may have made this conversion, with other notices and no epochs. That one is claimed."""
+    """Returns an earlier release's manifest of the same conversion, if the path has one, or else `manifest`.
+
+    That manifest has other notices and no leader epochs, and the claim in ZooKeeper refers to it.
+    """
     if not path.exists():
         return manifest
     stored = read_manifest(path)
@@ -168,7 +172,7 @@ def _controller_files(
 async def publish(
     zookeeper: ZooKeeper, tree: Tree, manifest: Manifest, backup: bytes, directory: pathlib.Path
 ) -> None:
-    """`tree`: the input of `converted`.
+    """Claims the cluster in ZooKeeper, and writes the backup and the manifest. `tree` is the input of `converted`.
 
     Raises:
         Refused: ZooKeeper has changed since the tree was read.
@@ -200,7 +204,9 @@ async def publish(
 
 
 async def _changes(zookeeper: ZooKeeper, tree: Tree) -> tuple[str, ...]:
-    """Reads all again but the partitions: only brokers write those, and a broker shows in /brokers/ids."""
+    """Returns the znodes that have changed. Partitions are skipped: only brokers write them, and /brokers/ids shows
+    those.
+    """
 
     def is_watched(path: str) -> bool:
         is_partition = path.startswith(f"{paths.TOPICS}/") and path.count("/") > 3
@@ -213,7 +219,7 @@ async def _changes(zookeeper: ZooKeeper, tree: Tree) -> tuple[str, ...]:
 
 
 def _write_secret(path: pathlib.Path, content: bytes) -> None:
-    """The backup and the controllers' files have passwords in clear text."""
+    """Writes a file that only its owner can read. The backup and the controllers' files have clear-text passwords."""
     path.unlink(missing_ok=True)
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, _OWNER_ONLY), "wb") as file:
         file.write(content)
