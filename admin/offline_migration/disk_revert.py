@@ -78,8 +78,8 @@ class Reversal:
 
 def parse_release(text: str) -> Release:
     """Raises: ValueError"""
-    found = _RELEASE.fullmatch(text)
-    release = (0, 0, 0) if found is None else (int(found[1]), int(found[2]), int(found[3] or 0))
+    match = _RELEASE.fullmatch(text)
+    release = (0, 0, 0) if match is None else (int(match[1]), int(match[2]), int(match[3] or 0))
     if not _OLDEST <= release < (4, 0, 0):
         raise ValueError(f"{text!r} is not a release of Kafka from 2.0 to 3.9, such as 2.8.2")
     return release
@@ -108,20 +108,20 @@ def revert_broker(
         return attrs.evolve(reversal, has_reported=claim is None, claim=claim)
 
     async def reported(session: ZooKeeper) -> Reversal:
-        left = await report_reverted(session, claim.conversion, broker.id, report)
-        return attrs.evolve(reversal, has_reported=True, claim=left)
+        updated = await report_reverted(session, claim.conversion, broker.id, report)
+        return attrs.evolve(reversal, has_reported=True, claim=updated)
 
     return ask(reported) or attrs.evolve(reversal, claim=claim)
 
 
 def _own_disks(broker: Broker, reversal: Reversal) -> OwnDisks:
     epochs: dict[str, int] = {}
-    for one in broker.directories if reversal.after_start or not reversal.journals else ():
-        kept = one.journal or one.reverted
-        for name in sorted(set(one.replicas).difference(kept.strays if kept else ())):
+    for log_dir in broker.directories if reversal.after_start or not reversal.journals else ():
+        journal = log_dir.journal or log_dir.reverted
+        for name in sorted(set(log_dir.replicas).difference(journal.strays if journal else ())):
             with contextlib.suppress(Unreadable):  # the old broker reports it
-                found = segments.read_epochs(f"{one.path}/{name}")
-                epochs[f"{one.path}/{name}"] = max((epoch for epoch, _ in found), default=-1)
+                history = segments.read_epochs(f"{log_dir.path}/{name}")
+                epochs[f"{log_dir.path}/{name}"] = max((epoch for epoch, _ in history), default=-1)
     return OwnDisks(
         broker_id=broker.id,
         cluster_id=broker.cluster_id,
@@ -134,22 +134,27 @@ def _own_disks(broker: Broker, reversal: Reversal) -> OwnDisks:
 
 def _decide(broker: Broker, given: Release | None, progress: Progress) -> Reversal:
     raise_if_any(broker.id, started_unprepared(broker))
-    journals = {one.path: one.journal for one in broker.directories if one.journal is not None}
+    journals = {
+        log_dir.path: log_dir.journal for log_dir in broker.directories if log_dir.journal is not None
+    }
     after_start = broker.has_started or any(
-        one.journal is not None and not log_dirs.is_unchanged(one, one.journal.fingerprint, progress)
-        for one in broker.directories
+        log_dir.journal is not None
+        and not log_dirs.is_unchanged(log_dir, log_dir.journal.fingerprint, progress)
+        for log_dir in broker.directories
     )
     path = log_dirs.kraft_config_path(broker.config)
     path = next((pathlib.Path(journal.kraft_config) for journal in journals.values()), path)
     has_config = bool(journals) and path.exists()
     release = given or oldest_possible(broker.settings, broker.cluster_id)
     blockers = list(_other_directories(broker, path)) if has_config else []
-    for words, change in () if given is None else unfit(broker.settings, given):
-        blockers.append(Blocker(code="old-config", path=str(broker.config), words=words, remedy=change))
+    for message, change in () if given is None else unfit(broker.settings, given):
+        blockers.append(Blocker(code="old-config", path=str(broker.config), words=message, remedy=change))
     renames: dict[str, str] = {}
     blockers += log_dirs.unexpected_directories(broker) if after_start else log_dirs.falsely_clean(broker)
     # A directory id may be the only trace of a start before `prepare`. A second `revert` may name an older release.
-    if after_start or any(one.meta.directory_id or (given and one.reverted) for one in broker.directories):
+    if after_start or any(
+        log_dir.meta.directory_id or (given and log_dir.reverted) for log_dir in broker.directories
+    ):
         blockers += _lost_records(broker, release, given is not None, progress) if release < TOLERANT else ()
     is_repeated = given is None and not journals and broker.reverted_from is not None
     if release < _KNOWS_STRAYS and not is_repeated:
@@ -181,38 +186,40 @@ def _free_name(path: pathlib.Path) -> pathlib.Path:
 
 
 def _other_directories(broker: Broker, kraft_config: pathlib.Path) -> Iterator[Blocker]:
-    known = {one.path for one in broker.directories}
+    known = {log_dir.path for log_dir in broker.directories}
     for path in log_dirs.configured_paths(kraft_config, log_dirs.read_settings(kraft_config)):
         if path not in known:
-            words = f"only {kraft_config} has this log directory: the old broker would not see its replicas"
+            message = f"only {kraft_config} has this log directory: the old broker would not see its replicas"
             remedy = "move them to the other directories in KRaft mode, then take it out of log.dirs"
-            yield Blocker(code="added-directory", path=path, words=words, remedy=remedy)
+            yield Blocker(code="added-directory", path=path, words=message, remedy=remedy)
 
 
 def _lost_records(broker: Broker, release: Release, is_given: bool, progress: Progress) -> Iterator[Blocker]:
     replicas = [
-        (f"{one.path}/{name}", topic)
-        for one in broker.directories
-        for name in one.replicas
+        (f"{log_dir.path}/{name}", topic)
+        for log_dir in broker.directories
+        for name in log_dir.replicas
         if (topic := name.rpartition("-")[0]) in (OFFSETS, TRANSACTIONS)
     ]
     old = f"Kafka {release_text(release)}" + ("" if is_given else ", which this broker may have run,")
     with progress("Reading group offsets and transactions", len(replicas)) as advance:
         for done, (path, topic) in enumerate(replicas):
             try:
-                found = coordinator_logs.too_new(path, topic, release)
+                record = coordinator_logs.too_new(path, topic, release)
             except Unreadable as error:
-                words = f"{error.why}. So it is unknown whether {old} can read it"
+                message = f"{error.why}. So it is unknown whether {old} can read it"
                 yield Blocker(
-                    code="unchecked-records", path=error.path, words=words, remedy=_upgrade(TOLERANT)
+                    code="unchecked-records", path=error.path, words=message, remedy=_upgrade(TOLERANT)
                 )
                 continue
-            if found is not None:
+            if record is not None:
                 lost = "the offsets of every group" if topic == OFFSETS else "every transaction"
-                words = (
-                    f"it has {found.what}. {old} cannot read that, and would lose {lost} in this partition"
+                message = (
+                    f"it has {record.what}. {old} cannot read that, and would lose {lost} in this partition"
                 )
-                yield Blocker(code="too-new", path=found.segment, words=words, remedy=_upgrade(found.needs))
+                yield Blocker(
+                    code="too-new", path=record.segment, words=message, remedy=_upgrade(record.needs)
+                )
             advance(done)
 
 
@@ -227,9 +234,11 @@ def _announced(directory: LogDir) -> dict[str, str]:
 
 
 def _unannounced_strays(broker: Broker) -> Iterator[str]:
-    for one in broker.directories:
-        announced = _announced(one)
-        yield from (f"{one.path}/{name}" for name in one.strays if log_dirs.replica_of(name) not in announced)
+    for log_dir in broker.directories:
+        announced = _announced(log_dir)
+        yield from (
+            f"{log_dir.path}/{name}" for name in log_dir.strays if log_dirs.replica_of(name) not in announced
+        )
 
 
 def _emptied_replicas(broker: Broker) -> Iterator[Blocker]:
@@ -239,40 +248,42 @@ def _emptied_replicas(broker: Broker) -> Iterator[Blocker]:
         return segments.read_log_end(path, os.listdir(path), segments.LAST_SEGMENT).end_offset
 
     replicas = {
-        log_dirs.name_in_stray(name): f"{one.path}/{name}"
-        for one in broker.directories
-        for name in one.replicas
+        log_dirs.name_in_stray(name): f"{log_dir.path}/{name}"
+        for log_dir in broker.directories
+        for name in log_dir.replicas
     }
     for stray in _unannounced_strays(broker):
         replica = replicas.get(log_dirs.replica_of(os.path.basename(stray)))
         with contextlib.suppress(Unreadable):  # it still gets its warning
             if replica and segments.read_topic_id(stray) is None and end_of(stray) > end_of(replica):
-                words = (
+                message = (
                     f"it has messages that {replica} lacks: a broker in KRaft mode ran here before `prepare`"
                 )
                 remedy = f"{REPAIR}. If it is of a deleted topic, move it out of the log directory instead"
-                yield Blocker(code="stray", path=stray, words=words, remedy=remedy)
+                yield Blocker(code="stray", path=stray, words=message, remedy=remedy)
 
 
 def _stray_renames(broker: Broker, blockers: list[Blocker]) -> dict[str, str]:
     """An announced stray was a replica of the old broker, and becomes one again if its name is free."""
-    taken, renames = {name for one in broker.directories for name in one.replicas}, {}
-    for one in broker.directories:
-        announced = _announced(one)
-        for stray in one.strays:
+    taken, renames = {name for log_dir in broker.directories for name in log_dir.replicas}, {}
+    for log_dir in broker.directories:
+        announced = _announced(log_dir)
+        for stray in log_dir.strays:
             cut_name = log_dirs.replica_of(stray)
             name = announced.get(cut_name, cut_name)
             if cut_name in announced and name not in taken:
                 taken.add(name)
-                renames[f"{one.path}/{stray}"] = f"{one.path}/{name}"
+                renames[f"{log_dir.path}/{stray}"] = f"{log_dir.path}/{name}"
             else:
-                words = f"Kafka before {release_text(_KNOWS_STRAYS)} does not start with a stray directory"
+                message = f"Kafka before {release_text(_KNOWS_STRAYS)} does not start with a stray directory"
                 remedy = (
                     "move it out of the log directory and keep it, or name a newer release with --release. If a broker "
                     "in KRaft mode ran here before `prepare`, it may be the last copy of the messages: compare it with "
                     f"{name} on every broker before any starts. `quorate migrate offline repair` does that"
                 )
-                blockers.append(Blocker(code="stray", path=f"{one.path}/{stray}", words=words, remedy=remedy))
+                blockers.append(
+                    Blocker(code="stray", path=f"{log_dir.path}/{stray}", words=message, remedy=remedy)
+                )
     return renames
 
 
@@ -287,10 +298,10 @@ def _apply(broker: Broker, reversal: Reversal, progress: Progress) -> None:
     for path, journal in reversal.journals.items():
         meta = f"{path}/{META}"
         host_files.replace_durably(meta, journal.old_meta.encode("latin-1"), os.stat(meta))
-    for one in broker.directories:
-        host_files.remove_temporary(f"{one.path}/{JOURNAL}")
-        host_files.remove(f"{one.path}/{JOURNAL}")
-        host_files.flush(one.path)
+    for log_dir in broker.directories:
+        host_files.remove_temporary(f"{log_dir.path}/{JOURNAL}")
+        host_files.remove(f"{log_dir.path}/{JOURNAL}")
+        host_files.flush(log_dir.path)
 
 
 def _withdraw_config(reversal: Reversal) -> None:
@@ -308,25 +319,25 @@ def _withdraw_config(reversal: Reversal) -> None:
 def _remove_traces(broker: Broker, reversal: Reversal, progress: Progress) -> None:
     end = log_dirs.metadata_end(broker)
     journals = {
-        path: attrs.evolve(one, started=broker.has_started, metadata_end=end)
-        for path, one in reversal.journals.items()
+        path: attrs.evolve(journal, started=broker.has_started, metadata_end=end)
+        for path, journal in reversal.journals.items()
     }
     for path, journal in journals.items():
         _write_journal(path, JOURNAL, journal)
     for stray, name in reversal.renames.items():
         os.rename(stray, name)
-    for one in log_dirs.read_broker(broker.config, broker.settings).directories:
+    for log_dir in log_dirs.read_broker(broker.config, broker.settings).directories:
         # Without a start, only the logs' content has changed, and some may lack their topic ids.
-        if one.path in journals and broker.has_started:
-            fingerprint = log_dirs.fingerprint_of(one, progress)
+        if log_dir.path in journals and broker.has_started:
+            fingerprint = log_dirs.fingerprint_of(log_dir, progress)
             _write_journal(
-                one.path,
+                log_dir.path,
                 REVERTED,
-                attrs.evolve(journals[one.path], fingerprint=fingerprint, topic_id_files={}),
+                attrs.evolve(journals[log_dir.path], fingerprint=fingerprint, topic_id_files={}),
             )
-        if one.has_metadata_log:
-            shutil.rmtree(f"{one.path}/{METADATA_LOG}")
-        host_files.flush(one.path)
+        if log_dir.has_metadata_log:
+            shutil.rmtree(f"{log_dir.path}/{METADATA_LOG}")
+        host_files.flush(log_dir.path)
 
 
 def _return_strays(broker: Broker, reversal: Reversal, progress: Progress) -> None:

@@ -169,10 +169,10 @@ class Manifest:
 
     @property
     def had_authorizer(self) -> bool:
-        return any(one.settings.get("authorizer.class.name") for one in self.brokers)
+        return any(broker.settings.get("authorizer.class.name") for broker in self.brokers)
 
     def broker(self, id: int) -> BrokerPlan | None:
-        return next((one for one in self.brokers if one.id == id), None)
+        return next((broker for broker in self.brokers if broker.id == id), None)
 
     def old_config(self, broker: BrokerPlan, file: Configs | None = None) -> OldConfig:
         """`file`: the broker's server.properties, if it is at hand."""
@@ -222,7 +222,9 @@ def read_manifest(path: pathlib.Path) -> Manifest:
         Refused: the file is missing, damaged, or not a manifest of this release.
     """
     manifest = read_checked(path, "manifest", Manifest, "migrate offline convert")
-    used = {topic for broker in manifest.brokers for one in broker.directories for topic in one.replicas}
+    used = {
+        topic for broker in manifest.brokers for log_dir in broker.directories for topic in log_dir.replicas
+    }
     for topic in sorted(used - manifest.topics.keys()):
         raise invalid_file(
             path,

@@ -114,9 +114,9 @@ def not_owned(paths: Iterable[str]) -> Iterator[Blocker]:
     user = os.geteuid()
     for path in paths:
         if user not in (0, owner := os.stat(path).st_uid):
-            words = f"it belongs to user {owner}, and this command runs as user {user}"
+            message = f"it belongs to user {owner}, and this command runs as user {user}"
             yield Blocker(
-                code="owner", path=path, words=words, remedy="run it as the broker's user, or as root"
+                code="owner", path=path, words=message, remedy="run it as the broker's user, or as root"
             )
 
 
@@ -127,7 +127,7 @@ def locked(broker: Broker, *, dry_run: bool) -> Iterator[None]:
     Raises:
         Blocked
     """
-    paths: Sequence[str] = [one.path for one in broker.directories]
+    paths: Sequence[str] = [log_dir.path for log_dir in broker.directories]
     raise_if_any(broker.id, [*running(broker), *not_owned(paths), *read_only(paths)])
     with contextlib.ExitStack() as stack:
         for path in () if dry_run else paths:

@@ -31,14 +31,15 @@ def inspect_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Pr
     raise_if_any(broker.id, started_unprepared(broker))
     if broker.has_started and any(log_dirs.running(broker)):
         directories = [
-            DirectoryInventory(path=one.path, fingerprint="", strays=one.strays) for one in broker.directories
+            DirectoryInventory(path=log_dir.path, fingerprint="", strays=log_dir.strays)
+            for log_dir in broker.directories
         ]
     else:
         raise_if_any(
             broker.id,
-            [*log_dirs.running(broker), *log_dirs.read_only(one.path for one in broker.directories)],
+            [*log_dirs.running(broker), *log_dirs.read_only(log_dir.path for log_dir in broker.directories)],
         )
-        directories = [reader.directory(one) for one in broker.directories]
+        directories = [reader.directory(log_dir) for log_dir in broker.directories]
         raise_if_any(broker.id, log_dirs.running(broker))  # it may have started meanwhile
         raise_if_any(broker.id, [*log_dirs.unexpected_directories(broker), *reader.blockers])
     settings = broker.settings
@@ -72,8 +73,10 @@ def local_brokers(manifest: Manifest, host: str) -> Iterator[Broker]:
             and broker.id == plan.id
             and broker.cluster_id in (None, manifest.cluster_id)
         ):
-            journals = (kept for one in broker.directories for kept in (one.journal, one.reverted) if kept)
-            if plan.host == host or any(one.manifest == digest for one in journals):
+            journals = (
+                kept for log_dir in broker.directories for kept in (log_dir.journal, log_dir.reverted) if kept
+            )
+            if plan.host == host or any(journal.manifest == digest for journal in journals):
                 yield broker
 
 
@@ -90,9 +93,9 @@ def relevant(settings: Mapping[str, str]) -> dict[str, str]:
 
 
 def started_unprepared(broker: Broker) -> list[Blocker]:
-    words = "a broker in KRaft mode has run on this directory, and `prepare` has not"
+    message = "a broker in KRaft mode has run on this directory, and `prepare` has not"
     return [
-        Blocker(code="started-unprepared", path=one.path, words=words, remedy=REPAIR)
-        for one in broker.directories
-        if one.has_metadata_log and one.journal is None
+        Blocker(code="started-unprepared", path=log_dir.path, words=message, remedy=REPAIR)
+        for log_dir in broker.directories
+        if log_dir.has_metadata_log and log_dir.journal is None
     ]

@@ -33,7 +33,9 @@ def issue_lines(issues: Sequence[Issue], *, limit: int | None = _IN_TEXT) -> Ite
     shown = issues if limit is None else list(_first(issues, limit))
     rows = [(issue.severity.value, issue.code, f"{issue.path}: {issue.words}") for issue in shown]
     yield Table(("", "CODE", "PATH AND ISSUE"), rows)
-    for code, more in (Counter(one.code for one in issues) - Counter(one.code for one in shown)).items():
+    for code, more in (
+        Counter(issue.code for issue in issues) - Counter(issue.code for issue in shown)
+    ).items():
         yield f"… and {more:,} more of {code}."
     remedies = dict.fromkeys((issue.code, issue.remedy) for issue in shown if issue.remedy)
     if remedies:

@@ -76,11 +76,11 @@ def choose(
     chosen = copies[best]
     for id, other in copies.items():
         if other.position > chosen.position:
-            words = f"In its ISR {_held(best, chosen)}, but outside it {_held(id, other)}"
-            raise Undecided("state-outdated", words, f"Check that ZooKeeper has its newest data. {_DECIDE}")
+            message = f"In its ISR {_held(best, chosen)}, but outside it {_held(id, other)}"
+            raise Undecided("state-outdated", message, f"Check that ZooKeeper has its newest data. {_DECIDE}")
         if other.end > chosen.end and not (has_state and chosen.is_clean):
-            words = f"Either may have acknowledged messages: {_held(best, chosen)}, and {_held(id, other)}"
-            raise Undecided("replicas-disagree", words, _DECIDE)
+            message = f"Either may have acknowledged messages: {_held(best, chosen)}, and {_held(id, other)}"
+            raise Undecided("replicas-disagree", message, _DECIDE)
     equal = (
         () if only_one else (id for id in members if id != best and copies[id].position == chosen.position)
     )

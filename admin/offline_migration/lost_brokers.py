@@ -29,24 +29,26 @@ def check_lost(
     """Lists the costs. `alive`: the brokers that run, or that have an inventory."""
     for id in sorted(lost):
         if id in alive or id not in reading.assigned:
-            words = f"It is declared lost, but it {'is there' if id in alive else 'has no replicas'}"
-            issues.block(Category.BROKERS, f"broker {id}", "not-lost", words, "Check --lost-broker")
+            message = f"It is declared lost, but it {'is there' if id in alive else 'has no replicas'}"
+            issues.block(Category.BROKERS, f"broker {id}", "not-lost", message, "Check --lost-broker")
         else:
-            words = (
+            message = (
                 f"Its replicas ({reading.assigned[id]:,}) are removed, and their partitions have one fewer"
             )
             remedy = "Add replicas after the move: below min.insync.replicas, producers fail. Never start that broker"
-            issues.warn(Category.BROKERS, f"broker {id}", "lost-broker", words, remedy)
+            issues.warn(Category.BROKERS, f"broker {id}", "lost-broker", message, remedy)
     for topic, state in _partitions(reading) if lost else ():
         where, what = paths.state(topic, state.partition_id), _CONTENTS.get(topic, "messages")
         if all(id in lost for id in state.replicas):
-            words = f"All its {what} are lost: it begins again at offset 0, on another broker"
+            message = f"All its {what} are lost: it begins again at offset 0, on another broker"
             issues.warn(
-                Category.PARTITIONS, where, "lost-partition", words, "Reset the offsets of its consumers"
+                Category.PARTITIONS, where, "lost-partition", message, "Reset the offsets of its consumers"
             )
         elif all(id in lost for id in state.isr):
-            words = f"Its newest {what} are lost: it continues from the best replica that was out of sync"
-            issues.warn(Category.PARTITIONS, where, "lost-tail", words, "Reset the offsets of its consumers")
+            message = f"Its newest {what} are lost: it continues from the best replica that was out of sync"
+            issues.warn(
+                Category.PARTITIONS, where, "lost-tail", message, "Reset the offsets of its consumers"
+            )
 
 
 def check_absent(reading: Reading, lost: Collection[int], issues: IssueCollector) -> None:
@@ -59,14 +61,14 @@ def check_absent(reading: Reading, lost: Collection[int], issues: IssueCollector
     for id in sorted(absent):
         path = f"{paths.BROKER_IDS}/{id}"
         if needed[id]:
-            words = f"Broker {id} does not run, and no running broker is in sync for {needed[id]:,} of its partitions"
+            message = f"Broker {id} does not run, and no running broker is in sync for {needed[id]:,} of its partitions"
             remedy = (
                 f"Start it, or make sure before the stop that `inspect` can read its disks. {declare(id)}"
             )
-            issues.block(Category.BROKERS, path, "missing-broker", words, remedy)
+            issues.block(Category.BROKERS, path, "missing-broker", message, remedy)
         else:
-            words = f"Broker {id} has replicas and does not run: `convert` needs its inventory too"
-            issues.warn(Category.BROKERS, path, "missing-broker", words, declare(id))
+            message = f"Broker {id} has replicas and does not run: `convert` needs its inventory too"
+            issues.warn(Category.BROKERS, path, "missing-broker", message, declare(id))
 
 
 def without_lost(
@@ -97,9 +99,9 @@ def without_lost(
 
 def _partitions(reading: Reading) -> list[tuple[str, PartitionRecord]]:
     return [
-        (first.name, one)
+        (first.name, record)
         for batch in reading.batches
         if isinstance(first := batch.records[0], TopicRecord)
-        for one in batch.records
-        if isinstance(one, PartitionRecord)
+        for record in batch.records
+        if isinstance(record, PartitionRecord)
     ]

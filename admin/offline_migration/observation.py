@@ -99,12 +99,12 @@ async def observe_placement(
             f"This is cluster {view.cluster_id}, and the manifest is of {manifest.cluster_id}.",
             remedy="check --bootstrap and --manifest",
         )
-    brokers = {one.node_id: Address(one.host, one.port) for one in view.brokers}
+    brokers = {broker.node_id: Address(broker.host, broker.port) for broker in view.brokers}
     leaders = {
-        (topic.name, one.partition_index): one.leader_id
+        (topic.name, state.partition_index): state.leader_id
         for topic in view.topics
-        for one in topic.partitions
-        if one.leader_id in brokers and topic.name in manifest.topics
+        for state in topic.partitions
+        if state.leader_id in brokers and topic.name in manifest.topics
     }
     led: defaultdict[int, list[Partition]] = defaultdict(list)
     for partition, leader in leaders.items():
@@ -117,9 +117,11 @@ async def observe_placement(
                 request = offsets_request(piece, which)
                 response = await session.client.call_at(brokers[leader], request, session.timeout_ms)
                 for topic in response.topics:
-                    for one in topic.partitions:
-                        is_given = one.error_code is ErrorCode.none
-                        offsets[topic.name, one.partition_index] = one.offset if is_given else one.error_code
+                    for entry in topic.partitions:
+                        is_given = entry.error_code is ErrorCode.none
+                        offsets[topic.name, entry.partition_index] = (
+                            entry.offset if is_given else entry.error_code
+                        )
             progress(len(ends))
     return Placement(
         brokers=brokers,
@@ -138,17 +140,17 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
     topics: dict[str, Configs | ErrorCode] = {}
     of_topics: dict[str, tuple[int, Running]] = {}
     of_brokers: dict[int, Running] = {}
-    asked: defaultdict[int, list[str]] = defaultdict(list)
+    topics_by_broker: defaultdict[int, list[str]] = defaultdict(list)
     for name in sorted(manifest.topics.keys() & placement.topic_ids.keys()) if placement.brokers else ():
-        asked[placement.leaders.get((name, 0), min(placement.brokers))].append(name)
-    for id, all_names in asked.items():
+        topics_by_broker[placement.leaders.get((name, 0), min(placement.brokers))].append(name)
+    for id, all_names in topics_by_broker.items():
         for names in in_parts(all_names, _TOPICS_PER_REQUEST):
             request = _configs_request(ResourceType.TOPIC, names)
-            for one in (
+            for resource in (
                 await session.client.call_at(placement.brokers[id], request, session.timeout_ms)
             ).results:
-                topics[one.resource_name] = _configs(one, ConfigSource.TOPIC)
-                of_topics[one.resource_name] = id, _running(one)
+                topics[resource.resource_name] = _configs(resource, ConfigSource.TOPIC)
+                of_topics[resource.resource_name] = id, _running(resource)
     defaults = await session.read(_configs_request(ResourceType.BROKER, [""]))
     brokers = {"": _configs(defaults.results[0], ConfigSource.DYNAMIC_DEFAULT_BROKER)}
     for id, address in placement.brokers.items():
@@ -168,14 +170,14 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
         topics=of_topics,
         acls=await _acls(session),
         users={
-            one.user: {
-                SCRAM_MECHANISMS.get(info.mechanism, "?"): info.iterations for info in one.credential_infos
+            user.user: {
+                SCRAM_MECHANISMS.get(info.mechanism, "?"): info.iterations for info in user.credential_infos
             }
-            for one in users.results
+            for user in users.results
         },
         quotas={
             frozenset((part.entity_type, part.entity_name) for part in entry.entity): {
-                one.key: one.value for one in entry.values
+                quota.key: quota.value for quota in entry.values
             }
             for entry in quotas.entries or ()
         },
@@ -190,12 +192,12 @@ async def observe_controllers(
     configs: dict[int, Running] = {}
     running: set[int] = set()
     for options in ways:
-        left = {
-            one.id: Address(one.host, one.port)
-            for one in manifest.controllers
-            if one.id not in has_authorizer
+        remaining = {
+            controller.id: Address(controller.host, controller.port)
+            for controller in manifest.controllers
+            if controller.id not in has_authorizer
         }
-        answers = await call_nodes({id: (address, _ALL_ACLS) for id, address in left.items()}, options)
+        answers = await call_nodes({id: (address, _ALL_ACLS) for id, address in remaining.items()}, options)
         for id, answer in answers.items():
             if not isinstance(answer, Failure) or answer.kind in ACCEPTED_CONNECTION:
                 running.add(id)
@@ -203,7 +205,7 @@ async def observe_controllers(
                 has_authorizer[id] = has
         requests = {
             id: (address, _configs_request(ResourceType.BROKER, [str(id)]))
-            for id, address in left.items()
+            for id, address in remaining.items()
             if id in has_authorizer
         }
         for id, answer in (await call_nodes(requests, options)).items():
@@ -241,9 +243,9 @@ async def _acls(session: Session) -> frozenset[Acl] | None:
         return None
     check_response("Could not describe the ACLs.", response.error_code, response.error_message, _LOGIN)
     return frozenset(
-        Acl(of.resource_type, of.resource_name, of.pattern_type, *attrs.astuple(one))
+        Acl(of.resource_type, of.resource_name, of.pattern_type, *attrs.astuple(acl))
         for of in response.resources
-        for one in of.acls
+        for acl in of.acls
     )
 
 
@@ -257,9 +259,9 @@ def _configs_request(kind: ResourceType, names: Sequence[str]) -> DescribeConfig
 def _running(result: Any) -> Running:
     """The values that are in force. A rejected dynamic value is only among the synonyms."""
     return Running(
-        {one.name: one.value for one in result.configs},
-        frozenset(one.name for one in result.configs if one.config_source != ConfigSource.DEFAULT),
-        frozenset(one.name for one in result.configs if one.is_sensitive),
+        {config.name: config.value for config in result.configs},
+        frozenset(config.name for config in result.configs if config.config_source != ConfigSource.DEFAULT),
+        frozenset(config.name for config in result.configs if config.is_sensitive),
     )
 
 
@@ -268,9 +270,9 @@ def _configs(result: Any, source: ConfigSource) -> Configs | ErrorCode:
     if result.error_code is not ErrorCode.none:
         code: ErrorCode = result.error_code
         return code
-    found = {}
+    configs = {}
     for config in result.configs:
         if config.config_source == source and not config.synonyms:
-            found[config.name] = config.value
-        found |= {one.name: one.value for one in config.synonyms if one.source == source}
-    return found
+            configs[config.name] = config.value
+        configs |= {synonym.name: synonym.value for synonym in config.synonyms if synonym.source == source}
+    return configs

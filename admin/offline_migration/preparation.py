@@ -123,7 +123,7 @@ def raised_start_offsets(directory: LogDir, manifest: Manifest) -> dict[str, int
     """
     checkpoint, raised = log_dirs.checkpoint(directory, log_dirs.START_OFFSETS), {}
     plan = manifest.broker(directory.meta.broker_id)
-    strays = {name for one in plan.directories for name in one.strays} if plan else set()
+    strays = {name for log_dir in plan.directories for name in log_dir.strays} if plan else set()
     for name in sorted(set(directory.replicas).intersection(checkpoint).difference(strays)):
         topic, _, index = name.rpartition("-")
         planned = manifest.topics[topic].start_offsets if topic in manifest.topics else None
@@ -144,11 +144,15 @@ def _decide(
     raise_if_any(broker.id, _other_conversion(broker, manifest, plan, digest))
     assert plan is not None
     blockers = list(log_dirs.unexpected_directories(broker))
-    path, plans = log_dirs.kraft_config_path(broker.config), {one.path: one for one in plan.directories}
-    found = (
-        _work(one, plans[one.path], manifest, digest, path, blockers, progress) for one in broker.directories
+    path, plans = (
+        log_dirs.kraft_config_path(broker.config),
+        {log_dir.path: log_dir for log_dir in plan.directories},
     )
-    works = [one for one in found if one is not None]
+    planned = (
+        _work(log_dir, plans[log_dir.path], manifest, digest, path, blockers, progress)
+        for log_dir in broker.directories
+    )
+    works = [work for work in planned if work is not None]
     statements = config_files.read_statements(broker.config)
     old = _old_config(broker, plan, manifest, choices, passwords)
     new = server_properties.rewrite(str(broker.config), statements, old, broker.id, manifest, choices)
@@ -183,16 +187,16 @@ def _work(
     started_early = ran is None and directory.meta.directory_id not in (None, plan.directory_id)
     is_unchanged = log_dirs.is_unchanged(directory, fingerprint, progress, may_have_led=started_early)
     if not is_unchanged and not _is_complete(directory, fingerprint, manifest):
-        words = f"the logs have changed since {'the inventory' if ran is None else '`revert`'}"
+        message = f"the logs have changed since {'the inventory' if ran is None else '`revert`'}"
         has_new_strays = ran is None and not set(directory.strays) <= set(plan.earlier_strays)
         remedy = REPAIR if has_new_strays else _AGAIN
-        blockers.append(Blocker(code="changed", path=directory.path, words=words, remedy=remedy))
+        blockers.append(Blocker(code="changed", path=directory.path, words=message, remedy=remedy))
         return None
     for name, start in raised_start_offsets(directory, manifest).items() if ran is None else ():
-        words = f"its log start offset was raised above {start}: the new broker would delete the messages before it"
+        message = f"its log start offset was raised above {start}: the new broker would delete the messages before it"
         remedy = "stop all brokers, and set it back with `quorate migrate offline repair`"
         blockers.append(
-            Blocker(code="start-raised", path=f"{directory.path}/{name}", words=words, remedy=remedy)
+            Blocker(code="start-raised", path=f"{directory.path}/{name}", words=message, remedy=remedy)
         )
     # A broker that was started too early has drawn an id, and the controllers may know it.
     own_id = (ran and ran.directory_id) or directory.meta.directory_id or plan.directory_id
@@ -249,10 +253,11 @@ def _old_config(
         return old
     clear = passwords(broker.id) or {}
     if lacking := [key for key in hidden if clear.get(key) is None]:
-        words = f"the broker ran with dynamic values that the manifest hides: {', '.join(lacking)}"
+        message = f"the broker ran with dynamic values that the manifest hides: {', '.join(lacking)}"
         remedy = f"copy {BACKUP_FILE} of `convert` beside the manifest, or name it with --backup; delete it afterwards"
         raise Blocked(
-            broker.id, [Blocker(code="dynamic-password", path=str(broker.config), words=words, remedy=remedy)]
+            broker.id,
+            [Blocker(code="dynamic-password", path=str(broker.config), words=message, remedy=remedy)],
         )
     return ran_with(broker.id, broker.settings, {"": {**old.dynamic, **{key: clear[key] for key in hidden}}})
 
@@ -262,11 +267,11 @@ def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Blocke
     if keys := [
         key for key, value in new.from_dynamic.items() if key not in HOLD and edited.get(key) != value.strip()
     ]:
-        words = (
+        message = (
             f"the file was edited, and lacks the dynamic values of {', '.join(keys)}: Kafka may reject all"
         )
         remedy = "move it away, and run this command again with your changes as --set KEY=VALUE"
-        yield Blocker(code="config-outdated", path=str(path), words=words, remedy=remedy)
+        yield Blocker(code="config-outdated", path=str(path), words=message, remedy=remedy)
 
 
 def _other_conversion(
@@ -275,49 +280,57 @@ def _other_conversion(
     """Whether the manifest is for this broker, as it is now."""
     config = str(broker.config)
     if broker.has_started and not all(
-        one.reverted and one.reverted.manifest == digest and not one.has_metadata_log
-        for one in broker.directories
+        log_dir.reverted and log_dir.reverted.manifest == digest and not log_dir.has_metadata_log
+        for log_dir in broker.directories
     ):
-        words = "the broker has already run in KRaft mode"
+        message = "the broker has already run in KRaft mode"
         remedy = f"start it with {log_dirs.kraft_config_path(broker.config)}, or go back with `revert`"
-        yield Blocker(code="started", path=config, words=words, remedy=remedy)
+        yield Blocker(code="started", path=config, words=message, remedy=remedy)
     elif broker.cluster_id not in (None, manifest.cluster_id):
-        words = f"the broker is of cluster {broker.cluster_id}, and the manifest of {manifest.cluster_id}"
-        yield Blocker(code="other-cluster", path=config, words=words, remedy="use this cluster's manifest")
+        message = f"the broker is of cluster {broker.cluster_id}, and the manifest of {manifest.cluster_id}"
+        yield Blocker(code="other-cluster", path=config, words=message, remedy="use this cluster's manifest")
     elif plan is None:
         yield Blocker(code="no-inventory", path=config, words="the manifest lacks this broker", remedy=_AGAIN)
     elif any(controller.id == broker.id for controller in manifest.controllers):
-        words, remedy = (
+        message, remedy = (
             "a controller has this broker's id",
             "run `convert` with other ids for the controllers",
         )
-        yield Blocker(code="controller-id", path=config, words=words, remedy=remedy)
-    elif {one.path for one in plan.directories} != {one.path for one in broker.directories}:
-        words = f"the inventory had the log directories {', '.join(one.path for one in plan.directories)}"
-        yield Blocker(code="changed", path=config, words=words, remedy=_AGAIN)
+        yield Blocker(code="controller-id", path=config, words=message, remedy=remedy)
+    elif {log_dir.path for log_dir in plan.directories} != {log_dir.path for log_dir in broker.directories}:
+        message = (
+            f"the inventory had the log directories {', '.join(log_dir.path for log_dir in plan.directories)}"
+        )
+        yield Blocker(code="changed", path=config, words=message, remedy=_AGAIN)
     elif changed := _changed_settings(broker, plan):
-        words = f"{', '.join(changed)} changed since the inventory"
-        yield Blocker(code="changed", path=config, words=words, remedy=_AGAIN)
+        message = f"{', '.join(changed)} changed since the inventory"
+        yield Blocker(code="changed", path=config, words=message, remedy=_AGAIN)
     else:
-        ids = {one.path: one.directory_id for one in plan.directories}
-        others = {one.directory_id for each in manifest.brokers for one in each.directories}
-        for one in broker.directories:
-            if one.journal is not None and one.journal.manifest != digest:
-                words, remedy = "it was prepared with another manifest", f"run `revert {config}` first"
-                yield Blocker(code="other-manifest", path=one.path, words=words, remedy=remedy)
+        ids = {log_dir.path: log_dir.directory_id for log_dir in plan.directories}
+        others = {log_dir.directory_id for other in manifest.brokers for log_dir in other.directories}
+        for log_dir in broker.directories:
+            if log_dir.journal is not None and log_dir.journal.manifest != digest:
+                message, remedy = "it was prepared with another manifest", f"run `revert {config}` first"
+                yield Blocker(code="other-manifest", path=log_dir.path, words=message, remedy=remedy)
                 return
-            elif one.journal is not None and one.journal.kraft_config != str(
+            elif log_dir.journal is not None and log_dir.journal.kraft_config != str(
                 log_dirs.kraft_config_path(broker.config)
             ):
-                words, remedy = (
-                    f"it was prepared for {one.journal.kraft_config}",
+                message, remedy = (
+                    f"it was prepared for {log_dir.journal.kraft_config}",
                     f"run `revert {config}` first",
                 )
-                yield Blocker(code="other-config", path=one.path, words=words, remedy=remedy)
-            elif one.meta.directory_id not in (None, ids[one.path]) and one.meta.directory_id in others:
-                words = f"its directory.id {one.meta.directory_id} is that of another directory"
+                yield Blocker(code="other-config", path=log_dir.path, words=message, remedy=remedy)
+            elif (
+                log_dir.meta.directory_id not in (None, ids[log_dir.path])
+                and log_dir.meta.directory_id in others
+            ):
+                message = f"its directory.id {log_dir.meta.directory_id} is that of another directory"
                 yield Blocker(
-                    code="directory-id", path=f"{one.path}/{META}", words=words, remedy="check the mounts"
+                    code="directory-id",
+                    path=f"{log_dir.path}/{META}",
+                    words=message,
+                    remedy="check the mounts",
                 )
 
 
@@ -341,35 +354,41 @@ def _topic_id_files(
     present = set(directory.replicas)
     with progress(f"Reading topic ids in {directory.path}", len(present)) as advance:
         for topic, partitions in plan.replicas.items():
-            wanted = uuid_from_text(manifest.topics[topic].id)
-            content = segments.topic_id_bytes(wanted)
+            expected_id = uuid_from_text(manifest.topics[topic].id)
+            content = segments.topic_id_bytes(expected_id)
             for partition in partitions:
                 name = f"{topic}-{partition}"
                 path, contents[name] = f"{directory.path}/{name}/{TOPIC_ID_FILE}", content
                 try:
-                    found = segments.read_topic_id(f"{directory.path}/{name}")
+                    stored_id = segments.read_topic_id(f"{directory.path}/{name}")
                 except Unreadable as error:
                     blockers.append(log_dirs.unreadable(error))
                     continue
-                if found is None and name in present:
+                if stored_id is None and name in present:
                     missing[name] = os.path.getsize(path) if os.path.lexists(path) else ABSENT
-                elif found not in (None, wanted):
-                    words = (
+                elif stored_id not in (None, expected_id):
+                    message = (
                         f"its topic id is not {manifest.topics[topic].id}: the replica would be served empty"
                     )
                     remedy = "if the directory has this topic's messages, delete this file, and run this command again"
-                    blockers.append(Blocker(code="topic-id", path=path, words=words, remedy=remedy))
+                    blockers.append(Blocker(code="topic-id", path=path, words=message, remedy=remedy))
             advance(len(contents))
     for name in sorted(present.difference(plan.strays) ^ contents.keys()):
-        words = "the manifest lacks this replica" if name in present else "the manifest's replica is missing"
-        blockers.append(Blocker(code="replicas", path=f"{directory.path}/{name}", words=words, remedy=_AGAIN))
+        message = (
+            "the manifest lacks this replica" if name in present else "the manifest's replica is missing"
+        )
+        blockers.append(
+            Blocker(code="replicas", path=f"{directory.path}/{name}", words=message, remedy=_AGAIN)
+        )
     return contents, missing
 
 
 def _config_in_the_way(broker: Broker, path: pathlib.Path, existing: bytes | None) -> Iterator[Blocker]:
-    if existing is not None and not all(one.journal for one in broker.directories):
-        words = "the file exists, and a broker that is started with it too early serves its partitions empty"
-        yield Blocker(code="config-exists", path=str(path), words=words, remedy="move it away")
+    if existing is not None and not all(log_dir.journal for log_dir in broker.directories):
+        message = (
+            "the file exists, and a broker that is started with it too early serves its partitions empty"
+        )
+        yield Blocker(code="config-exists", path=str(path), words=message, remedy="move it away")
     if not os.access(path.parent, os.W_OK):
         remedy = (
             "run the command as root, or on a copy of server.properties in a directory that it can write to"

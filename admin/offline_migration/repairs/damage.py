@@ -86,9 +86,9 @@ def read_holdings(
     Raises:
         Unreadable
     """
-    homes = {name: one for one in broker.directories for name in one.replicas}
+    homes = {name: log_dir for log_dir in broker.directories for name in log_dir.replicas}
     strays = _new_strays(broker, plan)
-    leaving = {name for one in broker.directories for name in one.unknown}
+    leaving = {name for log_dir in broker.directories for name in log_dir.unknown}
     with progress(f"Reading broker {broker.id}", broker.replicas) as advance:
         for done, (directory, name, expected) in enumerate(_assigned(plan, manifest, epochs)):
             advance(done)
@@ -135,13 +135,13 @@ def _assigned(
 
 def _new_strays(broker: Broker, plan: BrokerPlan) -> Mapping[str, Sequence[str]]:
     """The paths of the strays that the inventory did not have, by the replica in their name."""
-    earlier = {name for one in plan.directories for name in one.earlier_strays}
-    found: defaultdict[str, list[str]] = defaultdict(list)
+    earlier = {name for log_dir in plan.directories for name in log_dir.earlier_strays}
+    strays: defaultdict[str, list[str]] = defaultdict(list)
     for directory in broker.directories:
         for name in directory.strays:
             if name not in earlier:
-                found[log_dirs.replica_of(name)].append(f"{directory.path}/{name}")
-    return found
+                strays[log_dirs.replica_of(name)].append(f"{directory.path}/{name}")
+    return strays
 
 
 def _is_of_topic(path: str, expected: Expected) -> bool:

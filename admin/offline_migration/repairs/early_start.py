@@ -66,7 +66,7 @@ class BrokerRepair:
 
     @property
     def needs_prepare(self) -> bool:
-        return any(one.journal is None for one in self.broker.directories)
+        return any(log_dir.journal is None for log_dir in self.broker.directories)
 
 
 @attrs.frozen(kw_only=True)
@@ -119,10 +119,11 @@ def repair_brokers(order: RepairOrder, *, dry_run: bool, progress: Progress) -> 
     lacks: dict[int, Sequence[str]] = {}
     if exchange is not None:
         lacks |= {id: report.lacks for id, report in exchange.reports.items()}
-    lacks |= {one.broker.id: one.lacks for one in repairs}
+    lacks |= {repair.broker.id: repair.lacks for repair in repairs}
     finished = {id for id, names in lacks.items() if not names}.union(order.lost)
     return Repair(
-        brokers=repairs, waits_for=[one.id for one in order.manifest.brokers if one.id not in finished]
+        brokers=repairs,
+        waits_for=[broker.id for broker in order.manifest.brokers if broker.id not in finished],
     )
 
 
@@ -133,17 +134,17 @@ def _read_broker(config: pathlib.Path) -> Broker:
 
 
 def _check_order(order: RepairOrder, brokers: Sequence[Broker]) -> None:
-    named = Counter([*(one.id for one in brokers), *set(order.lost)])
+    named = Counter([*(broker.id for broker in brokers), *set(order.lost)])
     if twice := [id for id, count in named.items() if count > 1]:
         raise WrongUsage(f"Broker {twice[0]} is named twice.")
-    others = [str(one.id) for one in order.manifest.brokers if one.id not in named]
+    others = [str(broker.id) for broker in order.manifest.brokers if broker.id not in named]
     if others and order.exchange is None:
         raise WrongUsage(
             f"The repair needs brokers {', '.join(others)} too.",
             why="they may have cut their logs to follow an empty leader",
             remedy="name their server.properties too. If they are on other hosts, add --exchange DIRECTORY",
         )
-    paths = [os.path.realpath(one.path) for broker in brokers for one in broker.directories]
+    paths = [os.path.realpath(log_dir.path) for broker in brokers for log_dir in broker.directories]
     for folder in filter(None, (order.exchange, order.aside)):
         if any(folder.resolve().is_relative_to(path) for path in paths):
             raise WrongUsage(f"{folder} is in a log directory.", why="Kafka would not start with it")
@@ -151,10 +152,15 @@ def _check_order(order: RepairOrder, brokers: Sequence[Broker]) -> None:
 
 def _decide(order: RepairOrder, exchange: Exchange | None, progress: Progress) -> list[BrokerRepair]:
     examined = [_examine(_read_broker(config), order, progress) for config in order.configs]
-    local = {one.name: one.source for each in examined for one in each.holdings if one.source is not None}
-    repairs = [_with_sources(one, local, exchange) if one.has_run else one for one in examined]
-    for one in repairs:
-        raise_if_any(one.broker.id, _obstacles(one, order))
+    local = {
+        holding.name: holding.source
+        for repair in examined
+        for holding in repair.holdings
+        if holding.source is not None
+    }
+    repairs = [_with_sources(repair, local, exchange) if repair.has_run else repair for repair in examined]
+    for repair in repairs:
+        raise_if_any(repair.broker.id, _obstacles(repair, order))
     return repairs
 
 
@@ -163,8 +169,11 @@ def _examine(broker: Broker, order: RepairOrder, progress: Progress) -> BrokerRe
     if (
         plan is None
         or broker.cluster_id not in (None, order.manifest.cluster_id)
-        or {one.path for one in plan.directories} != {one.path for one in broker.directories}
-        or any(one.journal is not None and one.journal.manifest != digest for one in broker.directories)
+        or {log_dir.path for log_dir in plan.directories} != {log_dir.path for log_dir in broker.directories}
+        or any(
+            log_dir.journal is not None and log_dir.journal.manifest != digest
+            for log_dir in broker.directories
+        )
     ):
         blocker = Blocker(
             code="other-manifest",
@@ -174,14 +183,14 @@ def _examine(broker: Broker, order: RepairOrder, progress: Progress) -> BrokerRe
         )
         raise Blocked(broker.id, [blocker])
     unexpected = [
-        one
-        for one in log_dirs.unexpected_directories(broker)
-        if one.code != "not-closed" and not replacement.is_own_directory(os.path.basename(one.path))
+        problem
+        for problem in log_dirs.unexpected_directories(broker)
+        if problem.code != "not-closed" and not replacement.is_own_directory(os.path.basename(problem.path))
     ]
     raise_if_any(broker.id, unexpected)
     holdings = list(read_holdings(broker, plan, order.manifest, order.epochs, progress))
-    was_interrupted = any(one.unknown for one in broker.directories)
-    has_strays = any(one.strays for one in holdings)
+    was_interrupted = any(log_dir.unknown for log_dir in broker.directories)
+    has_strays = any(holding.strays for holding in holdings)
     has_run = broker.has_started or broker.reverted_from == digest or has_strays or was_interrupted
     return BrokerRepair(broker=broker, plan=plan, holdings=holdings, has_run=has_run)
 
@@ -202,25 +211,25 @@ def _with_sources(repair: BrokerRepair, local: Mapping[str, Log], exchange: Exch
 
 
 def _obstacles(repair: BrokerRepair, order: RepairOrder) -> Iterator[Blocker]:
-    for one in repair.replacements:
-        if one.new_messages and not order.sets_aside_new_messages:
+    for planned in repair.replacements:
+        if planned.new_messages and not order.sets_aside_new_messages:
             yield Blocker(
                 code="new-messages",
-                path=one.path,
-                words=f"clients have written {plural(one.new_messages, 'message')} at the offsets of the old ones",
+                path=planned.path,
+                words=f"clients have written {plural(planned.new_messages, 'message')} at the offsets of the old ones",
                 remedy="add --set-aside-new-messages: their files are kept, but no broker serves them",
             )
-    owners = Counter(stray.path for one in repair.holdings for stray in one.strays)
+    owners = Counter(stray.path for holding in repair.holdings for stray in holding.strays)
     for path in (path for path, count in owners.items() if count > 1):
-        words = "Kafka has cut its name, which now fits several topics"
+        message = "Kafka has cut its name, which now fits several topics"
         remedy = "move its topic's empty replica out of the log directory, and give this directory that name"
-        yield Blocker(code="ambiguous-stray", path=path, words=words, remedy=remedy)
+        yield Blocker(code="ambiguous-stray", path=path, words=message, remedy=remedy)
     for directory in repair.broker.directories if repair.has_run else ():
         aside = pathlib.Path(order.aside_of(directory.path))
         existing = next(path for path in (aside, *aside.parents) if path.exists())
         if not existing.is_dir() or not os.access(existing, os.W_OK):
-            words = "this folder for the replaced replicas cannot be written"
-            yield Blocker(code="owner", path=str(aside), words=words, remedy="name another with --aside")
+            message = "this folder for the replaced replicas cannot be written"
+            yield Blocker(code="owner", path=str(aside), words=message, remedy="name another with --aside")
 
 
 def _apply(
@@ -228,9 +237,19 @@ def _apply(
 ) -> None:
     # A stray may be the source of another broker's copy, so it keeps its name until all copies are made.
     for repair in repairs:
-        _replace(repair.broker, [one for one in repair.replacements if not one.is_own_stray], order, progress)
+        _replace(
+            repair.broker,
+            [planned for planned in repair.replacements if not planned.is_own_stray],
+            order,
+            progress,
+        )
     for repair in repairs:
-        _replace(repair.broker, [one for one in repair.replacements if one.is_own_stray], order, progress)
+        _replace(
+            repair.broker,
+            [planned for planned in repair.replacements if planned.is_own_stray],
+            order,
+            progress,
+        )
         _lower_start_offsets(repair.broker, order.manifest)
         if repair.has_run and not repair.lacks:
             _finish(repair, order, progress)
@@ -243,16 +262,18 @@ def _replace(
     broker: Broker, replacements: Sequence[Replacement], order: RepairOrder, progress: Progress
 ) -> None:
     for directory in broker.directories:
-        if here := [one for one in replacements if one.directory == directory.path]:
+        if here := [planned for planned in replacements if planned.directory == directory.path]:
             with progress(f"Replacing replicas in {directory.path}", len(here)):
                 replacement.replace(directory, here, order.aside_of(directory.path))
 
 
 def _sources_afterwards(repair: BrokerRepair) -> dict[str, str]:
     kept = {
-        one.name: one.replica.path for one in repair.holdings if one.replica and one.replica == one.source
+        holding.name: holding.replica.path
+        for holding in repair.holdings
+        if holding.replica and holding.replica == holding.source
     }
-    return kept | {one.holding.name: one.path for one in repair.replacements}
+    return kept | {planned.holding.name: planned.path for planned in repair.replacements}
 
 
 def _lower_start_offsets(broker: Broker, manifest: Manifest) -> None:
@@ -298,7 +319,7 @@ def _record_start(
         kraft_config=str(log_dirs.kraft_config_path(broker.config)),
         old_meta=meta.read_bytes().decode("latin-1"),
         topic_id_files={},
-        strays=next(one.strays for one in plan.directories if one.path == directory.path),
+        strays=next(log_dir.strays for log_dir in plan.directories if log_dir.path == directory.path),
         started=True,
         directory_id=None if earlier is None else earlier.directory_id,
         metadata_end=log_dirs.metadata_end(broker),
