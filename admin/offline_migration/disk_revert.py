@@ -1,4 +1,4 @@
-"""`revert` on a broker's host: makes its disks those of ZooKeeper mode again. All is checked before the first write.
+"""`revert` on a broker's host: returns its disks to ZooKeeper mode. All checks precede the first write.
 
 Before the first start it undoes `prepare`, byte for byte. Afterwards the replicas stay as the new broker left them,
 with their topic ids; only the broker's copy of the metadata log is deleted. The journal stays under another name, so
@@ -57,6 +57,8 @@ class Ask(Protocol):
 
 @attrs.frozen(kw_only=True)
 class Reversal:
+    """The changes that `revert` makes on one broker, and whether it has reported them to ZooKeeper."""
+
     broker_id: int
     journals: Mapping[str, Journal]
     """By log directory; none if nothing was prepared."""
@@ -77,7 +79,7 @@ class Reversal:
 
 
 def parse_release(text: str) -> Release:
-    """Raises: ValueError"""
+    """Parses a Kafka release from 2.0 to 3.9, and raises `ValueError` for anything else."""
     match = _RELEASE.fullmatch(text)
     release = (0, 0, 0) if match is None else (int(match[1]), int(match[2]), int(match[3] or 0))
     if not _OLDEST <= release < (4, 0, 0):
@@ -88,7 +90,7 @@ def parse_release(text: str) -> Release:
 def revert_broker(
     config: pathlib.Path, release: Release | None, *, ask: Ask, dry_run: bool, progress: Progress
 ) -> Reversal:
-    """`release`: the one that the broker will run in ZooKeeper mode.
+    """Reverts a broker's disks, and reports that to ZooKeeper. `release` is the one that the broker will run.
 
     Raises:
         Blocked, InvalidSettings
@@ -242,7 +244,10 @@ def _unannounced_strays(broker: Broker) -> Iterator[str]:
 
 
 def _emptied_replicas(broker: Broker) -> Iterator[Blocker]:
-    """Only a start before `prepare` sets aside a log without a topic id, and begins another of its name."""
+    """Yields a blocker for each stray that has no topic id and is longer than the replica of the same name.
+
+    Only a start in KRaft mode before `prepare` causes that.
+    """
 
     def end_of(path: str) -> int:
         return segments.read_log_end(path, os.listdir(path), segments.LAST_SEGMENT).end_offset
@@ -264,7 +269,7 @@ def _emptied_replicas(broker: Broker) -> Iterator[Blocker]:
 
 
 def _stray_renames(broker: Broker, blockers: list[Blocker]) -> dict[str, str]:
-    """An announced stray was a replica of the old broker, and becomes one again if its name is free."""
+    """Maps expected strays to their old replica names, if those are free. Other strays become blockers."""
     taken, renames = {name for log_dir in broker.directories for name in log_dir.replicas}, {}
     for log_dir in broker.directories:
         announced = _announced(log_dir)
@@ -305,7 +310,10 @@ def _apply(broker: Broker, reversal: Reversal, progress: Progress) -> None:
 
 
 def _withdraw_config(reversal: Reversal) -> None:
-    """Kafka 4 accepts the old meta.properties, so a start with this file would set replicas aside."""
+    """Removes or renames the KRaft configuration.
+
+    Kafka 4 accepts the old meta.properties, so a start with this file would turn replicas into strays.
+    """
     path = reversal.config_path
     host_files.remove_temporary(str(path))
     if reversal.kept_config is None:
@@ -341,7 +349,7 @@ def _remove_traces(broker: Broker, reversal: Reversal, progress: Progress) -> No
 
 
 def _return_strays(broker: Broker, reversal: Reversal, progress: Progress) -> None:
-    """For a second `revert` that names an older release. `prepare` must still recognize the disks afterwards."""
+    """Renames strays for a second `revert` to an older release, and updates the fingerprint that `prepare` checks."""
     for before in broker.directories:
         renames = {old: new for old, new in reversal.renames.items() if os.path.dirname(old) == before.path}
         if not renames:

@@ -31,7 +31,7 @@ class Target(enum.StrEnum):
 
 
 class ControllersOf(enum.StrEnum):
-    """Whose controllers the cluster gets."""
+    """Whether the migrated cluster uses Quorate controllers or Kafka controllers."""
 
     QUORATE = "quorate"
     KAFKA = "kafka"
@@ -61,7 +61,7 @@ class DirectoryPlan:
     directory_id: Id
     """The existing one, or a new one."""
     fingerprint: str
-    """The inventory's."""
+    """The fingerprint from the inventory."""
     replicas: Mapping[TopicName, tuple[Int32, ...]] = attrs.field(factory=dict)
     """The partitions that stay, by topic. Each needs a partition.metadata with its id from `Manifest.topics`."""
     strays: tuple[FileName, ...] = ()
@@ -72,22 +72,22 @@ class DirectoryPlan:
 
 @attrs.frozen(kw_only=True)
 class BrokerPlan:
-    """One broker."""
+    """One broker's entry in the manifest."""
 
     id: Int32
     host: str
     server_properties: str
     settings: Mapping[str, str] = attrs.field(factory=dict)
-    """The inventory's."""
+    """Copied from `Inventory.settings`."""
     config: Configs | None = attrs.field(default=None, metadata=ADDED)
-    """The inventory's."""
+    """Copied from `Inventory.config`."""
     sole_copies: Int32 = 0
     """The number of partitions that stay offline until this broker returns."""
     directories: tuple[DirectoryPlan, ...]
 
 
 class PartitionPlan(NamedTuple):
-    """A partition at the stop."""
+    """A partition's expected leader and log end offset when the old cluster was stopped."""
 
     leader: Int32OrNone
     """The broker that is expected to lead it first."""
@@ -97,7 +97,7 @@ class PartitionPlan(NamedTuple):
 
 @attrs.frozen(kw_only=True)
 class TopicPlan:
-    """A topic. Partitions are in order."""
+    """One topic's entry in the manifest, with its partitions in index order."""
 
     id: Id
     partitions: tuple[PartitionPlan, ...] = ()
@@ -152,7 +152,7 @@ class Manifest:
     """The levels that the cluster begins with; all others are 0."""
     backup_sha256: str = ""
     controller_epoch: Int32 = 0
-    """ZooKeeper's. It rises when a broker in ZooKeeper mode becomes the controller."""
+    """The controller epoch in ZooKeeper. It rises when a broker in ZooKeeper mode becomes the controller."""
     oldest_release: str = "2.0.0"
     """The old brokers ran this release of Kafka, or a newer one."""
     broker_configs: Mapping[str, Mapping[str, str | None]] = attrs.field(factory=dict)
@@ -175,7 +175,9 @@ class Manifest:
         return next((broker for broker in self.brokers if broker.id == id), None)
 
     def old_config(self, broker: BrokerPlan, file: Configs | None = None) -> OldConfig:
-        """`file`: the broker's server.properties, if it is at hand."""
+        """Returns a broker's effective configuration in ZooKeeper mode. `file` is its server.properties, if
+        available.
+        """
         moved = self.file_configs or {}
         stored = {
             name: {**self.broker_configs.get(name, {}), **moved.get(name, {})}
@@ -194,7 +196,7 @@ class RepairReport:
     """What `repair` tells the other hosts about one broker."""
 
     manifest: str
-    """Its digest."""
+    """The manifest's digest."""
     lacks: tuple[FileName, ...]
     supplies: Mapping[FileName, Mapping[FileName, Int64]]
     """The replicas that it has copied for others, with the size of each file."""
@@ -212,15 +214,12 @@ def write_repair_report(path: pathlib.Path, report: RepairReport) -> None:
 
 
 def read_repair_report(path: pathlib.Path) -> RepairReport:
-    """Raises: Refused"""
+    """Reads a repair report. Raises `Refused` if the file is missing or invalid."""
     return read_checked(path, "report", RepairReport, "migrate offline repair")
 
 
 def read_manifest(path: pathlib.Path) -> Manifest:
-    """
-    Raises:
-        Refused: the file is missing, damaged, or not a manifest of this release.
-    """
+    """Reads a manifest. Raises `Refused` if the file is missing, damaged, or not a manifest of this release."""
     manifest = read_checked(path, "manifest", Manifest, "migrate offline convert")
     used = {
         topic for broker in manifest.brokers for log_dir in broker.directories for topic in log_dir.replicas

@@ -1,4 +1,5 @@
-"""How `prepare` and `revert` write on a broker's host: under Kafka's locks, with the owners and modes that were there.
+"""File operations for `prepare` and `revert` on a broker's host. They hold Kafka's locks, and keep owners and
+modes.
 
 A process may be killed between any two calls. What it leaves has a fixed name, and the next run removes it.
 """
@@ -42,7 +43,7 @@ def write_file(path: str, data: bytes, like: os.stat_result, *, durable: bool = 
 
 
 def replace_durably(path: str, data: bytes, like: os.stat_result) -> None:
-    """The file has its old content or the new one at any time."""
+    """Replaces a file atomically, and syncs it and its directory."""
     remove_temporary(path)
     write_file(path + _TEMPORARY, data, like, durable=True)
     os.replace(path + _TEMPORARY, path)
@@ -58,7 +59,7 @@ def update_checkpoint(directory: LogDir, name: str, offsets: Mapping[str, int]) 
 
 
 def copy_file(source: str, target: str, like: os.stat_result) -> None:
-    """The copy is durable. It keeps the file's time, by which Kafka dates messages of format v0."""
+    """Copies a file durably, and keeps its modification time, by which Kafka dates messages of format v0."""
     write_file(target, b"", like)
     shutil.copyfile(source, target)
     original = os.stat(source)
@@ -110,7 +111,7 @@ def flush_all(directories: Iterable[str], name: str) -> None:
 
 
 def not_owned(paths: Iterable[str]) -> Iterator[Blocker]:
-    """Only root and the owner can write files that the broker's user will own."""
+    """Yields a blocker for each path that another user owns, unless this process runs as root."""
     user = os.geteuid()
     for path in paths:
         if user not in (0, owner := os.stat(path).st_uid):
@@ -122,7 +123,7 @@ def not_owned(paths: Iterable[str]) -> Iterator[Blocker]:
 
 @contextlib.contextmanager
 def locked(broker: Broker, *, dry_run: bool) -> Iterator[None]:
-    """No broker starts on these directories during the block. A dry run only checks that none is running.
+    """Locks a broker's log directories, so that it cannot start. A dry run only checks that it is not running.
 
     Raises:
         Blocked
@@ -137,7 +138,11 @@ def locked(broker: Broker, *, dry_run: bool) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _lock(broker: int, directory: str) -> Iterator[None]:
-    """Kafka removes its lock file at a clean stop. One that is made here has a second name, which marks it as ours."""
+    """Holds Kafka's lock on one log directory.
+
+    Kafka removes its lock file at a clean shutdown. One that is created here has a second name that marks it for
+    removal.
+    """
     path, own = f"{directory}/{LOCK}", f"{directory}/{_OWN_LOCK}"
     if not os.path.lexists(path):
         write_file(own, b"", os.stat(directory))

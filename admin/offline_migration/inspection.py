@@ -21,7 +21,7 @@ from quorate.metadata.server.config.settings import InvalidSettings
 
 
 def inspect_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Progress) -> Inspection:
-    """After the first start in KRaft mode the broker may be running; then only its strays are listed.
+    """Takes the inventory of a stopped broker. For a broker that runs in KRaft mode, it lists only the strays.
 
     Raises:
         Blocked, InvalidSettings

@@ -1,4 +1,4 @@
-"""Issues as text and as JSON. One cause can give an issue for every partition, so each code is cut short (pure)."""
+"""Formats issues as text and JSON. Output is limited per code, since one cause can affect every partition (pure)."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -24,7 +24,9 @@ def issues_document(issues: Sequence[Issue]) -> dict[str, Any]:
 
 
 def issue_lines(issues: Sequence[Issue], *, limit: int | None = _IN_TEXT) -> Iterator[str | Table]:
-    """Path and issue share a column: one long path would widen all rows."""
+    """Yields a table of issues, then the remedies. Path and message share a column, or a long path would widen all
+    rows.
+    """
     if not issues:
         yield "There are no blockers."
         return
@@ -46,10 +48,7 @@ def issue_lines(issues: Sequence[Issue], *, limit: int | None = _IN_TEXT) -> Ite
 
 
 def raise_blockers(issues: Sequence[Issue]) -> None:
-    """
-    Raises:
-        Unhealthy: there is a blocker; the error has the first.
-    """
+    """Raises `Unhealthy` with the first blocker, if there is one."""
     blockers = [issue for issue in issues if issue.severity is Severity.BLOCKER]
     if blockers:
         raise Unhealthy(

@@ -33,14 +33,14 @@ class Copy(NamedTuple):
 
 
 class Choice(NamedTuple):
-    """The ISR begins with the expected leader."""
+    """The chosen ISR, which begins with the expected leader, and that leader's log end offset."""
 
     isr: tuple[int, ...]
     end_offset: int
 
 
 class Undecided(ExplainedError):
-    """Every choice could lose acknowledged messages."""
+    """No leader can be chosen, because every choice could lose acknowledged messages."""
 
     def __init__(self, code: str, what: str, remedy: str) -> None:
         super().__init__(what, remedy=remedy)

@@ -1,4 +1,4 @@
-"""Brokers whose disks are gone for good, as the operator declares them, and what that costs (pure).
+"""Removes brokers whose disks the operator has declared lost, and reports the resulting data loss (pure).
 
 A partition without a leader cannot be reassigned in either mode, so a lost broker leaves its partitions here.
 """
@@ -26,7 +26,9 @@ def declare(id: int) -> str:
 def check_lost(
     reading: Reading, lost: Collection[int], alive: Collection[int], issues: IssueCollector
 ) -> None:
-    """Lists the costs. `alive`: the brokers that run, or that have an inventory."""
+    """Validates the lost brokers, and warns about their data. `alive` has the brokers that run or have an
+    inventory.
+    """
     for id in sorted(lost):
         if id in alive or id not in reading.assigned:
             message = f"It is declared lost, but it {'is there' if id in alive else 'has no replicas'}"
@@ -52,7 +54,7 @@ def check_lost(
 
 
 def check_absent(reading: Reading, lost: Collection[int], issues: IssueCollector) -> None:
-    """For a cluster that runs. The stop must not begin while a partition depends on a broker that does not."""
+    """Reports the offline brokers of a running cluster. It is a blocker if a partition has no live in-sync replica."""
     absent = reading.assigned.keys() - reading.brokers.keys() - set(lost) if reading.brokers else set[int]()
     needed: Counter[int] = Counter()
     for _, state in _partitions(reading) if absent else ():
@@ -74,7 +76,9 @@ def check_absent(reading: Reading, lost: Collection[int], issues: IssueCollector
 def without_lost(
     state: PartitionRecord, lost: Collection[int], copies: Mapping[int, Copy], others: list[int]
 ) -> PartitionRecord:
-    """`copies`: on any disk, also unassigned ones. `others`: the brokers that remain; at least one.
+    """Returns a partition's state without the lost brokers.
+
+    `copies` includes unassigned replicas on any disk. `others` lists the remaining brokers, and must not be empty.
 
     A reassignment ends, and keeps all its replicas: its target may have had a lost broker.
     """

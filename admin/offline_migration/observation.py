@@ -1,4 +1,4 @@
-"""What a client sees of the new cluster, for `verify` (shell). It only reads."""
+"""Queries the migrated cluster as a client, for `verify` (shell). It changes nothing."""
 
 import uuid
 from collections import defaultdict
@@ -47,7 +47,7 @@ Entity = frozenset[tuple[str, str | None]]
 
 @attrs.frozen(kw_only=True)
 class Placement:
-    """Brokers, topics and logs."""
+    """The observed brokers, topic ids, partition leaders and log offsets."""
 
     brokers: Mapping[int, Address]
     topic_ids: Mapping[str, str]
@@ -59,7 +59,7 @@ class Placement:
 
 @attrs.frozen(kw_only=True)
 class Settings:
-    """Configs and access."""
+    """The observed configs, ACLs, SCRAM users and quotas."""
 
     topic_configs: Mapping[str, Configs | ErrorCode]
     """As they are stored, like those of the brokers."""
@@ -75,7 +75,7 @@ class Settings:
 
 @attrs.frozen(kw_only=True)
 class Controllers:
-    """What the controllers say, by id. One that did not answer is missing."""
+    """The controllers' observed configuration, by id. A controller that did not respond is left out."""
 
     has_authorizer: Mapping[int, bool]
     configs: Mapping[int, Running]
@@ -133,10 +133,7 @@ async def observe_placement(
 
 
 async def observe_settings(session: Session, manifest: Manifest, placement: Placement) -> Settings:
-    """
-    Raises:
-        Refused: the client may not see them.
-    """
+    """Reads configs, ACLs, users and quotas from the brokers. Raises `Refused` if the client is not authorized."""
     topics: dict[str, Configs | ErrorCode] = {}
     of_topics: dict[str, tuple[int, Running]] = {}
     of_brokers: dict[int, Running] = {}
@@ -187,7 +184,7 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
 async def observe_controllers(
     session: Session, manifest: Manifest, ways: Sequence[RequestOptions]
 ) -> Controllers:
-    """`ways`: how to connect to their listener; each is tried on those that have not answered."""
+    """Queries each controller's authorizer and configs, trying the connection options in `ways` in turn."""
     has_authorizer: dict[int, bool] = {}
     configs: dict[int, Running] = {}
     running: set[int] = set()
@@ -266,7 +263,10 @@ def _running(result: Any) -> Running:
 
 
 def _configs(result: Any, source: ConfigSource) -> Configs | ErrorCode:
-    """A broker's key has the source of its first synonym, so the synonyms name the keys that are set."""
+    """Returns the configs that are set at one source, or the error code.
+
+    A broker's key reports the source of its first synonym, so the synonyms tell which keys are really set.
+    """
     if result.error_code is not ErrorCode.none:
         code: ErrorCode = result.error_code
         return code

@@ -1,4 +1,4 @@
-"""`prepare`: makes a broker's disks those of a KRaft broker. All is checked before the first write.
+"""`prepare`: converts a broker's disks for KRaft mode. All checks precede the first write.
 
     1. a journal in each log directory
     2. meta.properties of version 1: a broker in ZooKeeper mode no longer starts
@@ -75,7 +75,8 @@ def prepare_broker(
     dry_run: bool,
     progress: Progress,
 ) -> Preparation:
-    """`passwords` is called only if the broker has dynamic passwords.
+    """Prepares a broker's disks, and writes its new configuration. `passwords` is called only for dynamic
+    passwords.
 
     Raises:
         Blocked, InvalidSettings, Refused
@@ -90,7 +91,9 @@ def prepare_broker(
 
 
 def passwords_in_backup(backup: pathlib.Path, manifest: Manifest, broker_id: int) -> Configs:
-    """Raises: Refused"""
+    """Reads a broker's dynamic configs, with passwords, from the backup. Raises `Refused` if it is not the
+    manifest's.
+    """
     read = read_backup(backup)
     if read.sha256 != manifest.backup_sha256:
         remedy = f"use the {BACKUP_FILE} that `convert` wrote beside this manifest"
@@ -102,7 +105,7 @@ def passwords_in_backup(backup: pathlib.Path, manifest: Manifest, broker_id: int
 async def passwords_in_zookeeper(
     zookeeper: ZooKeeper, manifest: Manifest, broker_id: int, secrets: tuple[str, ...]
 ) -> Configs:
-    """Those that `convert` has read, and that `secrets` decrypt.
+    """Reads a broker's dynamic configs from ZooKeeper as `convert` saw them, and decrypts passwords with `secrets`.
 
     Raises:
         Refused, ZooKeeperError
@@ -182,7 +185,7 @@ def _work(
 ) -> DirectoryWork | None:
     ran = directory.reverted if directory.reverted and directory.reverted.manifest == digest else None
     fingerprint = plan.fingerprint if ran is None else ran.fingerprint
-    # A new id shows a start in KRaft mode: on ZooKeeper, a broker draws one only for an online migration.
+    # A new id shows a start in KRaft mode: in ZooKeeper mode, a broker generates one only for an online migration.
     # That broker may have led the replicas that have a topic id.
     started_early = ran is None and directory.meta.directory_id not in (None, plan.directory_id)
     is_unchanged = log_dirs.is_unchanged(directory, fingerprint, progress, may_have_led=started_early)
@@ -198,7 +201,7 @@ def _work(
         blockers.append(
             Blocker(code="start-raised", path=f"{directory.path}/{name}", words=message, remedy=remedy)
         )
-    # A broker that was started too early has drawn an id, and the controllers may know it.
+    # A broker that was started too early has generated an id, and the controllers may know it.
     own_id = (ran and ran.directory_id) or directory.meta.directory_id or plan.directory_id
     contents, missing = ({}, {}) if ran else _topic_id_files(directory, plan, manifest, blockers, progress)
     journal = directory.journal or Journal(
@@ -222,7 +225,7 @@ def _work(
 
 
 def _is_complete(directory: LogDir, fingerprint: str, manifest: Manifest) -> bool:
-    """Release 0.2.0 recorded times, which any start changes. Logs that all end where their leaders did lack nothing."""
+    """Accepts a stale 0.2.0 fingerprint if all logs end where their leaders' did. Any start changes its file times."""
     if not log_dirs.is_of_times(fingerprint) or not directory.clean_shutdown:
         return False
     for name in directory.replicas:
@@ -246,7 +249,7 @@ def _is_complete(directory: LogDir, fingerprint: str, manifest: Manifest) -> boo
 def _old_config(
     broker: Broker, plan: BrokerPlan, manifest: Manifest, choices: Choices, passwords: Passwords
 ) -> OldConfig:
-    """The manifest hides passwords, and the values of plugins."""
+    """Returns the broker's old configuration, including the passwords and plugin values that the manifest hides."""
     old = manifest.old_config(plan, broker.settings)
     hidden = [key for key, value in old.dynamic.items() if value is None and key not in choices.settings]
     if not hidden:
@@ -277,7 +280,7 @@ def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Blocke
 def _other_conversion(
     broker: Broker, manifest: Manifest, plan: BrokerPlan | None, digest: str
 ) -> Iterator[Blocker]:
-    """Whether the manifest is for this broker, as it is now."""
+    """Yields blockers if the manifest does not match this broker in its current state."""
     config = str(broker.config)
     if broker.has_started and not all(
         log_dir.reverted and log_dir.reverted.manifest == digest and not log_dir.has_metadata_log
@@ -335,7 +338,7 @@ def _other_conversion(
 
 
 def _changed_settings(broker: Broker, plan: BrokerPlan) -> list[str]:
-    """Release 0.2.0 read the file as UTF-8."""
+    """Returns the keys that changed since the inventory, allowing for release 0.2.0 reading the file as UTF-8."""
     now = relevant(broker.settings)
     return sorted(
         key

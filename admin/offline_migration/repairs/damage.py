@@ -1,4 +1,4 @@
-"""What an early start has done to one broker's replicas. Nothing is written.
+"""Assesses a broker's replicas after a start in KRaft mode before `prepare`. It changes nothing.
 
 A log is *whole* if it reaches the manifest's end offset with messages of ZooKeeper mode. Its length alone does not
 tell, because clients may have filled an emptied log again. Their messages have a leader epoch of KRaft mode.
@@ -25,7 +25,7 @@ _KEPT_OF_NAME: Final = 220
 
 @attrs.frozen(kw_only=True)
 class Expected:
-    """A partition at the stop."""
+    """A partition's state when the old cluster was stopped, according to the manifest."""
 
     topic_id: str
     start_offset: int
@@ -35,7 +35,7 @@ class Expected:
 
 @attrs.frozen(kw_only=True)
 class Log:
-    """A replica, a stray, or a copy of either."""
+    """How far a replica, a stray or a copy reaches, with messages from ZooKeeper mode and from KRaft mode."""
 
     path: str
     old_end: int
@@ -46,7 +46,7 @@ class Log:
 
 @attrs.frozen(kw_only=True)
 class Holding:
-    """What one broker has of a partition that the manifest assigns to it."""
+    """The replica and the strays that one broker has for a partition that the manifest assigns to it."""
 
     name: str
     expected: Expected
@@ -67,7 +67,7 @@ class Holding:
 
 
 def read_log(path: str, expected: Expected, recovery_point: int | None) -> Log:
-    """Raises: Unreadable"""
+    """Finds where a log's messages from ZooKeeper mode end. Raises `Unreadable` if its files are damaged."""
     end = segments.read_log_end(path, os.listdir(path), recovery_point).end_offset
     new_starts = [start for epoch, start in segments.read_epochs(path) if epoch >= expected.first_kraft_epoch]
     old_end = min([end, *new_starts])
@@ -81,7 +81,7 @@ def read_holdings(
     epochs: Mapping[str, Sequence[int]],
     progress: Progress,
 ) -> Iterator[Holding]:
-    """Leaves out the partitions that were deleted or reassigned in KRaft mode.
+    """Yields a broker's logs for each assigned partition, except those deleted or reassigned in KRaft mode.
 
     Raises:
         Unreadable
@@ -110,7 +110,7 @@ def read_holdings(
 
 
 def leaving_name(name: str) -> str:
-    """A name that leaves no room for the suffix is cut, and a checksum tells it from others."""
+    """Returns the name with the `LEAVING` suffix. A long name is truncated, and gets a checksum to stay unique."""
     if len(name) > _KEPT_OF_NAME:
         name = f"{name[:_KEPT_OF_NAME]}.{zlib.crc32(name.encode()):08x}"
     return name + LEAVING

@@ -36,7 +36,7 @@ from quorate.admin.text.wording import plural
 
 @attrs.frozen(kw_only=True)
 class RepairOrder:
-    """What the operator asks for."""
+    """The operator's inputs and options for a repair."""
 
     configs: Sequence[pathlib.Path]
     """The old server.properties of each broker on this host."""
@@ -77,7 +77,7 @@ class Repair:
 
 
 def first_kraft_epochs(manifest: Manifest, backup: pathlib.Path) -> Mapping[str, Sequence[int]]:
-    """By topic and partition. Before release 0.4.0 only the backup had them.
+    """Returns each partition's first leader epoch in KRaft mode, by topic. Before 0.4.0 only the backup had them.
 
     Raises:
         Refused
@@ -101,7 +101,7 @@ def first_kraft_epochs(manifest: Manifest, backup: pathlib.Path) -> Mapping[str,
 
 
 def repair_brokers(order: RepairOrder, *, dry_run: bool, progress: Progress) -> Repair:
-    """Raises: Blocked, InvalidSettings, Refused, WrongUsage"""
+    """Repairs the brokers on this host. Raises `Blocked`, `InvalidSettings`, `Refused` or `WrongUsage`."""
     brokers = [_read_broker(config) for config in order.configs]
     _check_order(order, brokers)
     exchange = None if order.exchange is None else Exchange(order.exchange, order.manifest)
@@ -277,7 +277,7 @@ def _sources_afterwards(repair: BrokerRepair) -> dict[str, str]:
 
 
 def _lower_start_offsets(broker: Broker, manifest: Manifest) -> None:
-    """On a broker that ran prepared, clients may have deleted those records on purpose."""
+    """Restores raised log start offsets, unless the broker ran after `prepare`: clients may then have raised them."""
     if broker.reverted_from == content_digest(manifest):
         return
     for directory in _read_broker(broker.config).directories:
@@ -288,7 +288,9 @@ def _lower_start_offsets(broker: Broker, manifest: Manifest) -> None:
 
 
 def _finish(repair: BrokerRepair, order: RepairOrder, progress: Progress) -> None:
-    """The metadata log of an unprepared broker leaves last: `prepare` refuses as long as it is there."""
+    """Completes a repair. An unprepared broker's metadata log is moved last, because it blocks `prepare` until
+    then.
+    """
     broker = _read_broker(repair.broker.config)
     for directory in broker.directories:
         replacement.write_topic_ids(directory, repair.holdings)
