@@ -78,8 +78,8 @@ def _in_need(image: MetadataImage, election_type: int) -> Iterator[tuple[str, It
 def _named(request: ElectLeadersRequest) -> Iterator[tuple[str, Iterable[int]]]:
     """Yields each partition once, because a second election would not see the records of the first."""
     partitions: dict[str, dict[int, None]] = {}
-    for wanted in request.topic_partitions or ():
-        partitions.setdefault(wanted.topic, {}).update(dict.fromkeys(wanted.partitions))
+    for requested in request.topic_partitions or ():
+        partitions.setdefault(requested.topic, {}).update(dict.fromkeys(requested.partitions))
     yield from partitions.items()
 
 

@@ -66,17 +66,17 @@ def min_isr_fall(context: Context, in_files: Mapping[int, int]) -> MinIsrFall:
     unknown = [name for name, value in before.items() if value is None]
     if not higher and not unknown:
         return NO_FALL
-    words = [f"With eligible leader replicas, {MIN_ISR} is {after} for all topics that do not set it."]
+    sentences = [f"With eligible leader replicas, {MIN_ISR} is {after} for all topics that do not set it."]
     if higher:
         falls = [f"from {value} at broker {name}" for name, value in higher.items()]
-        words.append(f"It falls {listed(falls)}.")
+        sentences.append(f"It falls {listed(falls)}.")
     if unknown:
-        words.append(f"It falls at broker {listed(unknown)} if that broker's file has a higher value.")
-    words.append(
+        sentences.append(f"It falls at broker {listed(unknown)} if that broker's file has a higher value.")
+    sentences.append(
         f"To keep a value, run `quorate configs alter --broker-defaults --add-config "
         f"{MIN_ISR}={max(higher.values(), default='N')}`."
     )
-    return MinIsrFall(" ".join(words), counts=bool(higher) or MIN_ISR not in context.config.static)
+    return MinIsrFall(" ".join(sentences), counts=bool(higher) or MIN_ISR not in context.config.static)
 
 
 def is_enabled_by(records: Iterable[AnyDataRecord]) -> bool:

@@ -120,7 +120,7 @@ def current_level(context: Context, feature: str) -> int:
 
 def _check(context: Context, update: FeatureUpdateKey, proposed: Mapping[str, int]) -> None:
     """In Kafka's order."""
-    name, level, now = (
+    name, level, current = (
         update.feature,
         update.max_version_level,
         current_level(context, update.feature),
@@ -132,37 +132,37 @@ def _check(context: Context, update: FeatureUpdateKey, proposed: Mapping[str, in
     why = next(_reasons_against(context, name, level), None)
     if why is not None:
         _reject(update, why)
-    if level < now and update.upgrade_type == UPGRADE:
+    if level < current and update.upgrade_type == UPGRADE:
         _reject(
             update,
-            f"Can't downgrade the version of this feature, which is {now}, without setting the upgrade type to "
+            f"Can't downgrade the version of this feature, which is {current}, without setting the upgrade type to "
             "either safe or unsafe downgrade.",
         )
-    if level > now and update.upgrade_type != UPGRADE:
-        _reject(update, f"Can't downgrade to a newer version: it is at {now}.")
-    if name == METADATA_VERSION and level != now and is_migrating(context.image):
+    if level > current and update.upgrade_type != UPGRADE:
+        _reject(update, f"Can't downgrade to a newer version: it is at {current}.")
+    if name == METADATA_VERSION and level != current and is_migrating(context.image):
         _reject(
             update,
             "The level cannot be changed during a migration from ZooKeeper: finalize the migration first.",
         )
-    if name == METADATA_VERSION and level < now:
-        _check_downgrade(update, now)
-    if name == KRAFT_VERSION and level != now:
+    if name == METADATA_VERSION and level < current:
+        _check_downgrade(update, current)
+    if name == KRAFT_VERSION and level != current:
         _reject(
             update,
-            f"The quorum is at {now}. Formatting sets this level permanently: 1 keeps the voters in the log, 0 in "
+            f"The quorum is at {current}. Formatting sets this level permanently: 1 keeps the voters in the log, 0 in "
             "the configuration files.",
         )
     _check_dependencies(context, update, proposed)
 
 
-def _check_downgrade(update: FeatureUpdateKey, now: int) -> None:
-    if not metadata_changed_between(update.max_version_level, now):
+def _check_downgrade(update: FeatureUpdateKey, current: int) -> None:
+    if not metadata_changed_between(update.max_version_level, current):
         return
     losing = ", ".join(
-        f"{known.name} ({known.brought})"
-        for known in METADATA_VERSIONS.values()
-        if known.changes_metadata and update.max_version_level < known.level <= now
+        f"{version.name} ({version.brought})"
+        for version in METADATA_VERSIONS.values()
+        if version.changes_metadata and update.max_version_level < version.level <= current
     )
     if update.upgrade_type == UNSAFE_DOWNGRADE:
         _reject(

@@ -180,11 +180,11 @@ def held_partitions(image: MetadataImage) -> dict[tuple[str, int], tuple[int, ..
 
 def must_hold(context: Context, restart: Restart, partition: PartitionRegistration) -> bool:
     """Tells whether a restarted broker may have lost messages of a partition that depends on it."""
-    known = context.broker(restart.broker_id)
-    if known is None or not restart.is_clean:
+    registered = context.broker(restart.broker_id)
+    if registered is None or not restart.is_clean:
         return True
-    if partition.directory(known.id) in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY):
-        return not restart.directories.issuperset(known.log_dirs)
+    if partition.directory(registered.id) in (UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY):
+        return not restart.directories.issuperset(registered.log_dirs)
     return not restart.keeps(partition)
 
 

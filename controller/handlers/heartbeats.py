@@ -36,10 +36,10 @@ class Heartbeat:
     """It leads no partitions, and the active brokers have the records that moved them."""
 
 
-def next_state(now: RegistrationState, heartbeat: Heartbeat) -> RegistrationState:
+def next_state(current: RegistrationState, heartbeat: Heartbeat) -> RegistrationState:
     """The state machine. A controlled shutdown cannot be cancelled: a delayed heartbeat would unfence a process that is
     ending and make it a leader (as it does in Kafka)."""
-    match now:
+    match current:
         case RegistrationState.STOPPED:
             return RegistrationState.STOPPED
         case RegistrationState.FENCED:
@@ -59,7 +59,7 @@ def next_state(now: RegistrationState, heartbeat: Heartbeat) -> RegistrationStat
         case RegistrationState.STOPPING:
             return RegistrationState.STOPPED if heartbeat.may_shut_down() else RegistrationState.STOPPING
         case _:
-            assert_never(now)
+            assert_never(current)
 
 
 @attrs.frozen
@@ -86,7 +86,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
             ErrorCode.stale_broker_epoch,
             f"Broker {request.broker_id} is not registered with epoch {request.broker_epoch}. Register again.",
         )
-    now = broker.state
+    current = broker.state
     caught_up = request.current_metadata_offset >= recovery.registration_offset(context, broker)
     partitions_done = context.sessions.are_partitions_done(broker.id)
     # A heartbeat that was sent before a crash must not undo the early fence.
@@ -97,7 +97,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
     if want_shut_down and broker.is_active and not want_fence:
         want_shut_down = not former_isr.delays_shutdown(context, broker.id)
     following = next_state(
-        now,
+        current,
         Heartbeat(
             want_fence=want_fence,
             want_shut_down=want_shut_down,
@@ -114,10 +114,10 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
         is_fenced=stops or following is RegistrationState.FENCED,
         should_shut_down=stops,
     )
-    writes = _writes(broker, now, following, request) or (
+    writes = _writes(broker, current, following, request) or (
         _newly_cordoned(context, broker, request) is not None
     )
-    return Assessment(broker, now, following, writes, response)
+    return Assessment(broker, current, following, writes, response)
 
 
 def _lost_every_directory(broker: BrokerRegistration, request: BrokerHeartbeatRequest) -> bool:
@@ -126,14 +126,14 @@ def _lost_every_directory(broker: BrokerRegistration, request: BrokerHeartbeatRe
 
 def _writes(
     broker: BrokerRegistration,
-    now: RegistrationState,
+    current: RegistrationState,
     following: RegistrationState,
     request: BrokerHeartbeatRequest,
 ) -> bool:
     if isr.newly_offline(broker, request.offline_log_dirs):
         return True
     # A fenced broker that shuts down needs no record.
-    return now is not following and (not broker.fenced or following is RegistrationState.ACTIVE)
+    return current is not following and (not broker.fenced or following is RegistrationState.ACTIVE)
 
 
 def _newly_cordoned(
@@ -142,10 +142,10 @@ def _newly_cordoned(
     """The broker's cordoned directories (KIP-1066) if they changed. The request has None before the broker knows
     them."""
     reported = request.cordoned_log_dirs
-    known = broker.cordoned_log_dirs
+    registered = broker.cordoned_log_dirs
     if reported is None or context.metadata_version < CORDONED_DIRECTORIES_SINCE:
         return None
-    return reported if known is None or set(reported) != set(known) else None
+    return reported if registered is None or set(reported) != set(registered) else None
 
 
 def broker_heartbeat(
@@ -156,26 +156,26 @@ def broker_heartbeat(
     Raises:
         RequestRejected: STALE_BROKER_EPOCH.
     """
-    found = assess(context, request)
-    if not found.writes:
-        return ControllerResult((), found.response)
-    match found.next:
+    assessment = assess(context, request)
+    if not assessment.writes:
+        return ControllerResult((), assessment.response)
+    match assessment.next:
         case RegistrationState.FENCED | RegistrationState.STOPPED:
-            change = isr.fence(context, found.broker)
-        case RegistrationState.ACTIVE if found.broker.fenced:
-            change = isr.unfence(context, found.broker)
-        case RegistrationState.STOPPING if found.broker.is_active:
-            change = isr.begin_controlled_shutdown(context, found.broker)
+            change = isr.fence(context, assessment.broker)
+        case RegistrationState.ACTIVE if assessment.broker.fenced:
+            change = isr.unfence(context, assessment.broker)
+        case RegistrationState.STOPPING if assessment.broker.is_active:
+            change = isr.begin_controlled_shutdown(context, assessment.broker)
         case RegistrationState.ACTIVE | RegistrationState.STOPPING:
             change = isr.NO_CHANGE
         case _:
-            assert_never(found.next)
+            assert_never(assessment.next)
     if not change.records and change.next_step is None:
         # Not together with a transition, whose records are not in the image yet; the next heartbeat repeats it.
-        change = isr.lose_directories(context, found.broker, request.offline_log_dirs)
-    cordoned = _newly_cordoned(context, found.broker, request)
+        change = isr.lose_directories(context, assessment.broker, request.offline_log_dirs)
+    cordoned = _newly_cordoned(context, assessment.broker, request)
     if cordoned is not None:
         # First: the records may fill several batches, and no image may show the broker unfenced without its cordon.
-        records = Records(isr.cordon(context, found.broker, cordoned).records, change.records)
+        records = Records(isr.cordon(context, assessment.broker, cordoned).records, change.records)
         change = attrs.evolve(change, records=records)
-    return isr.conclude(context, change, lambda _, last: last.result(found.response))
+    return isr.conclude(context, change, lambda _, last: last.result(assessment.response))

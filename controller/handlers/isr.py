@@ -443,10 +443,10 @@ def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context)
     return ControllerResult(changes, None, atomic=False)
 
 
-def _where(context: Context, rows: Slice, wanted: Callable[[PartitionRegistration], bool]) -> Slice:
+def _where(context: Context, rows: Slice, matches: Callable[[PartitionRegistration], bool]) -> Slice:
     """Returns the rows that still have a partition, and a wanted one."""
     partitions = zip(rows, map(context.image.topics.table.partition, rows), strict=True)
-    return [row for row, partition in partitions if partition is not None and wanted(partition)]
+    return [row for row, partition in partitions if partition is not None and matches(partition)]
 
 
 # --- the three rules (see `decisions.Rule`) -----------------------------------------------------------------
