@@ -1,4 +1,4 @@
-"""Applies one rule to many partitions, and decides once for all that are alike.
+"""Applies one leader and ISR rule to many partitions, reusing each decision for equivalent partitions.
 
 `change_partition` makes every decision, and that is slow. But when broker 4 is fenced, "[4, 7, 9], all in sync, led by
 4" and "[4, 2, 5], all in sync, led by 4" get the same answer: the second replica leads, and the second and the third
@@ -76,7 +76,7 @@ from quorate.metadata.image.topics import TopicImage
 from quorate.metadata.records import PartitionChangeRecord
 
 Rule: TypeAlias = Callable[[PartitionView], Target | None]
-"""It returns the target of a partition, or None if the partition is to be left alone.
+"""A function that returns the target state of a partition, or None to leave it unchanged.
 
 Its answer is reused for all partitions that are alike. So it must not read epochs, which its argument's type hides.
 And it may tell brokers apart only by their positions and roles: it may look for the `Electorate`'s joining or leaving
@@ -89,7 +89,7 @@ _LEAVING_NOW: Final = STILL_SERVING - 1
 
 @attrs.frozen
 class Electorate:
-    """Which replicas may become leader in one operation.
+    """Decides which replicas may become leader in one operation.
 
     The image does not have the operation's own records yet: `joining` counts as active although the image has it as
     fenced, `leaving` does not although the image has it as active.
@@ -242,7 +242,9 @@ def _picker_of(brokers: Brokers | None, members: Brokers) -> Picker | None:
 
 
 class Decisions:
-    """The decisions of one operation. Without an `election`, each topic's config says whether it may be unclean."""
+    """Computes and caches the partition changes of one operation. Without an `election`, each topic's config says
+    whether it may be unclean.
+    """
 
     def __init__(
         self,
@@ -344,7 +346,7 @@ class Decisions:
         return None if record is None else flat_change(record)
 
     def _decide_afresh(self, page: Page, slot: int, isr: Brokers | None) -> FlatChange | None:
-        """Makes the decision that a template stands for."""
+        """Computes a partition's change without using a template."""
         partition = page.partition(slot)
         target = self._rule(partition) if isr is None else Target(isr=isr)
         if target is None:

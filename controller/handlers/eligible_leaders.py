@@ -29,11 +29,11 @@ CLUSTER: Final = ""
 
 
 class MinIsrFall(NamedTuple):
-    """What enabling the feature takes from min.insync.replicas."""
+    """Describes whether enabling eligible leader replicas lowers min.insync.replicas."""
 
     warning: str | None
     counts: bool
-    """It falls, or Kafka's default replaces unknown values."""
+    """True if the value is lowered, or if Kafka's default replaces unknown values."""
 
 
 NO_FALL: Final = MinIsrFall(None, counts=False)
@@ -52,7 +52,9 @@ def first_records(image: MetadataImage, config: ControllerConfig) -> Iterator[Co
 
 
 def min_isr_fall(context: Context, in_files: Mapping[int, int]) -> MinIsrFall:
-    """Compares the values before and after `first_records`. `in_files`: by broker, as far as the client knows them."""
+    """Compares min.insync.replicas before and after `first_records`. `in_files` has each broker's static value, as
+    far as the client knows it.
+    """
     image = context.image
     of_cluster = image.configs.of(ResourceType.BROKER, CLUSTER).get(MIN_ISR)
     after = min_isr_number(of_cluster or context.config.static.get(MIN_ISR))

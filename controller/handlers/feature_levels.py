@@ -88,7 +88,7 @@ def update_features(
 def _rejected(
     context: Context, request: UpdateFeaturesRequest, failed: str, rejection: RequestRejected
 ) -> UpdateFeaturesResponse:
-    """Kafka 4 has the error at the top in every version, and Kafka 3.9 at each feature."""
+    """Builds the error response. Kafka 4 reports a top-level error in every version, and Kafka 3.9 one per feature."""
     whole = (
         f"The update failed for all features since the following feature had an error: {rejection.message}"
     )
@@ -119,7 +119,7 @@ def current_level(context: Context, feature: str) -> int:
 
 
 def _check(context: Context, update: FeatureUpdateKey, proposed: Mapping[str, int]) -> None:
-    """In Kafka's order."""
+    """Validates one feature update, with the checks in Kafka's order."""
     name, level, current = (
         update.feature,
         update.max_version_level,

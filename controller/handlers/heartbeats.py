@@ -24,7 +24,7 @@ from quorate.metadata.records.features import CORDONED_DIRECTORIES_SINCE
 
 @attrs.frozen(kw_only=True)
 class Heartbeat:
-    """The input for the next state. The last two are called only where they matter: they are slow."""
+    """The inputs of `next_state`. The last two are callables, because they are slow and not always needed."""
 
     want_fence: bool
     want_shut_down: bool
@@ -37,8 +37,11 @@ class Heartbeat:
 
 
 def next_state(current: RegistrationState, heartbeat: Heartbeat) -> RegistrationState:
-    """The state machine. A controlled shutdown cannot be cancelled: a delayed heartbeat would unfence a process that is
-    ending and make it a leader (as it does in Kafka)."""
+    """Returns a broker's state after a heartbeat.
+
+    A controlled shutdown cannot be cancelled. Otherwise a delayed heartbeat could unfence a process that is exiting
+    and make it a leader, as it does in Kafka.
+    """
     match current:
         case RegistrationState.STOPPED:
             return RegistrationState.STOPPED

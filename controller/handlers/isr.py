@@ -85,7 +85,7 @@ class BrokerChange:
 NO_CHANGE: Final = BrokerChange([])
 
 _SliceRule: TypeAlias = Callable[[Context, int, Slice], Records]
-"""It returns the changes of these rows for a broker."""
+"""A function that returns the changes of a slice of rows for a broker."""
 
 
 def conclude(
@@ -220,7 +220,10 @@ def _after_restart(restart: Restart, context: Context, broker_id: int, rows: Sli
 
 
 def _after_recovery(restart: Restart, context: Context, broker_id: int, rows: Slice) -> Records:
-    """The recovery has read the broker's disks after its stop, so only a disk that is gone since then costs data."""
+    """Removes the replicas that an awaited broker has lost since the recovery.
+
+    The recovery inspected its disks after it stopped, so only a disk that has disappeared since then loses data.
+    """
 
     def is_lost(partition: PartitionRegistration) -> bool:
         if broker_id in context.image.absent_brokers and not restart.is_clean:  # nobody has read its disks
@@ -444,7 +447,7 @@ def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context)
 
 
 def _where(context: Context, rows: Slice, matches: Callable[[PartitionRegistration], bool]) -> Slice:
-    """Returns the rows that still have a partition, and a wanted one."""
+    """Returns the rows that still have a partition, and whose partition satisfies the predicate."""
     partitions = zip(rows, map(context.image.topics.table.partition, rows), strict=True)
     return [row for row, partition in partitions if partition is not None and matches(partition)]
 

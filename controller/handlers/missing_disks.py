@@ -1,4 +1,4 @@
-"""What a broker's replicas lose with one of its log directories.
+"""Decides which replicas stay eligible to lead when a broker loses a log directory.
 
 A loss of data is judged for each replica. After a clean stop, those on the remaining disks stay eligible. Taking more
 away is not the safe side: without an eligible replica the last leader is elected, whatever it holds.
