@@ -39,9 +39,9 @@ class Bucket:
     permits: float
     at_ms: int
 
-    def filled(self, rate: float, most: float, now_ms: int) -> "Bucket":
+    def filled(self, rate: float, capacity: float, now_ms: int) -> "Bucket":
         gained = rate * max(0, now_ms - self.at_ms) / 1000
-        return Bucket(min(most, self.permits + gained), now_ms)
+        return Bucket(min(capacity, self.permits + gained), now_ms)
 
 
 @attrs.define
@@ -94,14 +94,14 @@ class MutationQuotas:
     ) -> PartitionBudget:
         """This client's budget for a request."""
         user, *former = (spelling.partition(":")[2] for spelling in spellings(principal))
-        found = quota_of(quotas, user, client_id or "", *former)
-        if found is None:
+        quota = quota_of(quotas, user, client_id or "", *former)
+        if quota is None:
             return PartitionBudget()
-        key, rate = found
+        key, rate = quota
         owner = hashlib.blake2b(repr(key).encode(), digest_size=16).digest()
-        most = rate * self._seconds
+        capacity = rate * self._seconds
         stored = self._buckets.get(owner)
-        bucket = Bucket(most, now_ms) if stored is None else stored[0].filled(rate, most, now_ms)
+        bucket = Bucket(capacity, now_ms) if stored is None else stored[0].filled(rate, capacity, now_ms)
         return PartitionBudget(rate, bucket, strict, owner)
 
     def store(self, budget: PartitionBudget) -> None:
@@ -140,7 +140,7 @@ def quota_of(
     """
     names = (user,) if former is None else (user, former)
     both, of_user, of_client = (user, client_id), (user, ""), ("", client_id)
-    places: tuple[tuple[QuotaKey, BucketKey], ...] = (
+    lookups: tuple[tuple[QuotaKey, BucketKey], ...] = (
         *[(((_CLIENT, client), (_USER, name)), both) for client in (client_id, None) for name in names],
         *[(((_USER, name),), of_user) for name in names],
         (((_CLIENT, client_id), (_USER, None)), both),
@@ -149,7 +149,7 @@ def quota_of(
         (((_CLIENT, client_id),), of_client),
         (((_CLIENT, None),), of_client),
     )
-    for entity, key in places:
+    for entity, key in lookups:
         rate = quotas.of(entity).get(RATE)
         if rate is not None:
             return key, rate

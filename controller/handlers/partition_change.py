@@ -133,7 +133,9 @@ def change_partition(
         isr = (_last_member(partition, target, served_until, stopped_uncleanly),)
     goal = _completed(_goal(partition, target, isr))
     candidates = _eligible(partition, goal, min_isr, stopped_uncleanly)
-    goal = attrs.evolve(goal, eligible=tuple([one for one in candidates if served_until(one) != NEVER]))
+    goal = attrs.evolve(
+        goal, eligible=tuple([member for member in candidates if served_until(member) != NEVER])
+    )
     last_known = partition.last_known_elr if target.last_known is None else target.last_known
     last_resort = last_known[0] if last_known and min_isr is not None else NO_LEADER
     elected = _elect(partition.leader, goal, may_lead, election, last_resort)
@@ -191,8 +193,8 @@ def directories_for(
     replicas: Iterable[int], partition: PartitionRegistration, directory_of: Callable[[int], UUID]
 ) -> tuple[UUID, ...]:
     """Returns the directories of these replicas. One that stays keeps its directory."""
-    known = dict(zip(partition.replicas, partition.directories, strict=False))
-    return tuple([known[replica] if replica in known else directory_of(replica) for replica in replicas])
+    current = dict(zip(partition.replicas, partition.directories, strict=False))
+    return tuple([current[replica] if replica in current else directory_of(replica) for replica in replicas])
 
 
 def with_directories(partition: PartitionRegistration, target: Target) -> PartitionRegistration:
@@ -220,8 +222,8 @@ def _still_in_sync(
             return True
         return served_until(replica) == STILL_SERVING  # its new directory is not reported yet
 
-    wanted = partition.isr if target.isr is None else target.isr
-    isr = tuple(filter(stays, wanted))
+    target_isr = partition.isr if target.isr is None else target.isr
+    isr = tuple(filter(stays, target_isr))
     if any(map(may_lead, isr)):
         return isr
     if target.isr is None and awaits_any_member(partition):
@@ -240,7 +242,9 @@ def _keeps_member(
     replicas = without(target.replicas if target.replicas else partition.replicas, *stopped_uncleanly)
     if min_isr is None:
         # A replica that became eligible before the feature was disabled takes over, if it can.
-        return not any(may_lead(one) for one in partition.eligible_leader_replicas if one in replicas)
+        return not any(
+            may_lead(replica) for replica in partition.eligible_leader_replicas if replica in replicas
+        )
     if partition.leader != NO_LEADER or partition.eligible_leader_replicas or partition.last_known_elr:
         return False
     # The partition went offline before the feature was enabled, so only the ISR remembers its last leader.
@@ -294,11 +298,11 @@ def _eligible(
     """Returns the replicas outside the ISR that have every committed write, ordered by id as Kafka writes them."""
     if min_isr is None:
         # The feature is disabled. While the ISR is empty, only these replicas have every committed write.
-        held = without(partition.eligible_leader_replicas, *stopped_uncleanly)
-        only_loses_one = goal.isr == partition.isr and held != partition.eligible_leader_replicas
+        eligible = without(partition.eligible_leader_replicas, *stopped_uncleanly)
+        only_loses_one = goal.isr == partition.isr and eligible != partition.eligible_leader_replicas
         if goal.isr and not only_loses_one:
             return ()
-        return tuple([replica for replica in held if replica in goal.replicas])
+        return tuple([replica for replica in eligible if replica in goal.replicas])
     if len(goal.isr) >= min_isr:
         return ()
     complete = {*partition.eligible_leader_replicas, *partition.isr}.intersection(goal.replicas)
@@ -307,7 +311,7 @@ def _eligible(
 
 def _last_known(
     partition: PartitionRegistration,
-    wanted: tuple[int, ...],
+    last_known: tuple[int, ...],
     elected: _Elected,
     isr: tuple[int, ...],
     min_isr: int | None,
@@ -317,12 +321,12 @@ def _last_known(
     Under a leader the list remains only for the sake of successors (`missing_disks`), and only until commits resume.
     """
     if elected.leader == NO_LEADER and partition.leader == NO_LEADER:
-        return wanted
+        return last_known
     if min_isr is None or elected.unclean:
         return ()
     if elected.leader == NO_LEADER:
-        return (partition.leader, *without(wanted[1:], partition.leader))
-    successors = without(wanted[1:], *isr)
+        return (partition.leader, *without(last_known[1:], partition.leader))
+    successors = without(last_known[1:], *isr)
     return (elected.leader, *successors) if successors and len(isr) < min_isr else ()
 
 

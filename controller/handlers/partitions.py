@@ -52,34 +52,34 @@ def create_partitions(
 
 
 def _grow(
-    context: Context, wanted: CreatePartitionsTopic, before: Records, partitions: NewPartitions
+    context: Context, growth: CreatePartitionsTopic, before: Records, partitions: NewPartitions
 ) -> Sequence[Part]:
-    topic = context.image.topics.by_name(wanted.name)
+    topic = context.image.topics.by_name(growth.name)
     if topic is None:
-        reject(ErrorCode.unknown_topic_or_partition, f"This server does not host topic '{wanted.name}'.")
+        reject(ErrorCode.unknown_topic_or_partition, f"This server does not host topic '{growth.name}'.")
     existing = topic.partition_count
-    if wanted.count == existing:
+    if growth.count == existing:
         reject(ErrorCode.invalid_partitions, f"Topic already has {existing} partition(s).")
-    if wanted.count < existing:
+    if growth.count < existing:
         reject(
             ErrorCode.invalid_partitions,
-            f"The topic {wanted.name} currently has {existing} partition(s); {wanted.count} would not be an "
+            f"The topic {growth.name} currently has {existing} partition(s); {growth.count} would not be an "
             "increase. Partitions cannot be removed.",
         )
-    additional = wanted.count - existing
-    if wanted.assignments is not None and len(wanted.assignments) != additional:
+    additional = growth.count - existing
+    if growth.assignments is not None and len(growth.assignments) != additional:
         reject(
             ErrorCode.invalid_replica_assignment,
-            f"Attempted to add {additional} additional partition(s), but {len(wanted.assignments)} assignment(s) "
+            f"Attempted to add {additional} additional partition(s), but {len(growth.assignments)} assignment(s) "
             "were specified. Name the new partitions only, or leave the assignment to the controller.",
         )
-    context.check_record_limit(before, additional, f"growing topic '{wanted.name}' and those before it")
+    context.check_record_limit(before, additional, f"growing topic '{growth.name}' and those before it")
     context.budget.take(additional)  # as in Kafka, also if the replicas cannot be placed
     factor = _replication_factor(topic)
-    if wanted.assignments is None:
+    if growth.assignments is None:
         assigned = partitions.place(additional, factor)
     else:
-        assigned = _checked(context, wanted.assignments, existing, factor)
+        assigned = _checked(context, growth.assignments, existing, factor)
     return partitions.records(topic.id, existing, assigned)
 
 

@@ -58,15 +58,15 @@ def alter_partition_reassignments(
     responses = []
     for topic in request.topics:
         results = []
-        for wanted in topic.partitions:
-            key = (topic.name, wanted.partition_index)
+        for requested in topic.partitions:
+            key = (topic.name, requested.partition_index)
             try:
                 if key in seen:
                     # The second one would not see the record of the first.
                     reject(ErrorCode.invalid_request, "The request names this partition twice.")
                 seen.add(key)
                 changes = _alter(
-                    context, topic.name, wanted, may_resize=request.allow_replication_factor_change
+                    context, topic.name, requested, may_resize=request.allow_replication_factor_change
                 )
                 context.check_record_limit(records, len(changes), "this reassignment")
                 records += changes
@@ -75,13 +75,13 @@ def alter_partition_reassignments(
             except RequestRejected as rejection:
                 results.append(
                     ReassignablePartitionResponse(
-                        partition_index=wanted.partition_index,
+                        partition_index=requested.partition_index,
                         error_code=rejection.code,
                         error_message=rejection.message,
                     )
                 )
             else:
-                results.append(ReassignablePartitionResponse(partition_index=wanted.partition_index))
+                results.append(ReassignablePartitionResponse(partition_index=requested.partition_index))
         responses.append(ReassignableTopicResponse(name=topic.name, partitions=tuple(results)))
     return ControllerResult(
         records,
@@ -94,33 +94,34 @@ def alter_partition_reassignments(
 
 
 def _alter(
-    context: Context, name: str, wanted: ReassignablePartition, *, may_resize: bool
+    context: Context, name: str, requested: ReassignablePartition, *, may_resize: bool
 ) -> list[PartitionChangeRecord]:
     topic = context.image.topics.by_name(name)
     if topic is None:
         reject(ErrorCode.unknown_topic_or_partition, f"Unable to find a topic named {name}.")
-    partition = topic.partition(wanted.partition_index)
+    partition = topic.partition(requested.partition_index)
     if partition is None:
         reject(
-            ErrorCode.unknown_topic_or_partition, f"Unable to find partition {name}:{wanted.partition_index}."
+            ErrorCode.unknown_topic_or_partition,
+            f"Unable to find partition {name}:{requested.partition_index}.",
         )
     if absence.is_suspended(context.image, partition):
         reject(ErrorCode.invalid_replica_assignment, absence.why_suspended(partition))
-    if former_isr.is_held(context.image, topic.id, wanted.partition_index, partition):
-        change = functools.partial(_change, context, topic, wanted.partition_index, partition)
+    if former_isr.is_held(context.image, topic.id, requested.partition_index, partition):
+        change = functools.partial(_change, context, topic, requested.partition_index, partition)
         # The operator chooses the leader by the order of the replicas. Neither an unregistered or cordoned broker nor
         # an unfinished reassignment may prevent that.
-        if wanted.replicas is None and partition.is_reassigning:
-            return change(_cancelled_while_held(context, topic, wanted.partition_index, partition))
-        if wanted.replicas is not None and sorted(wanted.replicas) == sorted(partition.replicas):
-            return change(Target(replicas=wanted.replicas, removing=(), adding=()))
-    if wanted.replicas is None:
-        return _cancel(context, topic, wanted.partition_index, partition)
-    check_manual_assignment(context, wanted.replicas, _ANY_NUMBER)
+        if requested.replicas is None and partition.is_reassigning:
+            return change(_cancelled_while_held(context, topic, requested.partition_index, partition))
+        if requested.replicas is not None and sorted(requested.replicas) == sorted(partition.replicas):
+            return change(Target(replicas=requested.replicas, removing=(), adding=()))
+    if requested.replicas is None:
+        return _cancel(context, topic, requested.partition_index, partition)
+    check_manual_assignment(context, requested.replicas, _ANY_NUMBER)
     if not may_resize:
-        _require_same_size(partition, wanted.replicas)
-    target = _reassigned(context, partition, wanted.replicas)
-    return _change(context, topic, wanted.partition_index, partition, target)
+        _require_same_size(partition, requested.replicas)
+    target = _reassigned(context, partition, requested.replicas)
+    return _change(context, topic, requested.partition_index, partition, target)
 
 
 def _cancelled_while_held(

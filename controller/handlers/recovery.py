@@ -72,10 +72,10 @@ class Counter:
         above_known = highest + self.margin
         counted_since = max(self._by_clock(wall_ms) - self._by_clock(known_at_ms), 0)
         # The clock's own value covers an earlier recovery that the copy does not know of.
-        wanted = max(above_known + counted_since, self._by_clock(wall_ms))
-        if wanted > self.limit:  # a clock that is decades ahead must not use up the counter
+        estimate = max(above_known + counted_since, self._by_clock(wall_ms))
+        if estimate > self.limit:  # a clock that is decades ahead must not use up the counter
             return above_known
-        return wanted
+        return estimate
 
     def _by_clock(self, wall_ms: int) -> int:
         return max(wall_ms - CLOCK_START_MS, 0) * self.per_second // 1000
@@ -122,7 +122,7 @@ class CounterRaise:
         state = context.image.recovery_state
         assert state is not None
         if not state.is_decided:
-            ended = [one for one in state.running_brokers if _has_ended(context, one)]
+            ended = [broker_id for broker_id in state.running_brokers if _has_ended(context, broker_id)]
             silent = sorted({*self._roll_call.silent(context.image), *ended})
             decision = _decide(_with_absent(state, silent), context.wall_ms)
             return ControllerResult([*decision, *_fenced(context, silent)], None)
@@ -262,7 +262,7 @@ def would_empty_others(image: MetadataImage, partition: PartitionRegistration, b
 
     if depends_on_inspected_disk(image, partition, broker_id):
         return True
-    others = (one for one in partition.replicas if one != broker_id)
+    others = (replica for replica in partition.replicas if replica != broker_id)
     return awaits_first_leader(image, partition) and any(map(has_its_disk, others))
 
 
@@ -271,5 +271,5 @@ def stop_awaiting(image: MetadataImage, broker_id: int) -> list[RecoveryStateRec
     state = image.recovery_state
     if state is None or broker_id not in state.awaited_brokers:
         return []
-    others = tuple(one for one in state.awaited_brokers if one != broker_id)
+    others = tuple(other_id for other_id in state.awaited_brokers if other_id != broker_id)
     return [attrs.evolve(state, awaited_brokers=others)]
