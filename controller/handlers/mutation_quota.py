@@ -34,7 +34,7 @@ BucketKey: TypeAlias = tuple[str, str]
 
 @attrs.frozen
 class Bucket:
-    """Tokens at a time; below 0 is a debt."""
+    """A token bucket's balance at a point in time. A negative balance is a debt."""
 
     permits: float
     at_ms: int
@@ -58,9 +58,8 @@ class PartitionBudget:
     """How long the client should wait: until its bucket is at 0."""
 
     def take(self, permits: int) -> None:
-        """
-        Raises:
-            RequestRejected: THROTTLING_QUOTA_EXCEEDED.
+        """Takes tokens from the bucket. Raises `RequestRejected` with THROTTLING_QUOTA_EXCEEDED if the quota is
+        strict and in debt.
         """
         if self.bucket.permits == math.inf:  # the client has no quota
             return

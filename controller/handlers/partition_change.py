@@ -42,9 +42,9 @@ from quorate.metadata.values import value_class
 _T = TypeVar("_T")
 
 NEVER: Final = -1
-"""It stands for the time until which a replica has served, if the replica's directory has failed."""
+"""The `served_until` value of a replica whose directory has failed."""
 STILL_SERVING: Final = 2**40
-"""It stands for that time if the replica's broker is active, and its directory has not failed."""
+"""The `served_until` value of a replica whose broker is active and whose directory has not failed."""
 
 
 class Election(enum.Enum):

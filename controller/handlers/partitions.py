@@ -84,7 +84,7 @@ def _grow(
 
 
 def _replication_factor(topic: TopicImage) -> int:
-    """That of the first partition, without replicas that a reassignment removes."""
+    """Returns the replica count of the first partition, excluding replicas that a reassignment removes."""
     first = topic.partition(0)
     check(first is not None, f"topic {topic.name} has no partition 0")
     return 0 if first is None else len(without(first.replicas, *first.removing_replicas))

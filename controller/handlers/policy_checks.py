@@ -26,18 +26,12 @@ class Policies:
     alter_config: AlterConfigPolicy | None = None
 
     def check_topic(self, request: TopicToCreate) -> None:
-        """
-        Raises:
-            RequestRejected: POLICY_VIOLATION.
-        """
+        """Applies the create topic policy. Raises `RequestRejected` with POLICY_VIOLATION if it objects."""
         if self.create_topic is not None:
             _validate(self.create_topic.validate, request)
 
     def check_configs(self, request: ConfigsToAlter) -> None:
-        """
-        Raises:
-            RequestRejected: POLICY_VIOLATION.
-        """
+        """Applies the alter config policy. Raises `RequestRejected` with POLICY_VIOLATION if it objects."""
         if self.alter_config is not None:
             _validate(self.alter_config.validate, request)
 

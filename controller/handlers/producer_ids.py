@@ -32,7 +32,7 @@ _SOME_TOPIC: Final = "\0"
 def allocate_producer_ids(
     context: Context, request: AllocateProducerIdsRequest
 ) -> ControllerResult[AllocateProducerIdsResponse]:
-    """The next block, for a registered broker.
+    """Allocates the next block of producer ids to a registered broker.
 
     Raises:
         RequestRejected: STALE_BROKER_EPOCH; UNKNOWN_SERVER_ERROR when there are no ids left.
@@ -52,7 +52,7 @@ def allocate_producer_ids(
 def init_producer_id(
     context: Context, request: InitProducerIdRequest
 ) -> ControllerResult[InitProducerIdResponse]:
-    """One id, at epoch 0; an idempotent producer always gets a new id, as from any broker.
+    """Allocates one producer id at epoch 0. An idempotent producer always gets a new id, as from any broker.
 
     Raises:
         RequestRejected: NOT_COORDINATOR for a transactional producer; CLUSTER_AUTHORIZATION_FAILED;
@@ -74,8 +74,11 @@ def init_producer_id(
 
 
 def _may_write_somewhere(context: Context) -> bool:
-    """WRITE on any topic is enough (KIP-679). Each ACL that allows it is checked with a name that it matches. For a
-    prefix that is a longer name: the topic with exactly the prefix as its name may be denied while others are not."""
+    """Whether the principal has WRITE on any topic, which is sufficient (KIP-679).
+
+    Each ACL that allows it is checked with a name that it matches. For a prefix that is a longer name, because the
+    topic named exactly like the prefix may be denied while others are not.
+    """
     names = {_SOME_TOPIC} | {
         _name_under(acl)
         for acl in context.image.acls.by_id.values()

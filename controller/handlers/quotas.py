@@ -110,7 +110,7 @@ def _changes(context: Context, entry: AlteredEntry) -> list[AnyDataRecord]:
 
 
 def _check_entity(entity: tuple[EntityData, ...]) -> Mapping[str, bool]:
-    """The quotas that an entity may have, and whether they are whole numbers.
+    """Validates an entity. Returns the quotas that it may have, and whether each must be a whole number.
 
     Raises:
         RequestRejected: INVALID_REQUEST.

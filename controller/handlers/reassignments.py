@@ -140,7 +140,9 @@ def _cancelled_while_held(
 
 
 def _reassigned(context: Context, partition: PartitionRegistration, replicas: tuple[int, ...]) -> Target:
-    """The target. During a reassignment it is compared with all current replicas, those being added included."""
+    """Returns the target state of a reassignment. It is compared with all current replicas, including those still
+    being added.
+    """
     removing = tuple(sorted(set(partition.replicas).difference(replicas)))
     adding = tuple(sorted(set(replicas).difference(partition.replicas)))
     return Target(
@@ -165,8 +167,12 @@ def _in_sync_at_once(
 def _cancel(
     context: Context, topic: TopicImage, index: int, partition: PartitionRegistration
 ) -> list[PartitionChangeRecord]:
-    """An unclean cancellation may choose a member that has left, but whose slice has not come yet. A record of its own
-    then removes that member first. Otherwise the log would show an ISR that shrinks to an incomplete replica."""
+    """Returns the records that cancel a reassignment.
+
+    An unclean cancellation may choose a member that has left, but whose slice has not been processed yet. A
+    separate record then removes that member first. Otherwise the log would show an ISR that shrinks to an
+    incomplete replica.
+    """
     change = functools.partial(_change, context, topic, index)
     target = _cancelled(context, topic.name, index, partition)
     is_unclean = target.leader_recovery_state == RECOVERING
@@ -213,7 +219,7 @@ def _cancelled(context: Context, name: str, index: int, partition: PartitionRegi
 
 
 def _require_same_size(partition: PartitionRegistration, replicas: tuple[int, ...]) -> None:
-    """During a reassignment the current replication factor is that of its target."""
+    """Rejects a change of the replication factor. During a reassignment, the current factor is that of its target."""
     present = len(without(partition.replicas, *partition.removing_replicas))
     if present != len(replicas):
         reject(

@@ -103,7 +103,11 @@ class CounterRaise:
         self._roll_call = RollCall()
 
     def note_heartbeats(self, image: MetadataImage, loaded_offset: Callable[[int], int], now_ms: int) -> None:
-        """A heartbeat with an offset of the new log proves that the registered process runs, and follows us."""
+        """Records which brokers have answered the roll call.
+
+        A heartbeat with an offset of the new log proves that the registered process is running and follows this
+        quorum.
+        """
         state = image.recovery_state
         assert state is not None
         for broker_id in called_brokers(image):
@@ -138,7 +142,9 @@ class CounterRaise:
 
 
 def _has_ended(context: Context, broker_id: int) -> bool:
-    """A broker can answer the roll call, and die while the controller waits for the others."""
+    """Whether a broker's process is gone. It can answer the roll call, and die while the controller waits for the
+    others.
+    """
     broker = context.broker(broker_id)
     if broker is None or context.sessions.is_disconnected(broker_id, same_address=True):
         return True
@@ -154,7 +160,9 @@ def _with_absent(state: RecoveryStateRecord, broker_ids: Sequence[int]) -> Recov
 
 
 def _fenced(context: Context, broker_ids: Sequence[int]) -> Iterator[BrokerRegistrationChangeRecord]:
-    """A broker that gets no metadata can still send heartbeats, so its session might never expire."""
+    """Yields records that fence these brokers. A broker that gets no metadata can still send heartbeats, so its
+    session might never expire.
+    """
     version = context.version_of(BrokerRegistrationChangeRecord)
     for broker in map(context.broker, broker_ids):
         if broker is not None and not broker.fenced:
@@ -178,7 +186,8 @@ def skipped_producer_ids(state: RecoveryStateRecord, wall_ms: int) -> list[Produ
 
 
 def raised_partitions(context: Context, rows: range, epoch: int) -> list[AnyDataRecord]:
-    """A PartitionChange record can add only one to an epoch, so each partition is written anew.
+    """Returns the records that raise the epochs of these partitions. Each is rewritten in full, because a
+    PartitionChange record can add only one to an epoch.
 
     The former ISRs come first, so that a failover between two batches loses none.
     """
