@@ -33,7 +33,7 @@ def is_about_loggers(request: object) -> bool:
         isinstance(request, IncrementalAlterConfigsRequest)
         and len(request.resources) > 0
         and request.resources[0].resource_type == ResourceType.BROKER_LOGGER  # decides most, quickly
-        and all(one.resource_type == ResourceType.BROKER_LOGGER for one in request.resources)
+        and all(resource.resource_type == ResourceType.BROKER_LOGGER for resource in request.resources)
     )
 
 
@@ -47,7 +47,7 @@ def alter_log_levels(
     """
     if (
         len(request.resources) > MAX_CHANGES
-        or sum(len(one.configs) for one in request.resources) > MAX_CHANGES
+        or sum(len(resource.configs) for resource in request.resources) > MAX_CHANGES
     ):
         reject(ErrorCode.invalid_request, f"One request may change {MAX_CHANGES} log levels; split it.")
     results = []
@@ -83,9 +83,9 @@ def _check(
             ErrorCode.invalid_request,
             f"Unexpected node id. Expected {node_id}, but received {resource.resource_name}",
         )
-    known = levels.all()
+    loggers = levels.all()
     for config in resource.configs:
-        _check_change(config, exists=config.name in known)
+        _check_change(config, exists=config.name in loggers)
 
 
 def _check_change(config: IncrementalAlterableConfig, *, exists: bool) -> None:

@@ -233,7 +233,7 @@ async def _serve(
         if metrics is not None:
             samples = _start_sampling(nursery, config, services)
             await _serve_metrics(nursery, metrics, services, samples, certificates, stop)
-        _log.info("listening", node=config.node_id, on=[str(one.advertised) for one in bound])
+        _log.info("listening", node=config.node_id, on=[str(listener.advertised) for listener in bound])
         report_started(Running.of(parts.cluster_id, bound, metrics))
         await stop.wait()
         await _shut_down(config, parts, services.listeners)
@@ -260,7 +260,7 @@ async def _start_node(
     await nursery.start(parts.links.run, parts.node.submit)
     await nursery.start(parts.node.run)
     supervise(nursery, "looking for a successor", succession.run)
-    founder = FounderCheck(config, parts, [one.advertised for one in bound])
+    founder = FounderCheck(config, parts, [listener.advertised for listener in bound])
     await founder.check_once()
     supervise(nursery, "looking for an earlier quorum", founder.run)
     supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
@@ -363,11 +363,11 @@ def _kafka_broker_service(
 ) -> KafkaBrokerService:
     """Returns the service for nodes of Kafka. The machine learns from it which replicas are Kafka's."""
 
-    def refusal(asked: FetchRequest | FetchSnapshotRequest) -> str | None:
-        if not succession.has_asked and not parts.node.voters.last.contains(asked.replica):
+    def refusal(request: FetchRequest | FetchSnapshotRequest) -> str | None:
+        if not succession.has_asked and not parts.node.voters.last.contains(request.replica):
             return "This controller is still asking whether its quorum has been replaced."
-        why = guard.judge(machine.image, asked, parts.node.now_ms()) or refused.judge(asked)
-        return machine.on_fetch_in_kafkas_form(asked.replica) if why is None else why
+        why = guard.judge(machine.image, request, parts.node.now_ms()) or refused.judge(request)
+        return machine.on_fetch_in_kafkas_form(request.replica) if why is None else why
 
     snapshots = KafkaSnapshots(parts.directory.log, config.metadata_log_dir, parts.node.space)
     service = KafkaBrokerService(
@@ -485,9 +485,9 @@ async def _shut_down(config: ControllerConfig, parts: NodeParts, listeners: list
 
 def _voter_endpoints(config: ControllerConfig, bound: list[BoundListener]) -> tuple[Endpoint, ...]:
     """This controller's endpoints for the other controllers; none if the configuration has no host for them."""
-    by_name = {one.name: one.advertised for one in bound}
+    by_name = {listener.name: listener.advertised for listener in bound}
     endpoints = tuple(by_name[name] for name in config.controller_listener_names if name in by_name)
-    return endpoints if not any(is_wildcard(one.host) for one in endpoints) else ()
+    return endpoints if not any(is_wildcard(endpoint.host) for endpoint in endpoints) else ()
 
 
 def _registration(

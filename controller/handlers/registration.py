@@ -87,33 +87,33 @@ def register_broker(
         RequestRejected: INCONSISTENT_CLUSTER_ID, DUPLICATE_BROKER_REGISTRATION, BROKER_ID_NOT_REGISTERED,
             INVALID_REGISTRATION, UNSUPPORTED_VERSION, in this order.
     """
-    known = context.broker(request.broker_id)
+    existing = context.broker(request.broker_id)
     _check_cluster(context, request)
     if recovery.holds_kafka_brokers(context.image) and not _is_lightweight(request):
         reject(ErrorCode.broker_id_not_registered, recovery.HELD)
     if why := absence.refusal_of_registration(context.image, request.broker_id, request.log_dirs):
         reject(ErrorCode.broker_id_not_registered, why)
-    _check_incarnation(context, request, known)
-    _check_order_of_silence(context, request, known)
-    warning = _check_controllers(context, request, known)
+    _check_incarnation(context, request, existing)
+    _check_order_of_silence(context, request, existing)
+    warning = _check_controllers(context, request, existing)
     _check_mode(context, request)
     _check_voters(context, request)
     _check_id(request.broker_id)
     _check_directories(context, request)
     _check_features(context, request)
-    same_process = known is not None and known.incarnation_id == request.incarnation_id
+    same_process = existing is not None and existing.incarnation_id == request.incarnation_id
     if same_process:
         return _registered(request, warning, context, isr.NO_CHANGE)
     holds = isr.NO_CHANGE
     if context.image.former_isrs or request.broker_id in context.image.absent_brokers:
         # This comes first, because the registration erases the evidence of an unclean shutdown.
-        rule = partial(former_isr.after_restart, _restart(request, known))
+        rule = partial(former_isr.after_restart, _restart(request, existing))
         holds = isr.change_all_replicas(context, request.broker_id, rule)
     return isr.conclude(context, holds, lambda later, _: _register_new_process(later, request, warning))
 
 
-def _restart(request: BrokerRegistrationRequest, known: BrokerRegistration | None) -> Restart:
-    is_clean = known is not None and request.previous_broker_epoch == known.epoch
+def _restart(request: BrokerRegistrationRequest, existing: BrokerRegistration | None) -> Restart:
+    is_clean = existing is not None and request.previous_broker_epoch == existing.epoch
     return Restart(broker_id=request.broker_id, directories=frozenset(request.log_dirs), is_clean=is_clean)
 
 
@@ -130,11 +130,11 @@ def _registered(
     request: BrokerRegistrationRequest, warning: str | None, context: Context, former: isr.BrokerChange
 ) -> ControllerResult[BrokerRegistrationResponse]:
     """Writes the registration after the last changes for the former process."""
-    known = context.broker(request.broker_id)
-    same_process = known is not None and known.incarnation_id == request.incarnation_id
+    existing = context.broker(request.broker_id)
+    same_process = existing is not None and existing.incarnation_id == request.incarnation_id
     # After the partition changes: the epoch follows from the offset of the registration record.
     new_epoch = recovery.broker_epoch_at(context.image, context.next_offset + len(former.records))
-    epoch = known.epoch if same_process and known is not None else new_epoch
+    epoch = existing.epoch if same_process and existing is not None else new_epoch
     record = RegisterBrokerRecord(
         version=context.version_of(RegisterBrokerRecord),
         broker_id=NodeId(request.broker_id),
@@ -144,10 +144,10 @@ def _registered(
         end_points=_end_points(request.listeners),
         features=_features(request.features),
         rack=request.rack,
-        fenced=known.fenced if same_process and known is not None else True,
-        in_controlled_shutdown=same_process and known is not None and known.in_controlled_shutdown,
+        fenced=existing.fenced if same_process and existing is not None else True,
+        in_controlled_shutdown=same_process and existing is not None and existing.in_controlled_shutdown,
         log_dirs=request.log_dirs,
-        cordoned_log_dirs=known.cordoned_log_dirs if same_process and known is not None else None,
+        cordoned_log_dirs=existing.cordoned_log_dirs if same_process and existing is not None else None,
     )
     # Not atomic: any first part of the partition changes is valid by itself, and the broker registers again.
     return ControllerResult(
@@ -166,24 +166,26 @@ def _check_id(node_id: int) -> None:
 
 
 def _former_process_removed(
-    context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
+    context: Context, request: BrokerRegistrationRequest, existing: BrokerRegistration | None
 ) -> isr.BrokerChange | None:
     """None: the broker stopped uncleanly, and one slice does not find all its partitions."""
     is_eligible = context.image.topics.table.count(Trait.ELIGIBLE, request.broker_id) > 0
-    restart = _restart(request, known)
+    restart = _restart(request, existing)
     has_data = not _is_lightweight(request)
     if request.broker_id in context.image.awaited_brokers:
         return isr.remove_missing_replicas(context, restart) if is_eligible and has_data else isr.NO_CHANGE
     may_be_eligible = context.keeps_eligible_leaders or is_eligible
     if may_be_eligible and has_data:
         # An unregistration has erased the former directories.
-        may_miss_disk = is_eligible if known is None else not restart.directories.issuperset(known.log_dirs)
+        may_miss_disk = (
+            is_eligible if existing is None else not restart.directories.issuperset(existing.log_dirs)
+        )
         if may_miss_disk:
             return isr.remove_missing_replicas(context, restart)
         if not restart.is_clean:
             return isr.remove_unclean_incarnation(context, request.broker_id)
-    if known is not None and (not known.fenced or _stopped_uncleanly(context, request, known)):
-        return isr.remove_previous_incarnation(context, known)
+    if existing is not None and (not existing.fenced or _stopped_uncleanly(context, request, existing)):
+        return isr.remove_previous_incarnation(context, existing)
     return isr.NO_CHANGE
 
 
@@ -216,11 +218,11 @@ def unregister_broker(
 def _unregister(
     context: Context, request: UnregisterBrokerRequest
 ) -> ControllerResult[UnregisterBrokerResponse]:
-    known = context.broker(request.broker_id)
+    existing = context.broker(request.broker_id)
     given_up = recovery.stop_awaiting(context.image, request.broker_id)
-    if known is None and given_up:
+    if existing is None and given_up:
         return ControllerResult(given_up, UnregisterBrokerResponse())
-    if known is None:
+    if existing is None:
         reject(
             ErrorCode.broker_id_not_registered, f"Broker ID {request.broker_id} is not currently registered."
         )
@@ -228,7 +230,7 @@ def _unregister(
     def finish(_context: Context, last: isr.BrokerChange) -> ControllerResult[UnregisterBrokerResponse]:
         return attrs.evolve(last, records=Records(last.records, given_up)).result(UnregisterBrokerResponse())
 
-    return isr.conclude(context, isr.unregister(context, known), finish)
+    return isr.conclude(context, isr.unregister(context, existing), finish)
 
 
 def _check_cluster(context: Context, request: BrokerRegistrationRequest) -> None:
@@ -241,19 +243,19 @@ def _check_cluster(context: Context, request: BrokerRegistrationRequest) -> None
 
 
 def _check_incarnation(
-    context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
+    context: Context, request: BrokerRegistrationRequest, existing: BrokerRegistration | None
 ) -> None:
-    if known is None or known.incarnation_id == request.incarnation_id:
+    if existing is None or existing.incarnation_id == request.incarnation_id:
         return
-    if known.state in (RegistrationState.STOPPING, RegistrationState.STOPPED):
+    if existing.state in (RegistrationState.STOPPING, RegistrationState.STOPPED):
         return  # a broker may restart before the session of its previous process ends (KAFKA-19130)
-    if not context.sessions.is_alive(known.id, known.epoch, context.now_ms):
+    if not context.sessions.is_alive(existing.id, existing.epoch, context.now_ms):
         return
-    same_directories = bool(known.log_dirs) and frozenset(known.log_dirs) == frozenset(request.log_dirs)
-    same_address = has_address_of(request, known)
-    if same_directories and context.sessions.is_disconnected(known.id, same_address=same_address):
+    same_directories = bool(existing.log_dirs) and frozenset(existing.log_dirs) == frozenset(request.log_dirs)
+    same_address = has_address_of(request, existing)
+    if same_directories and context.sessions.is_disconnected(existing.id, same_address=same_address):
         return  # Kafka waits for the end of the session (KAFKA-19047)
-    if not context.sessions.has_duplicate(known.id, same_address=same_address):
+    if not context.sessions.has_duplicate(existing.id, same_address=same_address):
         more = (
             f"If that process was killed, the registration succeeds when its session of "
             f"{context.config.broker_session_timeout_ms} ms expires."
@@ -267,13 +269,13 @@ def _check_incarnation(
         more = "Both processes are running. Stop one of them, or give this one another node.id and new directories."
     reject(
         ErrorCode.duplicate_broker_registration,
-        f"Broker {known.id} at {first_address(request.listeners)} is rejected: broker {known.id} at "
-        f"{first_address(known.listeners)} is alive. {more}",
+        f"Broker {existing.id} at {first_address(request.listeners)} is rejected: broker {existing.id} at "
+        f"{first_address(existing.listeners)} is alive. {more}",
     )
 
 
 def _check_order_of_silence(
-    context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
+    context: Context, request: BrokerRegistrationRequest, existing: BrokerRegistration | None
 ) -> None:
     """Lets a new process replace an active one only when no other session would expire first.
 
@@ -281,26 +283,26 @@ def _check_order_of_silence(
     quickly would leave its dead follower as the last member, which is elected even if it returns with an empty disk.
     While the other brokers are alive, this costs one interval of their heartbeats at most.
     """
-    if known is None or known.incarnation_id == request.incarnation_id:
+    if existing is None or existing.incarnation_id == request.incarnation_id:
         return
-    if not known.is_active or known.is_lightweight:
+    if not existing.is_active or existing.is_lightweight:
         return  # it has left its ISRs already, or it rejoins them by itself
-    other = context.sessions.silent_for_longer(known.id)
+    other = context.sessions.silent_for_longer(existing.id)
     if other is not None:
         reject(
             ErrorCode.duplicate_broker_registration,
-            f"Broker {known.id} has to wait, because broker {other} has been silent for longer and must not inherit "
+            f"Broker {existing.id} has to wait, because broker {other} has been silent for longer and must not inherit "
             f"its partitions. It can register when broker {other} has sent a heartbeat or is fenced.",
         )
 
 
-def has_address_of(request: BrokerRegistrationRequest, known: BrokerRegistration) -> bool:
+def has_address_of(request: BrokerRegistrationRequest, existing: BrokerRegistration) -> bool:
     """Whether the request has the listeners of the registered process."""
-    return _end_points(request.listeners) == known.listeners
+    return _end_points(request.listeners) == existing.listeners
 
 
 def _check_controllers(
-    context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration | None
+    context: Context, request: BrokerRegistrationRequest, existing: BrokerRegistration | None
 ) -> str | None:
     """The warning for a broker that is accepted although it has a controller's id.
 
@@ -316,14 +318,14 @@ def _check_controllers(
     )
     if controller is None:
         return None
-    if known is None or (known.is_lightweight and known.incarnation_id != request.incarnation_id):
+    if existing is None or (existing.is_lightweight and existing.incarnation_id != request.incarnation_id):
         reject(
             ErrorCode.duplicate_broker_registration,
             f"Broker {request.broker_id} at {first_address(request.listeners)} is rejected: it has the node.id of "
             f"{controller}. Node ids must be unique across controllers and brokers: give the broker another node.id "
             "and a new directory.",
         )
-    return describe_shared_id(known, controller)
+    return describe_shared_id(existing, controller)
 
 
 def _check_mode(context: Context, request: BrokerRegistrationRequest) -> None:
@@ -352,32 +354,32 @@ def _check_mode(context: Context, request: BrokerRegistrationRequest) -> None:
 
 def _check_voters(context: Context, request: BrokerRegistrationRequest) -> None:
     """Rejects a lightweight broker in a mixed quorum. A leader of Kafka would neither serve it nor keep it in sync."""
-    kafkas = context.kafkas_voters() if _is_lightweight(request) else []
-    if kafkas:
+    kafka_voters = context.kafkas_voters() if _is_lightweight(request) else []
+    if kafka_voters:
         reject(
             ErrorCode.broker_id_not_registered,
-            f"Broker {request.broker_id} is lightweight, and voter {listed(kafkas)} is Apache Kafka's. Lightweight "
+            f"Broker {request.broker_id} is lightweight, and voter {listed(kafka_voters)} is Apache Kafka's. Lightweight "
             "brokers can join once all voters are Quorate's.",
         )
 
 
 def _check_directories(context: Context, request: BrokerRegistrationRequest) -> None:
     directories = request.log_dirs
-    wrong = None
+    problem = None
     if not directories:
-        wrong = "No directories specified in request"
+        problem = "No directories specified in request"
     elif any(directory.int < FIRST_FREE_UUID for directory in directories):
-        wrong = "Reserved directory ID in request"
+        problem = "Reserved directory ID in request"
     elif len(set(directories)) != len(directories):
-        wrong = "Duplicate directory ID in request"
-    if wrong is None:
+        problem = "Duplicate directory ID in request"
+    if problem is None:
         owner = _owner(context, directories, request.broker_id)
         if owner is not None:
-            wrong = f"Broker {owner[0]} is already registered with directory {uuid_to_text(owner[1])}"
-    if wrong is not None:
+            problem = f"Broker {owner[0]} is already registered with directory {uuid_to_text(owner[1])}"
+    if problem is not None:
         reject(
             ErrorCode.invalid_registration,
-            f"{wrong} (broker {request.broker_id}). Each log directory needs an id of its own: format it, do not "
+            f"{problem} (broker {request.broker_id}). Each log directory needs an id of its own: format it, do not "
             "copy it.",
         )
 
@@ -413,12 +415,12 @@ def _is_lightweight(request: BrokerRegistrationRequest) -> bool:
 
 
 def _stopped_uncleanly(
-    context: Context, request: BrokerRegistrationRequest, known: BrokerRegistration
+    context: Context, request: BrokerRegistrationRequest, existing: BrokerRegistration
 ) -> bool:
     return (
         context.metadata_version >= ELR_SINCE
-        and request.previous_broker_epoch != known.epoch
-        and not known.is_lightweight
+        and request.previous_broker_epoch != existing.epoch
+        and not existing.is_lightweight
     )
 
 

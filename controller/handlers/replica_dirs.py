@@ -85,10 +85,10 @@ class _Assignment:
         topic = self._context.image.topics.by_id(requested.topic_id)
         partitions = tuple([
             AssignReplicasToDirsResponsePartitionData(
-                partition_index=wanted.partition_index,
-                error_code=self._assign(directory, topic, wanted.partition_index),
+                partition_index=partition.partition_index,
+                error_code=self._assign(directory, topic, partition.partition_index),
             )
-            for wanted in requested.partitions
+            for partition in requested.partitions
         ])  # fmt: skip
         return AssignReplicasToDirsResponseTopicData(topic_id=requested.topic_id, partitions=partitions)
 
@@ -137,6 +137,6 @@ class _Assignment:
 
 def _directories_with(partition: PartitionRegistration, broker_id: int, directory: UUID) -> tuple[UUID, ...]:
     return tuple([
-        directory if replica == broker_id else known
-        for replica, known in zip(partition.replicas, partition.directories, strict=True)
+        directory if replica == broker_id else current
+        for replica, current in zip(partition.replicas, partition.directories, strict=True)
     ])  # fmt: skip

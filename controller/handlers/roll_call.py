@@ -27,7 +27,7 @@ class RollCall:
             self._ends_ms = now_ms + ROLL_CALL_MS
 
     def silent(self, image: MetadataImage) -> list[int]:
-        return [one for one in called_brokers(image) if one not in self._answered]
+        return [broker_id for broker_id in called_brokers(image) if broker_id not in self._answered]
 
     def is_over(self, image: MetadataImage, now_ms: int) -> bool:
         is_late = self._ends_ms is not None and now_ms >= self._ends_ms

@@ -149,8 +149,8 @@ def _limited(pages: Iterable[tuple[list[_Found], int]], size: int) -> Iterator[l
     """
     pending: list[_Found] = []
     work = 0
-    for found, page_work in pages:
-        pending += found
+    for matches, page_work in pages:
+        pending += matches
         work += page_work + _WORK_PER_PAGE
         while len(pending) >= size or work >= WORK_PER_SLICE:
             yield pending[:size]

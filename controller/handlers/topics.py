@@ -206,23 +206,23 @@ def _check_request(creation: _Creation, name: str) -> None:
 
 
 def _check_name(name: str) -> None:
-    wrong = None
+    problem = None
     if not name:
-        wrong = "Topic name is illegal, it can't be empty."
+        problem = "Topic name is illegal, it can't be empty."
     elif name in (".", ".."):
-        wrong = 'Topic name cannot be "." or "..".'
+        problem = 'Topic name cannot be "." or "..".'
     elif len(name) > MAX_NAME_LENGTH:
-        wrong = (
+        problem = (
             f"Topic name is illegal, it can't be longer than {MAX_NAME_LENGTH} characters; "
             f"this one has {len(name)}: {name[:20]}..."
         )
     elif ILLEGAL_CHARACTER.search(name):
-        wrong = (
+        problem = (
             f'Topic name "{name}" is illegal, it contains a character other than ASCII alphanumerics, '
             "'.', '_' and '-'."
         )
-    if wrong is not None:
-        reject(ErrorCode.invalid_topic_exception, wrong)
+    if problem is not None:
+        reject(ErrorCode.invalid_topic_exception, problem)
 
 
 def _check_collision(creation: _Creation, name: str) -> None:
@@ -302,10 +302,10 @@ def _manual_assignments(
         1 + config_count + len(topic.assignments),
         f"creating topic '{topic.name}' and those before it",
     )
-    found: dict[int, tuple[int, ...]] = {}
+    by_index: dict[int, tuple[int, ...]] = {}
     expected_replicas = None
     for assignment in topic.assignments:
-        if assignment.partition_index in found:
+        if assignment.partition_index in by_index:
             reject(
                 ErrorCode.invalid_replica_assignment,
                 f"Found multiple manual partition assignments for partition {assignment.partition_index}.",
@@ -313,13 +313,13 @@ def _manual_assignments(
         check_manual_assignment(creation.context, assignment.broker_ids, expected_replicas)
         expected_replicas = len(assignment.broker_ids)
         require_active(creation.context, assignment.broker_ids, assignment.partition_index)
-        found[assignment.partition_index] = assignment.broker_ids
-    if set(found) != set(range(len(found))):
+        by_index[assignment.partition_index] = assignment.broker_ids
+    if set(by_index) != set(range(len(by_index))):
         reject(
             ErrorCode.invalid_replica_assignment,
             "Partitions should be a consecutive 0-based integer sequence.",
         )
-    return [found[index] for index in range(len(found))]
+    return [by_index[index] for index in range(len(by_index))]
 
 
 # --- DeleteTopics -----------------------------------------------------------------------------------------
