@@ -132,7 +132,7 @@ async def run_controller(
 
 @attrs.frozen(kw_only=True)
 class _Services:
-    """The parts of a controller, which know each other but do not run yet."""
+    """The components of a controller, wired together but not yet running."""
 
     rng: random.Random
     machine: ControllerMachine
@@ -254,7 +254,9 @@ async def _start_node(
     bound: list[BoundListener],
     succession: Succession,
 ) -> None:
-    """Returns when the controller may serve. The node, and its comparisons with other quorums, go on in the nursery."""
+    """Starts the Raft node and returns when the controller may serve. The node and its checks for other quorums
+    keep running in the nursery.
+    """
     if parts.node.is_voter or config.auto_join:
         check_voters_login(config)
     await nursery.start(parts.links.run, parts.node.submit)
@@ -304,7 +306,7 @@ def _node_parts(
     identity: StandbyIdentity,
     rng: random.Random,
 ) -> NodeParts:
-    """The Raft node around the machine; the two refer to each other."""
+    """Builds the Raft node around the state machine, and links the two."""
     parts = assemble(
         config.quorum,
         directory,
@@ -361,7 +363,7 @@ def _kafka_broker_service(
     succession: Succession,
     refused: RefusedLogs,
 ) -> KafkaBrokerService:
-    """Returns the service for nodes of Kafka. The machine learns from it which replicas are Kafka's."""
+    """Builds the service for Kafka nodes. The state machine learns from it which replicas run Kafka."""
 
     def refusal(request: FetchRequest | FetchSnapshotRequest) -> str | None:
         if not succession.has_asked and not parts.node.voters.last.contains(request.replica):

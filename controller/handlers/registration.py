@@ -160,7 +160,7 @@ def _registered(
 
 
 def _check_id(node_id: int) -> None:
-    """-1 stands for "no leader" and "no controller" in records and responses."""
+    """Rejects a negative node id, because -1 means "no leader" or "no controller" in records and responses."""
     if node_id < 0:
         reject(ErrorCode.invalid_registration, f"The id {node_id} is negative. Set node.id to 0 or more.")
 
@@ -168,7 +168,10 @@ def _check_id(node_id: int) -> None:
 def _former_process_removed(
     context: Context, request: BrokerRegistrationRequest, existing: BrokerRegistration | None
 ) -> isr.BrokerChange | None:
-    """None: the broker stopped uncleanly, and one slice does not find all its partitions."""
+    """Returns the partition changes that remove the broker's previous process.
+
+    Returns None if it shut down uncleanly and its partitions do not fit into one slice.
+    """
     is_eligible = context.image.topics.table.count(Trait.ELIGIBLE, request.broker_id) > 0
     restart = _restart(request, existing)
     has_data = not _is_lightweight(request)
@@ -190,7 +193,9 @@ def _former_process_removed(
 
 
 def _not_yet(context: Context, broker_id: int) -> ControllerResult[BrokerRegistrationResponse]:
-    """The controller changes the partitions in slices, and then runs the request again (`held_registrations`)."""
+    """Defers a registration. The controller changes the partitions in slices, and then runs the request again
+    (`held_registrations`).
+    """
     fencing = isr.only_fence(context, context.broker(broker_id))
     # A repeated request must not restart the work, or enough of them would keep it from ending.
     is_under_way = not fencing and not context.sessions.are_partitions_done(broker_id)
@@ -304,7 +309,7 @@ def has_address_of(request: BrokerRegistrationRequest, existing: BrokerRegistrat
 def _check_controllers(
     context: Context, request: BrokerRegistrationRequest, existing: BrokerRegistration | None
 ) -> str | None:
-    """The warning for a broker that is accepted although it has a controller's id.
+    """Rejects a broker that has a controller's id, or returns a warning if it must be accepted anyway.
 
     Kafka's brokers retry after any error code; they log it, and end after `initial.broker.registration.timeout.ms`.
     """
@@ -353,7 +358,7 @@ def _check_mode(context: Context, request: BrokerRegistrationRequest) -> None:
 
 
 def _check_voters(context: Context, request: BrokerRegistrationRequest) -> None:
-    """Rejects a lightweight broker in a mixed quorum. A leader of Kafka would neither serve it nor keep it in sync."""
+    """Rejects a lightweight broker in a mixed quorum. A Kafka leader would neither serve it nor keep it in sync."""
     kafka_voters = context.kafkas_voters() if _is_lightweight(request) else []
     if kafka_voters:
         reject(
@@ -520,7 +525,10 @@ def unregister_controller(
 
 
 def _empty_registration(context: Context, controller_id: NodeId) -> RegisterControllerRecord:
-    """Has no listener and supports every level, so that it is harmless also for nodes that do not know its mark."""
+    """Returns a registration that marks a controller as unregistered.
+
+    It has no listener and supports every level, so it is harmless even for nodes that do not know the mark.
+    """
     return RegisterControllerRecord(
         version=context.version_of(RegisterControllerRecord),
         controller_id=controller_id,

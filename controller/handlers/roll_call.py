@@ -15,7 +15,10 @@ def called_brokers(image: MetadataImage) -> tuple[int, ...]:
 
 
 class RollCall:
-    """Its time runs from the first answer, because brokers that cannot find the new quorum yet are not dead."""
+    """Tracks which running brokers have reported to the recovered quorum.
+
+    The timeout starts at the first response, because brokers that cannot find the new quorum yet are not dead.
+    """
 
     def __init__(self) -> None:
         self._answered: set[int] = set()

@@ -17,9 +17,9 @@ from quorate.metadata.image.table import PAGE_ROWS, Table
 
 Slice: TypeAlias = Sequence[int]
 Newest: TypeAlias = Callable[[], MetadataImage]
-"""It returns the newest image. A search asks for it again at each page, so that it keeps no old image alive."""
+"""A function that returns the newest image. A search calls it at each page, so that it keeps no old image alive."""
 Wanted: TypeAlias = Callable[[Pattern, int], bool]
-"""It takes the pattern of a row and the position of a broker in it, and tells whether the row is wanted."""
+"""A predicate on a row's pattern and the position of a broker in it."""
 _Replica: TypeAlias = tuple[int, Pattern, int]
 """A row, its pattern, and the position of a broker in it."""
 _Found = TypeVar("_Found")

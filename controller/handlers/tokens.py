@@ -27,7 +27,7 @@ from quorate.metadata.records import DelegationTokenRecord, RemoveDelegationToke
 from quorate.metadata.server.access.tokens import check_token_request_allowed, owns_or_renews, split_principal
 
 MAX_PRINCIPAL_BYTES: Final = 32_767
-"""The longest string in a record of Kafka's form; type and name are joined."""
+"""The longest string in Kafka's record format. It applies to the principal's type and name together."""
 MAX_RENEWERS: Final = 1_000
 MAX_REMOVED_AT_ONCE: Final = 1_000
 _LAST_MS: Final = 2**63 - 1
@@ -130,7 +130,7 @@ def expire_delegation_token(
 
 
 def remove_expired_tokens(context: Context) -> ControllerResult[None]:
-    """A periodic task; it removes at most `MAX_REMOVED_AT_ONCE` tokens at a time."""
+    """Removes up to `MAX_REMOVED_AT_ONCE` expired tokens. Runs as a periodic task."""
     expired = [
         token_id for token_id, token in context.image.tokens.sorted() if has_expired(token, context.wall_ms)
     ]
@@ -153,7 +153,10 @@ def _secret(context: Context) -> str:
 
 
 def _own_spelling(context: Context) -> str:
-    """The owner of the caller's own token. A login with it has only this spelling, and must not escape a DENY."""
+    """Returns the spelling of the caller's principal that owns its new token.
+
+    A client that authenticates with the token has only this spelling, and must not escape a DENY ACL.
+    """
     both, own = all_spellings(context.principal), spellings(context.principal)
     if len(both) == 1:
         return context.principal

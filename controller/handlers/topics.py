@@ -134,7 +134,7 @@ def _check_policy(
     overrides: Mapping[str, str],
     assignments: Sequence[tuple[int, ...]],
 ) -> None:
-    """Passes the counts, defaults included, or the assignment if the request has one."""
+    """Calls the create topic policy with the counts, including defaults, or with the request's manual assignment."""
     chosen = bool(topic.assignments)
     context.policies.check_topic(
         TopicToCreate(
@@ -226,7 +226,9 @@ def _check_name(name: str) -> None:
 
 
 def _check_collision(creation: _Creation, name: str) -> None:
-    """Kafka's brokers use topic names in metric names, with every "." as "_"."""
+    """Rejects a name that differs from another topic's only in "." and "_", which Kafka brokers treat as equal in
+    metric names.
+    """
     existing = creation.names.get(_collision_form(name)) or colliding_topic(
         creation.context.image.topics, name
     )
@@ -383,7 +385,9 @@ def _not_deleted(name: str | None, id: UUID, rejection: RequestRejected) -> Dele
 
 
 def _shown_name(context: Context, state: DeleteTopicState, rejection: RequestRejected) -> str | None:
-    """A caller who may not delete a topic by its id learns the name, if it may describe the topic."""
+    """Returns the topic name for an error result. A caller who may not delete a topic by id gets its name only with
+    DESCRIBE.
+    """
     topic = context.image.topics.by_id(state.topic_id)
     if topic is None or rejection.code is not ErrorCode.topic_authorization_failed:
         return state.name
