@@ -78,12 +78,12 @@ def _needed(brokers: Collection[ComparedSettings]) -> Iterator[Issue]:
         # Super users are compared only between two authorizers.
         for texts in ({}, {keys.AUTHORIZER: broker.values[keys.AUTHORIZER]}):
             plain = ComparedSettings.of(-1, texts, is_kafka=False)
-            for one in differences(plain, broker, Handover.MIGRATION):
-                needed.add(f"{one.name} is {shown(one.key, one.old)}")
+            for difference in differences(plain, broker, Handover.MIGRATION):
+                needed.add(f"{difference.name} is {shown(difference.key, difference.old)}")
     if needed:
-        words = f"They need these settings of the brokers: {'; '.join(sorted(needed))}"
+        message = f"They need these settings of the brokers: {'; '.join(sorted(needed))}"
         yield _warning(
-            "controller-settings", words, "Copy them, and check each file with --controller-config FILE"
+            "controller-settings", message, "Copy them, and check each file with --controller-config FILE"
         )
 
 
@@ -94,16 +94,16 @@ def _unchecked(
 ) -> Iterator[Issue]:
     silent = sorted({*reading.brokers, *reading.assigned} - {broker.node_id for broker in brokers})
     if silent:
-        words = (
+        message = (
             f"Not checked against the brokers that show no settings in {paths.BROKER_IDS}: {listed(silent)}"
         )
         remedy = "Run `quorate migrate plan` with --server-properties and --controller-config"
-        yield _warning(_NOT_CHECKED, words, remedy)
+        yield _warning(_NOT_CHECKED, message, remedy)
     for node_id, settings in controllers.items():
         if settings is None:
-            words = f"Not checked: controller {node_id} did not describe its settings"
+            message = f"Not checked: controller {node_id} did not describe its settings"
             yield _warning(
-                _NOT_CHECKED, words, "Run `quorate migrate plan` with its file in --controller-config"
+                _NOT_CHECKED, message, "Run `quorate migrate plan` with its file in --controller-config"
             )
 
 
@@ -114,13 +114,13 @@ def _different_chroots(controllers: Mapping[int, ComparedSettings | None]) -> It
         if chroot := controller.values.get(keys.CHROOT):
             ids_by_chroot.setdefault(chroot, []).append(controller.node_id)
     if len(ids_by_chroot) > 1:
-        each = [f"{one_line(chroot)} on controller {listed(ids)}" for chroot, ids in ids_by_chroot.items()]
+        chroots = [f"{one_line(chroot)} on controller {listed(ids)}" for chroot, ids in ids_by_chroot.items()]
         yield Issue(
             category=Category.CLUSTER,
             severity=Severity.BLOCKER,
             code="another-cluster",
             path=CONTROLLERS_FILES,
-            words=f"The chroot in {keys.CHROOT} is {', and '.join(each)}",
+            words=f"The chroot in {keys.CHROOT} is {', and '.join(chroots)}",
             remedy="Give every controller the brokers' chroot",
         )
 
@@ -146,12 +146,12 @@ def _as_issue(finding: MixedFinding) -> Issue:
     )
 
 
-def _warning(code: str, words: str, remedy: str) -> Issue:
+def _warning(code: str, message: str, remedy: str) -> Issue:
     return Issue(
         category=Category.CLUSTER,
         severity=Severity.WARNING,
         code=code,
         path=CONTROLLERS_FILES,
-        words=words,
+        words=message,
         remedy=remedy,
     )

@@ -137,14 +137,14 @@ class _Checks:
         yield from self._log()
 
     def _by_differences(self, number: int, about: str, category: Category, fields: tuple[str, ...]) -> Check:
-        wrong = [
+        mismatches = [
             d
             for d in self.differences
             if d.category is category
             and not d.expected
             and (d.field in fields if d.kind is Kind.DIFFERENT else "" in fields)
         ]
-        return _checked(number, about, wrong, f"{len(self.left.rows[category]):,} compared")
+        return _checked(number, about, mismatches, f"{len(self.left.rows[category]):,} compared")
 
     def _where(self, number: int, about: str, category: Category, of: str, without: str = "") -> Check:
         """Checks only rows whose key begins with `of`."""
@@ -152,9 +152,11 @@ class _Checks:
         def mine(key: str) -> bool:
             return key.startswith(of) and not (without and without in key)
 
-        wrong = [d for d in self.differences if d.category is category and not d.expected and mine(d.key)]
+        mismatches = [
+            d for d in self.differences if d.category is category and not d.expected and mine(d.key)
+        ]
         count = sum(mine(key) for key in self.left.rows[category])
-        return _checked(number, about, wrong, f"{count:,} compared")
+        return _checked(number, about, mismatches, f"{count:,} compared")
 
     def _epochs_and_defaults(self) -> Iterator[Check]:
         about = "partition epochs are the versions of the states' znodes"
@@ -163,11 +165,11 @@ class _Checks:
         else:
             yield _not_checked(11, about, "this holds only right after the copy")
         count = len(self.left.defaulted)
-        words = f"{count:,}: {', '.join(self.left.defaulted[:10])}" if count else "none"
-        yield Check(number=12, about="partitions without a state", outcome=Outcome.PASSED, words=words)
+        detail = f"{count:,}: {', '.join(self.left.defaulted[:10])}" if count else "none"
+        yield Check(number=12, about="partitions without a state", outcome=Outcome.PASSED, words=detail)
         orphans = sorted({key.split(" ")[0] for key in self.left.not_copied[Category.TOPIC_CONFIGS]})
-        words = f"{len(orphans):,}: {', '.join(orphans[:10])}" if orphans else "none"
-        yield Check(number=14, about="configs without a topic", outcome=Outcome.PASSED, words=words)
+        detail = f"{len(orphans):,}: {', '.join(orphans[:10])}" if orphans else "none"
+        yield Check(number=14, about="configs without a topic", outcome=Outcome.PASSED, words=detail)
 
     def _configs(self) -> Iterator[Check]:
         category = Category.BROKER_CONFIGS
@@ -180,12 +182,12 @@ class _Checks:
             for key, row in model.rows[category].items()
             if str(row.fields.get("value", "")).startswith("hidden:")
         }
-        wrong = [
+        mismatches = [
             d
             for d in self.differences
             if d.category is category and not d.expected and (d.key in hidden or d.kind is Kind.UNREADABLE)
         ]
-        yield _checked(17, "passwords of brokers, in clear text", wrong, f"{len(hidden):,} compared")
+        yield _checked(17, "passwords of brokers, in clear text", mismatches, f"{len(hidden):,} compared")
 
     def _quotas(self) -> Iterator[Check]:
         category = Category.QUOTAS
@@ -197,34 +199,41 @@ class _Checks:
         count = sum(" user " in key for key in self.left.rows[category])
         yield _checked(20, "quotas of users' clients", pairs, f"{count:,} compared")
         yield self._where(21, "quotas of IPs", category, "ip ")
-        ours, theirs = _shapes(self.left), _shapes(self.right)
-        words = ", ".join(f"{theirs[shape]:,} with {shape}" for shape in sorted(theirs)) or "none"
+        in_zookeeper, in_log = _shapes(self.left), _shapes(self.right)
+        detail = ", ".join(f"{in_log[shape]:,} with {shape}" for shape in sorted(in_log)) or "none"
         outcome = (
-            Outcome.PASSED if ours == theirs or any(d.expected for d in self.differences) else Outcome.FAILED
+            Outcome.PASSED
+            if in_zookeeper == in_log or any(d.expected for d in self.differences)
+            else Outcome.FAILED
         )
-        yield Check(number=23, about="what users have", outcome=outcome, words=words)
+        yield Check(number=23, about="what users have", outcome=outcome, words=detail)
         yield self._producer_ids()
 
     def _producer_ids(self) -> Check:
         about = "the next producer id is above all that were given"
-        given, following = (
+        zookeeper_row, log_row = (
             m.rows[Category.PRODUCER_IDS].get("producer ids") for m in (self.left, self.right)
         )
-        if given is None:
+        if zookeeper_row is None:
             return Check(number=24, about=about, outcome=Outcome.PASSED, words="none was allocated")
-        ours, theirs = given.fields["next id"], None if following is None else following.fields["next id"]
-        enough = isinstance(ours, int) and isinstance(theirs, int) and theirs >= ours
-        words = f"the next id is {ours} in ZooKeeper and {'missing' if theirs is None else theirs} in the log"
-        return Check(number=24, about=about, outcome=_outcome(enough), words=words)
+        in_zookeeper, in_log = (
+            zookeeper_row.fields["next id"],
+            None if log_row is None else log_row.fields["next id"],
+        )
+        enough = isinstance(in_zookeeper, int) and isinstance(in_log, int) and in_log >= in_zookeeper
+        detail = f"the next id is {in_zookeeper} in ZooKeeper and {'missing' if in_log is None else in_log} in the log"
+        return Check(number=24, about=about, outcome=_outcome(enough), words=detail)
 
     def _cluster(self) -> Iterator[Check]:
         about = "the id of the cluster"
-        there = _decoded(self.tree, paths.CLUSTER_ID, decode_cluster_id)
+        stored = _decoded(self.tree, paths.CLUSTER_ID, decode_cluster_id)
         if self.facts.cluster_id is None:
             yield _not_checked(1, about, "the quorum's cluster id is unknown")
         else:
-            words = f"{there} in ZooKeeper, {self.facts.cluster_id} in the quorum"
-            yield Check(number=1, about=about, outcome=_outcome(there == self.facts.cluster_id), words=words)
+            detail = f"{stored} in ZooKeeper, {self.facts.cluster_id} in the quorum"
+            yield Check(
+                number=1, about=about, outcome=_outcome(stored == self.facts.cluster_id), words=detail
+            )
         yield self._migration()
         yield self._controller()
 
@@ -234,10 +243,10 @@ class _Checks:
             return _not_checked(27, about, "the offset up to which ZooKeeper is written is unknown")
         migration = _decoded(self.tree, paths.MIGRATION, decode_migration)
         offset, epoch = self.facts.copied_to
-        there = None if migration is None else (migration.offset, migration.epoch)
-        right = there == (offset, epoch) and self.image.migration is MigrationState.MIGRATION
-        words = f"/migration has {there}, the log is {self.image.migration.name} at {(offset, epoch)}"
-        return Check(number=27, about=about, outcome=_outcome(right), words=words)
+        stored = None if migration is None else (migration.offset, migration.epoch)
+        is_correct = stored == (offset, epoch) and self.image.migration is MigrationState.MIGRATION
+        detail = f"/migration has {stored}, the log is {self.image.migration.name} at {(offset, epoch)}"
+        return Check(number=27, about=about, outcome=_outcome(is_correct), words=detail)
 
     def _controller(self) -> Check:
         about = "the controller that ZooKeeper names"
@@ -247,12 +256,12 @@ class _Checks:
         epoch = _decoded(self.tree, paths.CONTROLLER_EPOCH, decode_controller_epoch)
         ephemeral = paths.CONTROLLER in self.tree and self.tree[paths.CONTROLLER].stat.ephemeral_owner != 0
         named = None if controller is None else (controller.broker_id, controller.kraft_epoch)
-        right = named == (self.facts.controller_id, self.facts.controller_epoch) and not ephemeral
-        right = right and self.facts.zookeeper_epoch in (None, epoch)
-        words = (
+        is_correct = named == (self.facts.controller_id, self.facts.controller_epoch) and not ephemeral
+        is_correct = is_correct and self.facts.zookeeper_epoch in (None, epoch)
+        detail = (
             f"/controller names {named}{' (ephemeral)' if ephemeral else ''}, /controller_epoch is {epoch}"
         )
-        return Check(number=31, about=about, outcome=_outcome(right), words=words)
+        return Check(number=31, about=about, outcome=_outcome(is_correct), words=detail)
 
     def _brokers(self) -> Iterator[Check]:
         about = "brokers of ZooKeeper mode are registered, and so is every broker with replicas"
@@ -262,15 +271,15 @@ class _Checks:
             return
         registered = {int(broker) for broker in self.image.cluster.brokers}
         missing = sorted(set(self.image.topics.brokers_with_replicas()) - registered)
-        wrong = [d for d in self.differences if d.category is Category.BROKERS and not d.expected]
-        words = f"{len(registered):,} registered"
+        mismatches = [d for d in self.differences if d.category is Category.BROKERS and not d.expected]
+        detail = f"{len(registered):,} registered"
         if missing:
-            words = f"brokers {missing[:10]} hold replicas and are not registered"
+            detail = f"brokers {missing[:10]} hold replicas and are not registered"
         yield Check(
             number=28,
             about=about,
-            outcome=_outcome(not wrong and not missing),
-            words=_first(wrong) if wrong else words,
+            outcome=_outcome(not mismatches and not missing),
+            words=_first(mismatches) if mismatches else detail,
         )
         yield self._protocols()
 
@@ -285,20 +294,20 @@ class _Checks:
             and (value := broker.features.get(METADATA_VERSION)) is not None
             and not value.min_supported_version <= level <= value.max_supported_version
         )
-        words = f"brokers {others[:10]} do not support level {level}" if others else f"{level} everywhere"
-        return Check(number=30, about=about, outcome=_outcome(not others), words=words)
+        detail = f"brokers {others[:10]} do not support level {level}" if others else f"{level} everywhere"
+        return Check(number=30, about=about, outcome=_outcome(not others), words=detail)
 
     def _log(self) -> Iterator[Check]:
         about = "records of the copy, by type"
         if self.facts.record_counts is None:
             yield _not_checked(29, about, "the log's records are unknown")
         else:
-            wanted = _record_counts(self.left)
-            given = {kind: count for kind, count in self.facts.record_counts.items() if count}
-            words = ", ".join(
-                f"{given.get(k, 0):,} of {wanted.get(k, 0):,} {k}" for k in sorted({*wanted, *given})
+            expected = _record_counts(self.left)
+            actual = {kind: count for kind, count in self.facts.record_counts.items() if count}
+            detail = ", ".join(
+                f"{actual.get(k, 0):,} of {expected.get(k, 0):,} {k}" for k in sorted({*expected, *actual})
             )
-            yield Check(number=29, about=about, outcome=_outcome(given == wanted), words=words)
+            yield Check(number=29, about=about, outcome=_outcome(actual == expected), words=detail)
         about = "nothing else is in the log"
         if self.facts.other_records is None:
             yield _not_checked(32, about, "the log's records are unknown")
@@ -331,26 +340,29 @@ def _record_counts(model: Model) -> dict[str, int]:
 
 def _shapes(model: Model) -> Counter[str]:
     """The number of users by what they have: credentials, quotas, quotas of clients, and combinations."""
-    found: dict[str, set[str]] = {}
+    by_user: dict[str, set[str]] = {}
     for key in model.rows[Category.CREDENTIALS]:
-        found.setdefault(key.partition(" mechanism ")[0], set()).add("credentials")
+        by_user.setdefault(key.partition(" mechanism ")[0], set()).add("credentials")
     for key in model.rows[Category.QUOTAS]:
         entity = key.rpartition(" ")[0]
         if entity.startswith("user "):
-            found.setdefault(entity, set()).add("quotas")
+            by_user.setdefault(entity, set()).add("quotas")
         elif " user " in entity:
-            found.setdefault(f"user {entity.partition(' user ')[2]}", set()).add("quotas of clients")
-    return Counter(" and ".join(sorted(shape)) for shape in found.values())
+            by_user.setdefault(f"user {entity.partition(' user ')[2]}", set()).add("quotas of clients")
+    return Counter(" and ".join(sorted(shape)) for shape in by_user.values())
 
 
-def _checked(number: int, about: str, wrong: Sequence[Difference], words: str) -> Check:
+def _checked(number: int, about: str, mismatches: Sequence[Difference], detail: str) -> Check:
     return Check(
-        number=number, about=about, outcome=_outcome(not wrong), words=_first(wrong) if wrong else words
+        number=number,
+        about=about,
+        outcome=_outcome(not mismatches),
+        words=_first(mismatches) if mismatches else detail,
     )
 
 
-def _first(wrong: Sequence[Difference]) -> str:
-    return f"at {wrong[0].key}" + (f", and {len(wrong) - 1:,} more" if len(wrong) > 1 else "")
+def _first(mismatches: Sequence[Difference]) -> str:
+    return f"at {mismatches[0].key}" + (f", and {len(mismatches) - 1:,} more" if len(mismatches) > 1 else "")
 
 
 def _outcome(passed: bool) -> Outcome:

@@ -196,7 +196,7 @@ async def read_claim(zk: ZooKeeper) -> ClaimZnodes:
 async def claim(
     zk: ZooKeeper,
     owner: Owner,
-    found: ClaimZnodes,
+    znodes: ClaimZnodes,
     wall_ms: int,
     *,
     is_signed: bool = False,
@@ -214,34 +214,34 @@ async def claim(
         ClaimFailed: a newer leader has claimed it, or the znodes are invalid or have changed. Nothing was written.
         ZooKeeperError
     """
-    if found.epoch is None:
+    if znodes.epoch is None:
         raise ClaimFailed(
             f"{paths.CONTROLLER_EPOCH} does not exist: no controller ever ran on this ZooKeeper. Is the chroot right?"
         )
     try:
-        zk_epoch = decode_controller_epoch(found.epoch.data)
+        zk_epoch = decode_controller_epoch(znodes.epoch.data)
     except ZnodeFormatError as error:
         raise ClaimFailed(f"{paths.CONTROLLER_EPOCH} cannot be read: {error}. Nothing was written.") from None
-    if is_signed and found.controller_content is not None:
-        _require_older(found.controller_content, owner)
+    if is_signed and znodes.controller_content is not None:
+        _require_older(znodes.controller_content, owner)
     epoch = max(zk_epoch, owner.epoch, above) + 1
     taken = ControllerZnode(broker_id=owner.node_id, timestamp_ms=wall_ms, kraft_epoch=owner.epoch)
-    before = found.migration_content or MigrationZnode()
+    before = znodes.migration_content or MigrationZnode()
     migration = _signed(owner, *((before.offset, before.epoch) if is_signed else (-1, -1)))
     if finished is not None:
         migration = _finished(migration, finished)
     ops: list[Op] = []
-    if found.controller is not None:
-        ops.append(Delete(paths.CONTROLLER, found.controller.stat.version))
+    if znodes.controller is not None:
+        ops.append(Delete(paths.CONTROLLER, znodes.controller.stat.version))
     ops.append(Create(paths.CONTROLLER, encode_controller(taken)))
     data, version = encode_migration(migration), 0
-    if found.migration is None:
+    if znodes.migration is None:
         ops.append(Create(paths.MIGRATION, data))
     else:
-        ops.append(SetData(paths.MIGRATION, data, found.migration.stat.version))
-        version = version_after(found.migration.stat.version)
+        ops.append(SetData(paths.MIGRATION, data, znodes.migration.stat.version))
+        version = version_after(znodes.migration.stat.version)
     try:
-        fence = await Fence(zk_epoch, found.epoch.stat.version).take_over(zk, epoch, ops)
+        fence = await Fence(zk_epoch, znodes.epoch.stat.version).take_over(zk, epoch, ops)
     except MultiFailed as failed:
         raise ClaimFailed(f"{failed.path} changed during the claim ({failed.code.name})") from None
     return Claim(zk, owner, fence, migration, version)

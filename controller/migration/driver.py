@@ -211,17 +211,17 @@ class MigrationDriver:
             if taken is None:
                 await self._roll_back_uncopied(epoch, zk)
                 return
-            held, tree = taken
+            zk_claim, tree = taken
         else:
-            held = await self._claim_again(epoch, zk)
+            zk_claim = await self._claim_again(epoch, zk)
         if order_of(self._controller.image) is not MigrationOrder.HAND_BACK:
-            await self._sync(zk, held, tree)
-            await self._dual_write(epoch, zk, held)
+            await self._sync(zk, zk_claim, tree)
+            await self._dual_write(epoch, zk, zk_claim)
             self._move(_S.ROLLBACK_HAND_BACK, _REJECTS_WRITES)
             await self._begin_hand_back(epoch)
             # As changes: a synchronization would refuse them if they delete most topics.
-            await self._write_changes(held, self._controller.image)
-        await self._hand_back(epoch, zk, held)
+            await self._write_changes(zk_claim, self._controller.image)
+        await self._hand_back(epoch, zk, zk_claim)
 
     async def _take_over(self, epoch: Epoch, zk: ZooKeeper) -> tuple[Claim, Tree] | None:
         """Waits for readiness and the order to run, claims the cluster and copies it; None: a rollback was ordered."""
@@ -235,9 +235,9 @@ class MigrationDriver:
             checked, reading = await self._read(zk)
             if await self._is_blocked(epoch, zk, reading):
                 continue
-            held = await self._first_claim(epoch, zk, reading.highest_controller_epoch)
-            if held is not None:
-                return held, await self._copy(epoch, zk, held, checked, reading)
+            zk_claim = await self._first_claim(epoch, zk, reading.highest_controller_epoch)
+            if zk_claim is not None:
+                return zk_claim, await self._copy(epoch, zk, zk_claim, checked, reading)
 
     async def _wait_for_order(self, epoch: Epoch, zk: ZooKeeper) -> MigrationOrder:
         while True:
@@ -277,10 +277,10 @@ class MigrationDriver:
         trial = partial(operations.try_copy, reading.batches, self._controller.image)
         _, uncopyable = await self._settings.run_in_thread(trial)
         others = (*uncopyable, *ownership.issues, *await self._reconciler.compare_settings(reading))
-        found = readiness.blockers(reading, self._settings.cluster_id, others)
+        blockers = readiness.blockers(reading, self._settings.cluster_id, others)
         await self._brokers.read(zk, self._controller.image)
-        self.status.blockers = found
-        if not found and not self.has_kafka_brokers():
+        self.status.blockers = blockers
+        if not blockers and not self.has_kafka_brokers():
             return False
         if self.status.state is _S.CHECK_TREE:
             self._move(_S.WAIT_FOR_CONTROLLER_QUORUM, "metadata in ZooKeeper cannot be copied")
@@ -289,41 +289,41 @@ class MigrationDriver:
 
     async def _withdraw(self, epoch: Epoch) -> None:
         _log.error("the migration is blocked", first=self.document()["blockers"][0])
-        given = self._controller.image.migration_order
-        attempt = ZERO_UUID if given is None else given.attempt
+        current = self._controller.image.migration_order
+        attempt = ZERO_UUID if current is None else current.attempt
         await self._order(epoch, MigrationOrder.WAIT, attempt, expected=MigrationOrder.RUN)
 
     # ---- the claim -----------------------------------------------------------------------------------
 
     async def _read_ownership(
-        self, zk: ZooKeeper, known: LoggedClaims | None = None
+        self, zk: ZooKeeper, logged: LoggedClaims | None = None
     ) -> tuple[ClaimZnodes, Ownership]:
         """Finds out which quorum has claimed the cluster, and updates the status."""
-        found = await read_claim(zk)
+        znodes = await read_claim(zk)
         ownership = ownership_of(
-            found, known or LoggedClaims.of(self._controller.image, self._controller.voters)
+            znodes, logged or LoggedClaims.of(self._controller.image, self._controller.voters)
         )
         self.status.ownership = ownership
-        return found, ownership
+        return znodes, ownership
 
     async def _first_claim(self, epoch: Epoch, zk: ZooKeeper, above: int) -> Claim | None:
         """The first claim for an order; None: another quorum has claimed the cluster. The log first gets a record of
         the claim and what it replaces, so that no later leader claims again after another quorum has replaced the
         claim."""
         self._move(_S.BECOME_CONTROLLER, "claiming the cluster in ZooKeeper")
-        known = LoggedClaims.of(self._controller.image, self._controller.voters)
-        given = self._controller.image.migration_order
-        assert given is not None
+        logged = LoggedClaims.of(self._controller.image, self._controller.voters)
+        current = self._controller.image.migration_order
+        assert current is not None
         for _ in range(_CLAIMS):
-            found, ownership = await self._read_ownership(zk, known)
+            znodes, ownership = await self._read_ownership(zk, logged)
             if not ownership.may_claim:
                 return None
             if not ownership.is_signed:
                 await self._controller.write(
-                    epoch, "claim ZooKeeper", operations.record_claim(given.attempt, found.name)
+                    epoch, "claim ZooKeeper", operations.record_claim(current.attempt, znodes.name)
                 )
             try:
-                return await self._claim(epoch, zk, found, ownership, above)
+                return await self._claim(epoch, zk, znodes, ownership, above)
             except ClaimFailed as rejection:  # nothing was written; perhaps a broker became the controller
                 self.status.failed(str(rejection), paths.CONTROLLER, self._wall_ms())
         raise StepBlocked(f"{_CLAIMS} claims in a row failed because ZooKeeper changed")
@@ -332,10 +332,10 @@ class MigrationDriver:
         """Renews the quorum's claim. If that was lost, waits for an order and writes nothing to ZooKeeper."""
         while True:
             await self._reconciler.require_own_cluster(zk, self._controller.node_id)
-            found, ownership = await self._read_ownership(zk)
+            znodes, ownership = await self._read_ownership(zk)
             if ownership.may_claim:
                 self._move(_S.BECOME_CONTROLLER, "claiming the cluster in ZooKeeper")
-                return await self._claim(epoch, zk, found, ownership)
+                return await self._claim(epoch, zk, znodes, ownership)
             missing = self._brokers_blocking_rollback()
             order = order_of(self._controller.image)
             if order is MigrationOrder.HAND_BACK or (order is MigrationOrder.ROLL_BACK and not missing):
@@ -346,18 +346,20 @@ class MigrationDriver:
             await wait_for_change(self._controller, _POLL_INTERVAL_S)
 
     async def _claim(
-        self, epoch: Epoch, zk: ZooKeeper, found: ClaimZnodes, ownership: Ownership, above: int = 0
+        self, epoch: Epoch, zk: ZooKeeper, znodes: ClaimZnodes, ownership: Ownership, above: int = 0
     ) -> Claim:
-        held = await claim(
-            zk, self._owner(epoch), found, self._wall_ms(), is_signed=ownership.is_signed, above=above
+        zk_claim = await claim(
+            zk, self._owner(epoch), znodes, self._wall_ms(), is_signed=ownership.is_signed, above=above
         )
-        self.status.controller_epoch = held.epoch
-        _log.info("claimed the cluster in ZooKeeper", controller_epoch=held.epoch, epoch=epoch)
-        return held
+        self.status.controller_epoch = zk_claim.epoch
+        _log.info("claimed the cluster in ZooKeeper", controller_epoch=zk_claim.epoch, epoch=epoch)
+        return zk_claim
 
     # ---- the copy ------------------------------------------------------------------------------------
 
-    async def _copy(self, epoch: Epoch, zk: ZooKeeper, held: Claim, before: Tree, checked: Reading) -> Tree:
+    async def _copy(
+        self, epoch: Epoch, zk: ZooKeeper, zk_claim: Claim, before: Tree, checked: Reading
+    ) -> Tree:
         """Copies all metadata in one transaction of the log. The znodes are read again, because another controller
         could change them before the claim. If nothing has changed, the checks are not repeated."""
         self._move(_S.ZK_MIGRATION, "copying")
@@ -365,7 +367,7 @@ class MigrationDriver:
         level = self._controller.image.features.metadata_version
         tree, reading = await self._reconciler.read_again(zk, level, before, checked)
         if reading is not checked and await self._is_blocked(epoch, zk, reading):
-            await held.release(reading.highest_controller_epoch)
+            await zk_claim.release(reading.highest_controller_epoch)
             self._move(
                 _S.WAIT_FOR_CONTROLLER_QUORUM, "metadata written just before the claim cannot be copied"
             )
@@ -384,7 +386,7 @@ class MigrationDriver:
                 batches += 1
                 counts.update(type(record).__name__ for record in records)
                 self._count(gathered)
-            await held.require()
+            await zk_claim.require()
             await self._controller.write(
                 epoch, "end the copy", operations.end_copy(order.attempt), changes_partitions=True
             )
@@ -404,7 +406,7 @@ class MigrationDriver:
             "brokers": sorted(reading.brokers),
         }
         _log.info("copied from ZooKeeper", **{k: v for k, v in self.status.copied.items() if k != "by_type"})
-        await held.advance(image.offset, image.provenance.epoch)
+        await zk_claim.advance(image.offset, image.provenance.epoch)
         return tree
 
     def _count(self, batches: Iterable[Batch]) -> None:
@@ -415,7 +417,7 @@ class MigrationDriver:
 
     # ---- both sides ----------------------------------------------------------------------------------
 
-    async def _sync(self, zk: ZooKeeper, held: Claim, tree: Tree | None) -> None:
+    async def _sync(self, zk: ZooKeeper, zk_claim: Claim, tree: Tree | None) -> None:
         """Makes ZooKeeper equal to the current image."""
         self._move(_S.SYNC_KRAFT_TO_ZK, "making ZooKeeper equal to the log")
         if tree is None:
@@ -423,21 +425,21 @@ class MigrationDriver:
         image = self._controller.image
         self.status.fall_behind(self._wall_ms())
         self._reconciler.require_few_deletions(tree, image)
-        await self._write_all(held, await self._reconciler.differing(tree, image, held.epoch))
-        await self._mark_in_sync(held, image)
+        await self._write_all(zk_claim, await self._reconciler.differing(tree, image, zk_claim.epoch))
+        await self._mark_in_sync(zk_claim, image)
 
-    async def _dual_write(self, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
+    async def _dual_write(self, epoch: Epoch, zk: ZooKeeper, zk_claim: Claim) -> None:
         """Dual-writes; returns when the rollback can start."""
         self._move(_S.DUAL_WRITE, _IN_SYNC)
         checked_s = trio.current_time()
         while True:
             if trio.current_time() >= checked_s + _CLAIM_CHECK_S:
-                await held.require_if_reachable()
+                await zk_claim.require_if_reachable()
                 checked_s = trio.current_time()
             await self._brokers.refresh(zk, self._controller.image)
             image = self._controller.image
             if image is not self._written:
-                await self._write_changes(held, image)
+                await self._write_changes(zk_claim, image)
             # Orders do not wait until ZooKeeper has caught up: while clients write, it may never do so.
             if order_of(self._controller.image) is MigrationOrder.ROLL_BACK:
                 missing = self._brokers_blocking_rollback()
@@ -447,34 +449,34 @@ class MigrationDriver:
             elif self.status.state is not _S.DUAL_WRITE:
                 self._move(_S.DUAL_WRITE, "the order to roll back was withdrawn")
             if self._finalizing is not None:
-                await self._try_to_finalize(self._finalizing, epoch, zk, held)
+                await self._try_to_finalize(self._finalizing, epoch, zk, zk_claim)
             elif self._controller.image is self._written:
                 await wait_for_change(self._controller, _CLAIM_CHECK_S)
 
     def _brokers_blocking_rollback(self) -> tuple[str, ...]:
         """The brokers that block a rollback."""
-        given = self._controller.image.migration_order
-        forced = given is not None and given.forced
+        current = self._controller.image.migration_order
+        forced = current is not None and current.forced
         return () if forced else readiness.kraft_mode_brokers(self._controller.image)
 
-    async def _write_changes(self, held: Claim, image: MetadataImage) -> None:
-        changes = writes(self._written, image, self._reconciler.write_options(held.epoch))
+    async def _write_changes(self, zk_claim: Claim, image: MetadataImage) -> None:
+        changes = writes(self._written, image, self._reconciler.write_options(zk_claim.epoch))
         first = next(changes, None)
         if first is None:
             self._written = image  # no change for ZooKeeper: a fenced broker, a NoOp
             self.status.written_offset = image.offset
             return
         self.status.fall_behind(self._wall_ms())
-        await self._write_all(held, itertools.chain((first,), changes))
-        await self._mark_in_sync(held, image)
+        await self._write_all(zk_claim, itertools.chain((first,), changes))
+        await self._mark_in_sync(zk_claim, image)
 
-    async def _mark_in_sync(self, held: Claim, image: MetadataImage) -> None:
-        await held.advance(image.offset, image.provenance.epoch)
+    async def _mark_in_sync(self, zk_claim: Claim, image: MetadataImage) -> None:
+        await zk_claim.advance(image.offset, image.provenance.epoch)
         self._written = image
         self.status.written_offset = image.offset
         self.status.clear_lag()
 
-    async def _write_all(self, held: Claim, changes: Iterable[Write]) -> None:
+    async def _write_all(self, zk_claim: Claim, changes: Iterable[Write]) -> None:
         """Carries out the writes in order; small ones share a transaction. None is split: a change notification and its
         change must be in the same transaction."""
         gathered: list[Op] = []
@@ -483,17 +485,17 @@ class MigrationDriver:
             progress = self.status.begin(write.category.value, 1, self._now_ms())
             bulk = write.size_bytes
             if gathered and (len(gathered) + len(write.ops) > MAX_WRITE_OPS or size + bulk > MAX_WRITE_BYTES):
-                await self._transact(held, gathered)
+                await self._transact(zk_claim, gathered)
                 gathered, size = [], 0
             gathered += write.ops
             size += bulk
             progress.done += 1
             progress.last_ms = self._now_ms()
         if gathered:
-            await self._transact(held, gathered)
+            await self._transact(zk_claim, gathered)
 
-    async def _transact(self, held: Claim, ops: list[Op]) -> None:
-        await held.write(ops)
+    async def _transact(self, zk_claim: Claim, ops: list[Op]) -> None:
+        await zk_claim.write(ops)
         self.status.writes += 1
 
     # ---- finalization --------------------------------------------------------------------------------
@@ -519,47 +521,47 @@ class MigrationDriver:
             or self.status.state is _S.CLAIM_LOST
         ):
             return (f"the driver is in state {self.status.state}, not in DUAL_WRITE: {self.status.why}",)
-        against = readiness.zookeeper_mode_brokers(image, in_zookeeper)
-        return (*against, *readiness.missing_controllers(image, self._controller.voters))
+        obstacles = readiness.zookeeper_mode_brokers(image, in_zookeeper)
+        return (*obstacles, *readiness.missing_controllers(image, self._controller.voters))
 
     async def _try_to_finalize(
-        self, request: FinalizeRequest, epoch: Epoch, zk: ZooKeeper, held: Claim
+        self, request: FinalizeRequest, epoch: Epoch, zk: ZooKeeper, zk_claim: Claim
     ) -> None:
         """Both sides are in sync. After ZooKeeper errors and temporary obstacles the request stays pending."""
         image = self._written
         live = await self._brokers.read(zk, image)
-        against = [*self.finalize_blockers(live)]
+        obstacles = [*self.finalize_blockers(live)]
         if self._now_ms() - request.requested_ms > _FINALIZE_EXPIRY_MS:
-            against.append("the request to finalize has expired")
-        if not against and (missing := readiness.former_sessions(self._controller.image, live)):
+            obstacles.append("the request to finalize has expired")
+        if not obstacles and (missing := readiness.former_sessions(self._controller.image, live)):
             self._move(_S.DUAL_WRITE, "waiting to finalize", missing)
             await wait_for_change(self._controller, _POLL_INTERVAL_S)
             return
-        if not against and not await self._reconciler.are_equal(zk, image):
-            against.append(
+        if not obstacles and not await self._reconciler.are_equal(zk, image):
+            obstacles.append(
                 "both sides differ" if self.status.last_failure is None else self.status.last_failure.text
             )
-        if not against:
+        if not obstacles:
             try:
                 await self._controller.write(epoch, "finish the migration", operations.finish())
             except RequestRejected as rejection:
-                against.append(str(rejection.message))
+                obstacles.append(str(rejection.message))
             else:
-                await held.finish(_reason(image))
+                await zk_claim.finish(_reason(image))
                 await self._stay_in(_S.FINISHED, _FINISHED)
         self._finalizing = None
-        request.reject("; ".join(against))
+        request.reject("; ".join(obstacles))
         if self.status.state is _S.DUAL_WRITE:
             self._move(_S.DUAL_WRITE, _IN_SYNC)
 
     async def _stay_finished(self, epoch: Epoch, zk: ZooKeeper) -> None:
         """Makes sure that /migration says it is finalized: the leader that finalized may have failed before that."""
-        found, ownership = await self._read_ownership(zk)
-        if ownership.is_signed and found.finished is None:
+        znodes, ownership = await self._read_ownership(zk)
+        if ownership.is_signed and znodes.finished is None:
             await claim(
                 zk,
                 self._owner(epoch),
-                found,
+                znodes,
                 self._wall_ms(),
                 is_signed=True,
                 finished=_reason(self._controller.image),
@@ -568,24 +570,24 @@ class MigrationDriver:
 
     # ---- rollback ------------------------------------------------------------------------------------
 
-    async def _hand_back(self, epoch: Epoch, zk: ZooKeeper, held: Claim) -> None:
+    async def _hand_back(self, epoch: Epoch, zk: ZooKeeper, zk_claim: Claim) -> None:
         self._move(_S.ROLLBACK_HAND_BACK, _REJECTS_WRITES)
         image = self._controller.image
         tree, reading = await self._read(zk)
         self._reconciler.require_few_deletions(tree, image)
-        changes = await self._reconciler.differing(tree, image, held.epoch)
-        await self._write_all(held, changes)
+        changes = await self._reconciler.differing(tree, image, zk_claim.epoch)
+        await self._write_all(zk_claim, changes)
         if not await self._reconciler.are_equal(zk, image, None if changes else tree):
             raise StepBlocked("ZooKeeper differs from the log; the claim is kept until they are equal")
-        await held.release(reading.highest_controller_epoch)
+        await zk_claim.release(reading.highest_controller_epoch)
         await self._record_rolled_back(epoch)
 
     async def _begin_hand_back(self, epoch: Epoch) -> None:
-        given = self._controller.image.migration_order
-        assert given is not None
-        if given.order != MigrationOrder.HAND_BACK:
+        current = self._controller.image.migration_order
+        assert current is not None
+        if current.order != MigrationOrder.HAND_BACK:
             await self._order(
-                epoch, MigrationOrder.HAND_BACK, given.attempt, expected=MigrationOrder.ROLL_BACK
+                epoch, MigrationOrder.HAND_BACK, current.attempt, expected=MigrationOrder.ROLL_BACK
             )
 
     async def _roll_back_uncopied(self, epoch: Epoch, zk: ZooKeeper) -> None:
@@ -597,17 +599,19 @@ class MigrationDriver:
 
     async def _release_unused_claim(self, epoch: Epoch, zk: ZooKeeper) -> None:
         """Releases a claim for a copy that failed: the brokers have no controller until then."""
-        found, ownership = await self._read_ownership(zk)
-        if not (ownership.is_signed and found.is_held):
+        znodes, ownership = await self._read_ownership(zk)
+        if not (ownership.is_signed and znodes.is_held):
             return
-        held = await self._claim(epoch, zk, found, ownership)
+        zk_claim = await self._claim(epoch, zk, znodes, ownership)
         _, reading = await self._read(zk)
-        await held.release(reading.highest_controller_epoch)
+        await zk_claim.release(reading.highest_controller_epoch)
 
     async def _record_rolled_back(self, epoch: Epoch) -> None:
-        given = self._controller.image.migration_order
-        assert given is not None
-        await self._order(epoch, MigrationOrder.ROLLED_BACK, given.attempt, expected=MigrationOrder.HAND_BACK)
+        current = self._controller.image.migration_order
+        assert current is not None
+        await self._order(
+            epoch, MigrationOrder.ROLLED_BACK, current.attempt, expected=MigrationOrder.HAND_BACK
+        )
         await self._stay_in(_S.ROLLED_BACK, "the cluster was rolled back to ZooKeeper")
 
     # ---- helpers -------------------------------------------------------------------------------------
@@ -630,8 +634,8 @@ class MigrationDriver:
     async def _order(
         self, epoch: Epoch, order: MigrationOrder, attempt: Any, *, expected: MigrationOrder
     ) -> None:
-        given = self._controller.image.migration_order
-        operator = "" if given is None else given.operator  # this order results from the operator's
+        current = self._controller.image.migration_order
+        operator = "" if current is None else current.operator  # this order results from the operator's
         operation = operations.give_order(order, attempt, operator=operator, expected=expected)
         await self._controller.write(epoch, f"migration order {order.name}", operation)
 

@@ -78,10 +78,10 @@ class DryRun:
     async def _update_blockers(self, tree: Tree, reading: Reading) -> None:
         """Updates the blockers of a copy; after an order the driver does that."""
         is_uncopied = self._controller.image.migration is MigrationState.PRE_MIGRATION
-        lost = await self._reconciler.compare_settings(reading) if is_uncopied else []
+        settings_issues = await self._reconciler.compare_settings(reading) if is_uncopied else []
         image, status = self._controller.image, self._reconciler.status
         status.ownership = ownership_of(ClaimZnodes.of(tree), LoggedClaims.of(image, self._controller.voters))
         if image.migration is MigrationState.PRE_MIGRATION and order_of(image) is MigrationOrder.WAIT:
             status.blockers = blockers(
-                reading, self._reconciler.settings.cluster_id, (*status.ownership.issues, *lost)
+                reading, self._reconciler.settings.cluster_id, (*status.ownership.issues, *settings_issues)
             )

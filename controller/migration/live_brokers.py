@@ -34,9 +34,11 @@ class LiveBrokers:
         except ZooKeeperError as error:
             if error.code is not ErrorCode.NO_NODE:
                 raise
-        unknown = [one for one in sorted(live) if not image.cluster.is_active(one)]
-        znodes = await zk.get_many([f"{paths.BROKER_IDS}/{one}" for one in unknown]) if unknown else []
-        self._status.kafka_znodes = kafka_znodes({one.path: one for one in znodes if one is not None})
+        unknown = [broker_id for broker_id in sorted(live) if not image.cluster.is_active(broker_id)]
+        znodes = (
+            await zk.get_many([f"{paths.BROKER_IDS}/{broker_id}" for broker_id in unknown]) if unknown else []
+        )
+        self._status.kafka_znodes = kafka_znodes({znode.path: znode for znode in znodes if znode is not None})
         return live
 
     async def refresh(self, zk: ZooKeeper, image: MetadataImage) -> None:

@@ -61,20 +61,22 @@ def try_copy(batches: Iterable[Batch], image: MetadataImage) -> tuple[MetadataIm
 
     During the real copy such a batch would make the leader resign, and then each next one. So it is checked before.
     """
-    found: list[Issue] = []
+    blockers: list[Issue] = []
     for batch in batches:
         trial = UncommittedState(image, Epoch(0), Offset(0))
         try:
             trial.add(batch.records, atomic=False, wall_ms=0)
         except ReplayError as error:
-            words = f"The znode contradicts other metadata: {error}"
-            found.append(_blocker(batch, "contradiction", batch.path, words))
+            message = f"The znode contradicts other metadata: {error}"
+            blockers.append(_blocker(batch, "contradiction", batch.path, message))
         except (MalformedRecord, RequestRejected) as error:
             path, what = _without_form(batch)
-            found.append(_blocker(batch, "malformed-record", path, f"The log cannot store {what}: {error}"))
+            blockers.append(
+                _blocker(batch, "malformed-record", path, f"The log cannot store {what}: {error}")
+            )
         else:
             image = trial.image
-    return image, found
+    return image, blockers
 
 
 _REMEDIES: Final = {
@@ -83,13 +85,13 @@ _REMEDIES: Final = {
 }
 
 
-def _blocker(batch: Batch, code: str, path: str, words: str) -> Issue:
+def _blocker(batch: Batch, code: str, path: str, message: str) -> Issue:
     return Issue(
         category=batch.category,
         severity=Severity.BLOCKER,
         code=code,
         path=path,
-        words=words,
+        words=message,
         remedy=_REMEDIES[code],
     )
 
@@ -201,17 +203,21 @@ def give_order(
     """
 
     def run(context: Context) -> ControllerResult[None]:
-        now = order_of(context.image)
-        if now is not expected:
+        current = order_of(context.image)
+        if current is not expected:
             reject(
                 ErrorCode.invalid_request,
-                f"The order {expected.name} was replaced by {now.name} in the meantime. Check the status.",
+                f"The order {expected.name} was replaced by {current.name} in the meantime. Check the status.",
             )
-        kafkas = context.kafkas_voters()
-        if kafkas and order is MigrationOrder.RUN and context.image.migration is MigrationState.PRE_MIGRATION:
+        kafka_voters = context.kafkas_voters()
+        if (
+            kafka_voters
+            and order is MigrationOrder.RUN
+            and context.image.migration is MigrationState.PRE_MIGRATION
+        ):
             reject(
                 ErrorCode.invalid_request,
-                f"Voter {listed(kafkas)} is Apache Kafka's, and would not write to ZooKeeper as the leader. The "
+                f"Voter {listed(kafka_voters)} is Apache Kafka's, and would not write to ZooKeeper as the leader. The "
                 "migration can begin once all voters are Quorate's.",
             )
         record = MigrationOrderRecord(
