@@ -104,7 +104,7 @@ def controller_samples(active: ActiveController) -> Iterator[Sample]:
 
 
 def active_controller_samples(*, holds: bool, queue_length: int, counters: Counters) -> Iterator[Sample]:
-    """The same for a broker in ZooKeeper mode, which has no purgatory."""
+    """Yields the controller metrics of a broker in ZooKeeper mode, which has no purgatory."""
     yield ACTIVE.of(holds)
     yield QUEUE.of(queue_length)
     yield from _counted(counters)

@@ -1,6 +1,7 @@
-"""Compares the controllers' settings with those of the brokers, which have decided until the migration (pure).
+"""Compares the controllers' settings with those of the brokers, whose settings applied until the migration (pure).
 
-A broker in ZooKeeper mode shows these settings in its znode, so neither a command nor a controller needs a login at it.
+A broker in ZooKeeper mode publishes these settings in its znode, so neither a command nor a controller needs
+credentials for it.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -25,7 +26,7 @@ from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Seve
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 
 CONTROLLERS_FILES: Final = "the controllers' files"
-"""The place of these issues, where others have a znode."""
+"""The `path` of these issues, which concern no znode."""
 _NOT_CHECKED: Final = "settings-not-checked"
 
 
@@ -35,9 +36,10 @@ def settings_issues(
     accepted: Collection[str] = (),
     files: Mapping[int, Texts] | None = None,
 ) -> list[Issue]:
-    """Judges each controller; None: its settings are unknown. Without controllers, it says what their files need.
+    """Compares each controller's settings with the brokers'. A value of None means that they are unknown.
 
-    `files`: the brokers' files that are at hand. They have the secrets too.
+    Without controllers, it reports the settings that they will need. `files` has the available broker configuration
+    files, which include secrets.
     """
     brokers = _brokers(reading, files or {})
     if not controllers:
@@ -108,7 +110,9 @@ def _unchecked(
 
 
 def _different_chroots(controllers: Mapping[int, ComparedSettings | None]) -> Iterator[Issue]:
-    """Only the active controller connects to ZooKeeper, so another one's mistake would show after an election."""
+    """Reports controllers with different chroots. Only the active controller connects to ZooKeeper, so a mistake
+    would stay hidden until a failover.
+    """
     ids_by_chroot: dict[str, list[int]] = {}
     for controller in filter(None, controllers.values()):
         if chroot := controller.values.get(keys.CHROOT):

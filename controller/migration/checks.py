@@ -1,4 +1,4 @@
-"""The single checks of a verification, each with its own outcome (pure).
+"""The individual checks that verify a migration by comparing ZooKeeper with the metadata log (pure).
 
 Most of them filter the differences between both sides. Some check what is in no row: the controller, the state of the
 migration, whether all brokers with replicas are registered. A check without its input is reported as not checked.
@@ -39,7 +39,7 @@ class Outcome(enum.StrEnum):
 
 @attrs.frozen(kw_only=True)
 class Check:
-    """One comparison."""
+    """The result of one numbered check."""
 
     number: int
     about: str
@@ -63,7 +63,7 @@ class Check:
 
 @attrs.frozen(kw_only=True)
 class Facts:
-    """The input of checks besides znodes and image; None: unknown, so not checked."""
+    """Inputs of the checks besides the znodes and the image. A field of None is unknown, so it is not checked."""
 
     cluster_id: str | None = None
     """The cluster id of the quorum."""
@@ -284,7 +284,9 @@ class _Checks:
         yield self._protocols()
 
     def _protocols(self) -> Check:
-        """A broker in ZooKeeper mode registers with its inter.broker.protocol.version as the only supported level."""
+        """Checks that brokers in ZooKeeper mode support the metadata.version. Each registers its
+        inter.broker.protocol.version as its only level.
+        """
         about = "metadata.version is the protocol of every broker"
         level = self.image.features.metadata_version
         others = sorted(

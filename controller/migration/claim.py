@@ -54,7 +54,9 @@ _CHECK_TIMEOUT_S: Final = 1.0
 
 
 class ZnodeTooLarge(ZooKeeperError):
-    """The likely cause of a lost connection: a server closes it without a response if a request is too large."""
+    """A write probably failed because a znode is too large: the server then closes the connection without a
+    response.
+    """
 
     def __init__(self, code: ErrorCode, op: Op) -> None:
         super().__init__(code, shortened(op.path))
@@ -84,7 +86,7 @@ class Owner:
 
 
 class Claim:
-    """The claim of one leadership. `claim` creates it."""
+    """One leadership's right to write to ZooKeeper. It fences every write, and is created by `claim`."""
 
     def __init__(
         self, zk: ZooKeeper, owner: Owner, fence: Fence, migration: MigrationZnode, version: int
@@ -131,16 +133,16 @@ class Claim:
         self._version = version_after(self._version)
 
     async def require(self) -> None:
-        """
-        Raises:
-            FenceLost: another controller has claimed the cluster.
-            ZooKeeperError
+        """Checks that the claim still holds. Raises `FenceLost` if another controller has claimed the cluster, or
+        `ZooKeeperError`.
         """
         if not await self._fence.holds(self._zk):
             raise self._lost_epoch()
 
     async def require_if_reachable(self) -> None:
-        """Is `require` for a driver that has nothing to write, and must not wait for ZooKeeper."""
+        """Like `require`, but ignores a slow or unreachable ZooKeeper. The driver uses it when it has nothing to
+        write.
+        """
         with trio.move_on_after(_CHECK_TIMEOUT_S), contextlib.suppress(ZooKeeperError):
             await self.require()
 
@@ -163,8 +165,8 @@ class Claim:
         await self._transact(ops)
 
     async def finish(self, reason: str) -> None:
-        """Keeps both znodes, with the reason in `/migration`: `/controller` prevents brokers in ZooKeeper mode from
-        becoming the controller.
+        """Records in `/migration` that the migration is finalized. `/controller` stays, so that no broker in
+        ZooKeeper mode can become the controller.
 
         Raises:
             FenceLost, ZooKeeperError
@@ -203,7 +205,7 @@ async def claim(
     above: int = 0,
     finished: str | None = None,
 ) -> Claim:
-    """Claims /controller and signs /migration, in one transaction, if the znodes are still as in `found`.
+    """Claims /controller and signs /migration in one transaction, provided that they still match `znodes`.
 
     `ownership` decides whether this is allowed. `is_signed`: the existing claim is this quorum's, so its Raft epoch
     is compared. `above`: the highest controller epoch in partition states, if known; /controller_epoch is lower only if

@@ -66,7 +66,7 @@ class ControllerAccess(Protocol):
 
 @attrs.define(eq=False)
 class _Waiter:
-    """The token of an `OwnOperation`."""
+    """Waits for the response to an `OwnOperation`, and serves as its token."""
 
     done: trio.Event = attrs.field(factory=trio.Event)
     rejection: RequestRejected | None = None

@@ -28,7 +28,7 @@ class Measurement:
 
     znodes: int
     batches: int
-    """Of the copy."""
+    """The number of batches in the copy."""
     reading_s: float | None
     """One reading from the ensemble; None: the tree came from a file."""
     decoding_s: float
@@ -44,7 +44,7 @@ class Downtime:
 
 
 def estimate_downtime(measured: Measurement) -> Downtime:
-    """For `run` and `rollback`."""
+    """Estimates how long `migrate run` and `migrate rollback` block metadata writes."""
     reading_s = measured.znodes * _READ_S if measured.reading_s is None else measured.reading_s
     return Downtime(
         copy_s=_READINGS_OF_A_COPY * reading_s

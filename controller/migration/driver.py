@@ -126,7 +126,7 @@ class MigrationDriver:
     # ---- active and inactive -------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Drives the migration whenever this controller is active, until cancelled."""
         while True:
             epoch = self._controller.epoch
             if epoch is None:
@@ -307,9 +307,11 @@ class MigrationDriver:
         return znodes, ownership
 
     async def _first_claim(self, epoch: Epoch, zk: ZooKeeper, above: int) -> Claim | None:
-        """The first claim for an order; None: another quorum has claimed the cluster. The log first gets a record of
-        the claim and what it replaces, so that no later leader claims again after another quorum has replaced the
-        claim."""
+        """Makes the first claim for an order. Returns None if another quorum has claimed the cluster.
+
+        The claim and what it replaces are written to the log first, so that no later leader claims again after
+        another quorum has replaced the claim.
+        """
         self._move(_S.BECOME_CONTROLLER, "claiming the cluster in ZooKeeper")
         logged = LoggedClaims.of(self._controller.image, self._controller.voters)
         current = self._controller.image.migration_order
@@ -527,7 +529,9 @@ class MigrationDriver:
     async def _try_to_finalize(
         self, request: FinalizeRequest, epoch: Epoch, zk: ZooKeeper, zk_claim: Claim
     ) -> None:
-        """Both sides are in sync. After ZooKeeper errors and temporary obstacles the request stays pending."""
+        """Finalizes the migration unless something blocks it. After a ZooKeeper error or a temporary obstacle, the
+        request stays pending.
+        """
         image = self._written
         live = await self._brokers.read(zk, image)
         obstacles = [*self.finalize_blockers(live)]

@@ -21,7 +21,9 @@ from quorate.metadata.zookeeper.znodes import Tree, ZooKeeperError
 
 
 class DryRun:
-    """`request` may be called at any time; `run` does the work and updates the status."""
+    """Reads ZooKeeper on request, and updates the blockers and the downtime estimate in the status. `run` does the
+    work.
+    """
 
     def __init__(
         self,
@@ -41,7 +43,7 @@ class DryRun:
         self._requested.set()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Performs each requested dry run, until cancelled."""
         while True:
             await self._requested.wait()
             self._requested = trio.Event()

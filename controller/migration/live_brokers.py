@@ -26,7 +26,9 @@ class LiveBrokers:
         self._read_ms = 0
 
     async def read(self, zk: ZooKeeper, image: MetadataImage) -> set[int]:
-        """The ids. The znode of a broker that sends heartbeats to the quorum is not read: its registration is used."""
+        """Returns the ids of the live brokers. For one that is active in the quorum, its registration is used
+        instead of its znode.
+        """
         self._read_ms = self._now_ms()
         live: set[int] = set()
         try:

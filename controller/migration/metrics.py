@@ -45,7 +45,9 @@ def migration_samples(status: MigrationStatus, image: MetadataImage, wall_ms: in
 
 
 def migration_findings(status: MigrationStatus, image: MetadataImage, wall_ms: int) -> Iterator[Finding]:
-    """Before the copy a problem only warns, because the cluster does not depend on the quorum yet."""
+    """Reports a stalled migration. Before the copy that is only a warning, because the cluster does not depend on
+    the quorum yet.
+    """
     problem = status.problem(image, wall_ms)
     if problem is not None:
         text = f"The migration is held up in {status.state}: {problem}. Run `quorate migrate status`."
