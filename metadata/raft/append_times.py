@@ -18,8 +18,12 @@ def append_time_before(log: Log, offset: Offset) -> int:
         return max(UNKNOWN_TIME, batch.append_time_ms) if batch.end_offset == offset else INSIDE_A_BATCH
     if offset != summary.start:
         return UNKNOWN_TIME
-    exact = (one.time_ms for one in log.use().snapshots if one.id.offset == offset and one.is_time_exact)
-    return next(exact, UNKNOWN_TIME)
+    exact_times = (
+        snapshot.time_ms
+        for snapshot in log.use().snapshots
+        if snapshot.id.offset == offset and snapshot.is_time_exact
+    )
+    return next(exact_times, UNKNOWN_TIME)
 
 
 class AppendTimes:

@@ -57,12 +57,12 @@ def peer_of(core: CoreState, replica: ReplicaKey) -> Peer | None:
 
 def other_voters(core: CoreState) -> list[Peer]:
     """The other voters by id, except those without a known address."""
-    found = []
+    peers = []
     for node_id, replica in core.voters.keys.items():
         peer = None if node_id == core.id else peer_of(core, replica)
         if peer is not None:
-            found.append(peer)
-    return found
+            peers.append(peer)
+    return peers
 
 
 def leader_of(core: CoreState, role: Follower) -> Peer:
@@ -77,9 +77,9 @@ def any_server(core: CoreState) -> Peer | None:
     A frozen process is found too, if a connection to it is open. So every other server keeps a chance.
     """
     voters = other_voters(core)
-    found = [peer for peer in voters if core.addresses[peer.id].just_found]
-    if found and core.rng.random() < _FOUND_SHARE:
-        chosen = core.rng.choice(found)
+    just_found = [peer for peer in voters if core.addresses[peer.id].just_found]
+    if just_found and core.rng.random() < _FOUND_SHARE:
+        chosen = core.rng.choice(just_found)
         core.addresses[chosen.id].just_found = False
         return chosen
     accepted = core.voters if core.voters.ids else None
@@ -104,12 +104,12 @@ def known_addresses(core: CoreState, replica: ReplicaKey) -> KnownAddresses:
 
 def _candidates(core: CoreState, known: KnownAddresses) -> list[Endpoint]:
     """Without duplicates, this replica's own addresses, and addresses where other replicas are known to be."""
-    taken = {one.responded for node_id, one in core.addresses.items() if node_id != known.replica.id}
+    taken = {other.responded for node_id, other in core.addresses.items() if node_id != known.replica.id}
     taken.update(core.config.endpoints)
-    own = [known.responded, known.found, known.advertised, known.in_log]
-    found = [one for one in own if one is not None]
-    found += [one for one in core.config.bootstrap if one not in taken]
-    return list(dict.fromkeys(found))
+    own_addresses = [known.responded, known.found, known.advertised, known.in_log]
+    candidates = [endpoint for endpoint in own_addresses if endpoint is not None]
+    candidates += [endpoint for endpoint in core.config.bootstrap if endpoint not in taken]
+    return list(dict.fromkeys(candidates))
 
 
 def look_for(core: CoreState, replica: ReplicaKey, now_ms: int, silent: Endpoint | None = None) -> None:
@@ -121,13 +121,13 @@ def look_for(core: CoreState, replica: ReplicaKey, now_ms: int, silent: Endpoint
     if known.responded is not None and not known.failures:
         return
     used = peer_of(core, replica) if core.is_voter else None  # an observer has no request to each voter
-    asked = {
-        one.peer.endpoint
-        for one in core.outstanding.values()
-        if isinstance(one.request, VersionsRequest) and one.peer.id == replica.id
+    probed = {
+        pending.peer.endpoint
+        for pending in core.outstanding.values()
+        if isinstance(pending.request, VersionsRequest) and pending.peer.id == replica.id
     }
     for endpoint in _candidates(core, known):
-        if endpoint not in (*asked, silent) and (used is None or endpoint != used.endpoint):
+        if endpoint not in (*probed, silent) and (used is None or endpoint != used.endpoint):
             core.send(Peer(replica.id, endpoint, replica, must_identify=True), VersionsRequest(), now_ms)
 
 
@@ -185,8 +185,8 @@ def _look_again(known: KnownAddresses) -> None:
 
 def new_endpoint(core: CoreState) -> Endpoint | None:
     """The address that this replica advertises, if the log has another one."""
-    mine = _configured(core)
-    return None if mine is None or mine == _logged(core) else mine
+    configured = _configured(core)
+    return None if configured is None or configured == _logged(core) else configured
 
 
 def try_new_endpoint(core: CoreState, replica: ReplicaKey, endpoint: Endpoint, now_ms: int) -> bool:
@@ -215,17 +215,17 @@ def on_found(core: CoreState, peer: Peer, response: VersionsResponse, now_ms: in
         _resend_to(core, peer, now_ms)
 
 
-def _resend_to(core: CoreState, found: Peer, now_ms: int) -> None:
+def _resend_to(core: CoreState, identified: Peer, now_ms: int) -> None:
     """Gives up requests to the replica's other addresses and sends them again to this one."""
     for number, pending in list(core.outstanding.items()):
-        if pending.peer.id != found.id or pending.peer.endpoint == found.endpoint:
+        if pending.peer.id != identified.id or pending.peer.endpoint == identified.endpoint:
             continue
         if isinstance(pending.request, FetchRequest):
             del core.outstanding[number]
             core.fetch_at_ms = now_ms
         elif isinstance(pending.request, VoteRequest) and isinstance(core.role, Prospective | Candidate):
             del core.outstanding[number]
-            core.role.resend_at_ms[found.id] = now_ms
+            core.role.resend_at_ms[identified.id] = now_ms
 
 
 def look_for_itself(core: CoreState, now_ms: int) -> None:
@@ -234,7 +234,7 @@ def look_for_itself(core: CoreState, now_ms: int) -> None:
         return
     entry = core.voters.voters.get(core.id)
     if entry is not None and _logged(core) is None:
-        names = ", ".join(one.name for one in entry.endpoints)
+        names = ", ".join(endpoint.name for endpoint in entry.endpoints)
         core.warn_once(
             f"may not find the other voters: controller.listener.names begins with {core.config.listener}, and in the "
             f"log this voter has the listeners {names}. All voters must use the same name"
@@ -250,12 +250,12 @@ def look_for_itself(core: CoreState, now_ms: int) -> None:
 
 def own_endpoint(core: CoreState) -> Endpoint | None:
     """The address that this replica reports as leader."""
-    logged, mine = _logged(core), _configured(core)
-    if logged is None or mine is None:
-        return logged or mine or _last_listing(core).endpoint(core.id, core.config.listener)
+    logged, configured = _logged(core), _configured(core)
+    if logged is None or configured is None:
+        return logged or configured or _last_listing(core).endpoint(core.id, core.config.listener)
     sole = core.voters.ids == (core.id,)
-    moved = mine in core.found_at and logged not in core.found_at
-    return mine if sole or moved else logged
+    moved = configured in core.found_at and logged not in core.found_at
+    return configured if sole or moved else logged
 
 
 def announced(core: CoreState, role: Leader) -> tuple[Endpoint, ...]:
@@ -293,4 +293,6 @@ def _logged(core: CoreState) -> Endpoint | None:
 
 
 def _configured(core: CoreState) -> Endpoint | None:
-    return next((one for one in core.config.endpoints if one.name == core.config.listener), None)
+    return next(
+        (endpoint for endpoint in core.config.endpoints if endpoint.name == core.config.listener), None
+    )

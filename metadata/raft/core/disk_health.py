@@ -90,9 +90,9 @@ def _has_close_successor(core: CoreState, role: Leader, now_ms: int) -> bool:
     """Tells whether a voter with room keeps up with the log, and lacks only its newest records."""
     since_ms = now_ms - core.config.fetch_timeout_ms
     return any(
-        _may_succeed(role, one.key.id)
-        for one in _voters_since(core, role, since_ms)
-        if one.last_caught_up_ms is not None and one.last_caught_up_ms >= since_ms
+        _may_succeed(role, voter.key.id)
+        for voter in _voters_since(core, role, since_ms)
+        if voter.last_caught_up_ms is not None and voter.last_caught_up_ms >= since_ms
     )
 
 
@@ -106,7 +106,7 @@ def poll_flush(core: CoreState, now_ms: int) -> None:
         return
     # Half the timeout: a voter that has died since the flush began must not count.
     alive = _voters_since(core, role, now_ms - core.config.fetch_timeout_ms // 2)
-    ahead = [one for one in alive if (one.end_offset or 0) > core.log.flushed_end]
+    ahead = [voter for voter in alive if (voter.end_offset or 0) > core.log.flushed_end]
     if len(ahead) >= core.voters.majority:
         resignation.resign(
             core, now_ms, "its flush is overdue, and a majority of other voters has flushed more"
@@ -115,5 +115,9 @@ def poll_flush(core: CoreState, now_ms: int) -> None:
 
 def _voters_since(core: CoreState, role: Leader, since_ms: int) -> list[Progress]:
     """The other voters that have fetched since then."""
-    found = (role.progress.get(key) for key in core.voters.keys.values())
-    return [one for one in found if one and one.last_fetch_ms is not None and one.last_fetch_ms >= since_ms]
+    voters = (role.progress.get(key) for key in core.voters.keys.values())
+    return [
+        voter
+        for voter in voters
+        if voter and voter.last_fetch_ms is not None and voter.last_fetch_ms >= since_ms
+    ]

@@ -40,14 +40,14 @@ def look(core: CoreState, now_ms: int) -> None:
 
 
 def on_found(
-    core: CoreState, peer: Peer, response: VersionsResponse, asked: Correlation, now_ms: int
+    core: CoreState, peer: Peer, response: VersionsResponse, correlation: Correlation, now_ms: int
 ) -> None:
     """Checks whether the identified process is another incarnation of this replica."""
-    own = core.config
-    if response.replica == own.replica and response.incarnation_id not in (None, own.incarnation_id):
+    config = core.config
+    if response.replica == config.replica and response.incarnation_id not in (None, config.incarnation_id):
         core.duplicate.found_at, core.duplicate.until_ms = peer.endpoint, now_ms
         core.warn_once(f"takes no part: {describe(core)}")
-    end_search(core, asked)
+    end_search(core, correlation)
 
 
 def describe(core: CoreState) -> str | None:
@@ -66,21 +66,23 @@ def poll(core: CoreState, now_ms: int) -> None:
     if search.found_at is None or search.until_ms > now_ms:
         return
     search.until_ms = now_ms + _REPORT_EVERY_MS
-    own = core.config
+    config = core.config
     request = UpdateVoterRequest(
         epoch=core.election.epoch,
-        voter=own.replica,
-        endpoints=own.endpoints,
-        kraft_versions=own.kraft_versions,
+        voter=config.replica,
+        endpoints=config.endpoints,
+        kraft_versions=config.kraft_versions,
         history_id=core.election.history_id,
     )
-    core.send(Peer(core.id, search.found_at, own.replica, must_identify=True), request, now_ms)
+    core.send(Peer(core.id, search.found_at, config.replica, must_identify=True), request, now_ms)
 
 
 def on_copy_reported(core: CoreState, token: Token, request: UpdateVoterRequest, now_ms: int) -> None:
     """Another process reports that it has this replica's identity."""
-    at = next((one for one in request.endpoints if one.name == core.config.listener), None)
-    core.duplicate.copy_at, core.duplicate.copy_heard_ms = at, now_ms
+    copy_endpoint = next(
+        (endpoint for endpoint in request.endpoints if endpoint.name == core.config.listener), None
+    )
+    core.duplicate.copy_at, core.duplicate.copy_heard_ms = copy_endpoint, now_ms
     for text in copies(core, now_ms):
         core.warn_once(text)
     core.respond(token, UpdateVoterResponse(leader=core.leader_and_epoch))
@@ -98,8 +100,8 @@ def copies(core: CoreState, now_ms: int) -> tuple[str, ...]:
     return (text,)
 
 
-def end_search(core: CoreState, asked: Correlation) -> None:
-    if core.duplicate.asked == asked:
+def end_search(core: CoreState, correlation: Correlation) -> None:
+    if core.duplicate.asked == correlation:
         core.duplicate.asked = None
 
 

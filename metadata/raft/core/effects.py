@@ -76,14 +76,14 @@ class Peer:
     is_guess: bool = attrs.field(default=False, eq=False, repr=False)
     """Neither the log nor the replica names this address: another node there is nobody's mistake."""
 
-    def accepts(self, found: ReplicaKey | None) -> bool:
+    def accepts(self, identified: ReplicaKey | None) -> bool:
         """Whether a request may be sent to a process with this identity (None: not reported).
 
         A replica of another log has another quorum name. It may always get the request: it rejects it and says why.
         """
         if self.replica is None:
-            return found is None or self.voters is None or self.voters.contains(found)
-        return not self.must_identify if found is None else found.matches(self.replica)
+            return identified is None or self.voters is None or self.voters.contains(identified)
+        return not self.must_identify if identified is None else identified.matches(self.replica)
 
 
 @value_class
