@@ -1,4 +1,6 @@
-"""The append time of the batch before an offset: the evidence that `core.set_back` compares (pure)."""
+"""Looks up the append time of the batch before an offset, which `core.set_back` uses to detect reverted logs
+(pure).
+"""
 
 from typing import Final
 
@@ -11,7 +13,10 @@ INSIDE_A_BATCH: Final = -1
 
 
 def append_time_before(log: Log, offset: Offset) -> int:
-    """From the log, or from a snapshot that ends at the log start. `UNKNOWN_TIME` if neither has it."""
+    """Returns the append time of the batch that ends at `offset`, or `INSIDE_A_BATCH` if none ends there.
+
+    It comes from the log, or from a snapshot that ends at the log start. It is `UNKNOWN_TIME` if neither has it.
+    """
     summary = log.summary()
     if summary.start < offset <= summary.end.offset:
         (batch,) = log.read(Offset(offset - 1), summary.end.offset, 1, 1)
@@ -27,7 +32,9 @@ def append_time_before(log: Log, offset: Offset) -> int:
 
 
 class AppendTimes:
-    """Remembers the last lookup: all replicas ask a new leader for the same offset, and a batch may have 8 MiB."""
+    """Caches the last append time lookup. All replicas ask a new leader for the same offset, and a batch may have 8
+    MiB.
+    """
 
     def __init__(self, log: Log) -> None:
         self._log = log
@@ -35,7 +42,9 @@ class AppendTimes:
         self._found = UNKNOWN_TIME
 
     def before(self, offset: Offset, generation: int) -> int:
-        """`generation`: of the log (`LogState`), since a truncation replaces batches."""
+        """Returns the append time before `offset`. A truncation raises the log's `generation`, invalidating the
+        cache.
+        """
         if self._asked != (offset, generation) or self._found == UNKNOWN_TIME:
             self._asked, self._found = (offset, generation), append_time_before(self._log, offset)
         return self._found

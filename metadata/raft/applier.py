@@ -60,11 +60,11 @@ class Applier:
 
     @property
     def snapshot_end(self) -> Offset:
-        """Of the newest snapshot."""
+        """The end offset of the newest snapshot."""
         return (self._core.log.newest_snapshot or LOG_START).offset
 
     def run_slice(self) -> bool:
-        """Returns whether more is left.
+        """Loads or applies records for one time slice. Returns whether work remains.
 
         Raises:
             CannotReplay: a record cannot be replayed, and this replica is a voter or is of no use without its state.
@@ -118,7 +118,10 @@ class Applier:
         self._report_current_snapshot()
 
     def _report_current_snapshot(self) -> None:
-        """Only a leader's word counts. `committed` begins at the end of the own snapshot, however old that is."""
+        """Tells the state machine that its snapshot is up to date, if the leader's high watermark confirms that.
+
+        `committed` alone is not enough: it starts at the end of the local snapshot, however old that is.
+        """
         if self.applied == self.committed == self._core.leader_high_watermark:
             self._has_only_snapshot = False
             self._machine.on_snapshot_current()

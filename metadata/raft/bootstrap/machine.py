@@ -45,14 +45,14 @@ class Query:
 
 @attrs.frozen
 class Wait:
-    """The controller needs another round."""
+    """The decision to wait for another bootstrap round."""
 
     why: str
 
 
 @attrs.frozen(kw_only=True)
 class Format:
-    """The controller formats its directory, with the reserved directory id, and starts."""
+    """The decision to format the directory, with the reserved directory id, and start."""
 
     quorum_name: str
     initial_voters: tuple[InitialVoter, ...] = ()
@@ -65,7 +65,7 @@ ASK_AGAIN: Final = Wait("it is confirming that all listed voters are empty")
 
 
 class Bootstrap:
-    """The state of one process. Only the directory id in its own report must survive a crash."""
+    """The bootstrap state machine of one controller process. Only its reported directory id must survive a crash."""
 
     def __init__(self, own: Report, rng: random.Random, servers: Sequence[Address] = ()) -> None:
         """`own` is EMPTY or a VETO. `servers` are further addresses at which a controller may be running."""
@@ -86,7 +86,7 @@ class Bootstrap:
         return Query(node_id=self._own.node_id, is_confirming=bool(self._unconfirmed))
 
     def end_round(self, answers: Answers) -> Wait | Format:
-        """Takes only answers to queries that were sent since `begin_round`. No round follows a `Format`."""
+        """Decides what to do, given the answers to queries sent since `begin_round`. No round follows a `Format`."""
         previous, self._unconfirmed = self._unconfirmed, ()
         if not self._is_round_valid:
             return ASK_AGAIN
@@ -98,7 +98,7 @@ class Bootstrap:
         return decision
 
     def _join(self, reports: Mapping[Address, Report]) -> Wait | Format | None:
-        """Returns None if no peer has a quorum that this controller may join."""
+        """Decides whether to join a peer's quorum. Returns None if no peer has one that this controller may join."""
         required = self._own.quorum_name
         members = [
             report

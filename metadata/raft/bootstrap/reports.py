@@ -58,7 +58,7 @@ def parse_voters(entries: Iterable[str]) -> tuple[ListedVoter, ...]:
 
 
 class State(enum.IntEnum):
-    """What a controller has. The numbers are part of the protocol."""
+    """The bootstrap state that a controller reports to its peers. The numbers are part of the protocol."""
 
     VETO = 0
     """It has no quorum to offer, but has evidence that the cluster is not new."""
@@ -71,7 +71,7 @@ class State(enum.IntEnum):
 
 @attrs.frozen(kw_only=True)
 class Report:
-    """What a controller says about itself."""
+    """A controller's answer to a bootstrap query: its state, its identity and its quorum."""
 
     state: State
     node_id: int = -1

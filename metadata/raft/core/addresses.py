@@ -103,7 +103,10 @@ def known_addresses(core: CoreState, replica: ReplicaKey) -> KnownAddresses:
 
 
 def _candidates(core: CoreState, known: KnownAddresses) -> list[Endpoint]:
-    """Without duplicates, this replica's own addresses, and addresses where other replicas are known to be."""
+    """Returns the distinct addresses at which to look for a replica, best first.
+
+    It skips bootstrap servers that are this node's own addresses, or at which another replica has responded.
+    """
     taken = {other.responded for node_id, other in core.addresses.items() if node_id != known.replica.id}
     taken.update(core.config.endpoints)
     own_addresses = [known.responded, known.found, known.advertised, known.in_log]
@@ -141,7 +144,7 @@ def look_for_voters(core: CoreState, now_ms: int, silent: Endpoint | None = None
 
 
 def on_response(core: CoreState, peer: Peer) -> None:
-    """This replica responded at this address."""
+    """Records that the peer has responded at its address."""
     known = core.addresses.get(peer.id)
     if known is None or (known.responded is peer.endpoint and not known.failures) or peer.replica is None:
         return
@@ -152,13 +155,13 @@ def on_response(core: CoreState, peer: Peer) -> None:
 
 
 def on_served(core: CoreState, leader: ReplicaKey, endpoint: Endpoint) -> None:
-    """A bootstrap server responded as only the leader can: it is the leader's address."""
+    """Records the leader's address, after a bootstrap server has responded as only the leader can."""
     known = known_addresses(core, leader)
     known.responded, known.failures, known.current = endpoint, 0, None
 
 
 def on_advertised(core: CoreState, replica: ReplicaKey, endpoint: Endpoint | None) -> None:
-    """A replica advertises its address."""
+    """Records the address that a replica advertises."""
     if endpoint is None or endpoint.name != core.config.listener:
         return
     known = known_addresses(core, replica)
@@ -168,7 +171,7 @@ def on_advertised(core: CoreState, replica: ReplicaKey, endpoint: Endpoint | Non
 
 
 def on_leader_announced(core: CoreState, endpoint: Endpoint | None) -> None:
-    """The leader itself reports its address. A restarted follower has passed on the one in its log until now."""
+    """Adopts the address that the leader announces. Until then, a restarted follower reports the one in its log."""
     if isinstance(core.role, Follower) and endpoint is not None and endpoint != core.role.endpoint:
         core.role.endpoint = endpoint
         on_advertised(core, core.leader_key(core.role), endpoint)
@@ -199,7 +202,7 @@ def try_new_endpoint(core: CoreState, replica: ReplicaKey, endpoint: Endpoint, n
 
 
 def on_found(core: CoreState, peer: Peer, response: VersionsResponse, now_ms: int) -> None:
-    """A process has identified itself."""
+    """Records the address at which a replica has identified itself, and switches to it if no other works."""
     if peer.replica is None or response.replica is None or not response.replica.matches(peer.replica):
         return
     if peer.id == core.id:

@@ -1,4 +1,4 @@
-"""A voter whose disk is almost full, or whose flush is overdue, leaves the leadership to the others.
+"""Moves the leadership away from a voter whose disk is almost full, or whose flush is overdue.
 
 The followers of a leader with a stalled disk still form a majority, so its writes go on. But it counts for nothing, and
 the next restart of a follower would stop the quorum without a visible reason.
@@ -97,7 +97,10 @@ def _has_close_successor(core: CoreState, role: Leader, now_ms: int) -> bool:
 
 
 def poll_flush(core: CoreState, now_ms: int) -> None:
-    """While a flush runs. A stalled disk cannot store a vote, so the other voters must be a majority by themselves."""
+    """Marks a long-running flush as overdue, and resigns if a majority of other voters has flushed more.
+
+    A stalled disk cannot store a vote, so the other voters must be a majority by themselves.
+    """
     if now_ms - core.log.flush_began_ms < core.flush_timeout_ms:
         return
     core.flush_overdue = True

@@ -88,7 +88,7 @@ class Peer:
 
 @value_class
 class SendRequest:
-    """The response, or the failure, comes back as an event with the same `correlation`."""
+    """Sends a request. The response, or the failure, comes back as an event with the same `correlation`."""
 
     peer: Peer
     correlation: Correlation
@@ -137,7 +137,7 @@ class DropPrefix:
 
 @attrs.frozen
 class ReadResult:
-    """A read may be served once everything below `index` is applied. None: this node is not the leader."""
+    """The result of a linearizable read: it may be served once all below `index` is applied. None means not leader."""
 
     read_id: ReadId
     index: Offset | None
