@@ -469,23 +469,23 @@ def observe(core: CoreState, hint: LeaderAndEpoch, now_ms: int) -> None:
     Safety rule: a replica never goes back to an older epoch. Otherwise: B elects C in epoch 6, and then returns to A,
     the leader of epoch 5. A commits a new record with B's acknowledgement, and C, which lacks it, overwrites it.
     """
-    mine = core.election
-    if hint.epoch < mine.epoch:
+    election = core.election
+    if hint.epoch < election.epoch:
         return
     leader_id = None if hint.leader_id == core.id else hint.leader_id
-    if hint.epoch == mine.epoch and leader_id is not None and mine.leader_id not in (None, leader_id):
+    if hint.epoch == election.epoch and leader_id is not None and election.leader_id not in (None, leader_id):
         raise LogSetBack(
-            f"there were two leaders in epoch {mine.epoch}: {mine.leader_id} earlier, and now {leader_id}"
+            f"there were two leaders in epoch {election.epoch}: {election.leader_id} earlier, and now {leader_id}"
         )
     endpoint = _endpoint_of(core, leader_id, hint.endpoint)
     if leader_id is not None and endpoint is not None:
         # The stored id is not enough: a replica restarts without the address of a leader that its log lacks.
         followed = core.role.leader if isinstance(core.role, Prospective) else core.role
-        known = isinstance(followed, Follower) and mine.leader_id == leader_id
-        if hint.epoch > mine.epoch or not known:
+        is_followed = isinstance(followed, Follower) and election.leader_id == leader_id
+        if hint.epoch > election.epoch or not is_followed:
             leader = ReplicaKey(leader_id, hint.directory_id)
             _to_follower(core, Why.LEADER_FOUND, hint.epoch, leader, endpoint, now_ms)
-    elif hint.epoch > mine.epoch:
+    elif hint.epoch > election.epoch:
         _to_unattached(core, Why.HIGHER_EPOCH, hint.epoch, now_ms)
 
 

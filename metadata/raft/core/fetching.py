@@ -244,12 +244,12 @@ def _follow_high_watermark(core: CoreState, reported: Offset | None) -> None:
     if reported is None:
         return
     reachable = min(reported, core.log.end.offset)
-    known = core.high_watermark
-    if known is not None and reachable < known and reported < known:
+    current = core.high_watermark
+    if current is not None and reachable < current and reported < current:
         raise InvariantViolated(
-            f"the leader's high watermark {reported} is behind {known}, which an earlier leader reported"
+            f"the leader's high watermark {reported} is behind {current}, which an earlier leader reported"
         )
-    if known is None or reachable > known:
+    if current is None or reachable > current:
         core.high_watermark = Offset(reachable)
         core.effects.committed = Offset(reachable)
 

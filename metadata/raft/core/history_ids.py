@@ -32,18 +32,18 @@ def of_request(request: Request) -> int | None:
     return request.history_id if isinstance(request, _WITH_ID) else None
 
 
-def differs(core: CoreState, theirs: int | None) -> bool:
+def differs(core: CoreState, peer_history: int | None) -> bool:
     own = core.election.history_id
-    return own != theirs and own is not None and theirs is not None
+    return own != peer_history and own is not None and peer_history is not None
 
 
-def cannot_vouch_for(core: CoreState, theirs: int | None) -> bool:
+def cannot_vouch_for(core: CoreState, peer_history: int | None) -> bool:
     """Whether a voter of a log without a commit lacks the first batch of that history. It then tells a replica that
     fetches nothing about its leader and epoch: they may be those of another history."""
     election = core.election
-    if theirs is None or election.history_id is not None or election.origin is None:
+    if peer_history is None or election.history_id is not None or election.origin is None:
         return False
-    return core.log.end.offset <= election.origin or _first_append_ms(core) not in (theirs, None)
+    return core.log.end.offset <= election.origin or _first_append_ms(core) not in (peer_history, None)
 
 
 def on_first_commit(core: CoreState) -> None:
@@ -58,22 +58,24 @@ def on_fetched(core: CoreState, response: FetchResponse) -> None:
         _keep(core, response.history_id)
 
 
-def on_other_history(core: CoreState, peer: Peer, theirs: int) -> None:
+def on_other_history(core: CoreState, peer: Peer, peer_history: int) -> None:
     """Only an observer of a restored log follows, and only a later restore: a format may be a mistake."""
     own, recovery_id = core.election.history_id or 0, core.config.recovery_id
-    found = f"{peer.endpoint} serves history {theirs} of this cluster, and this directory has history {own}"
-    if theirs < own:
-        core.warn_once(f"does not follow: {found}. That history is older, and was left behind")
+    conflict = (
+        f"{peer.endpoint} serves history {peer_history} of this cluster, and this directory has history {own}"
+    )
+    if peer_history < own:
+        core.warn_once(f"does not follow: {conflict}. That history is older, and was left behind")
     elif core.is_voter or recovery_id is None:
-        core.warn_once(f"takes no part: {found}. {core.config.remedies.newer_history}")
+        core.warn_once(f"takes no part: {conflict}. {core.config.remedies.newer_history}")
     else:
-        core.note(f"discards its copy of the log, which ends at {core.log.end}: {found}")
+        core.note(f"discards its copy of the log, which ends at {core.log.end}: {conflict}")
         core.effects.superseded_by = recovery_id
 
 
 def _first_append_ms(core: CoreState) -> int | None:
     origin = core.election.origin
-    return next((one.time_ms for one in core.log.epochs.starts if one.offset == origin), None)
+    return next((start.time_ms for start in core.log.epochs.starts if start.offset == origin), None)
 
 
 def _keep(core: CoreState, history_id: int | None) -> None:

@@ -100,7 +100,11 @@ class SnapshotHolds:
         key: ReplicaKey | OffsetAndEpoch | None = reader
         if key is None:
             key = next(
-                (one for one in reversed(snapshots) if one.offset <= offset and self._lasts(one, now_ms)),
+                (
+                    snapshot
+                    for snapshot in reversed(snapshots)
+                    if snapshot.offset <= offset and self._lasts(snapshot, now_ms)
+                ),
                 None,
             )
         hold = None if key is None else self._holds.get(key)
@@ -121,11 +125,15 @@ class SnapshotHolds:
         self, older: Sequence[OffsetAndEpoch], voters: Sequence[ReplicaKey], now_ms: int
     ) -> list[OffsetAndEpoch]:
         """Which of these snapshots, the oldest first, are kept."""
-        lasting = {key: hold.snapshot_id for key, hold in self._holds.items() if now_ms < hold.until_ms}
-        read, by_voters = set(lasting.values()), {lasting.get(key) for key in voters}
-        wanted = [one for one in older if one in read and now_ms - self._began_ms[one] < READER_LIMIT_MS]
-        kept = sorted(wanted, key=lambda one: one not in by_voters)[:MAX_HELD]
-        return [one for one in wanted if one in kept]
+        active = {key: hold.snapshot_id for key, hold in self._holds.items() if now_ms < hold.until_ms}
+        read, by_voters = set(active.values()), {active.get(key) for key in voters}
+        in_use = [
+            snapshot
+            for snapshot in older
+            if snapshot in read and now_ms - self._began_ms[snapshot] < READER_LIMIT_MS
+        ]
+        kept = sorted(in_use, key=lambda snapshot: snapshot not in by_voters)[:MAX_HELD]
+        return [snapshot for snapshot in in_use if snapshot in kept]
 
     def _lasts(self, key: ReplicaKey | OffsetAndEpoch, now_ms: int) -> bool:
         hold = self._holds.get(key)
@@ -133,7 +141,9 @@ class SnapshotHolds:
 
     def _forget_ended(self, snapshots: Sequence[OffsetAndEpoch], now_ms: int) -> None:
         existing = set(snapshots)
-        self._began_ms = {one: at_ms for one, at_ms in self._began_ms.items() if one in existing}
+        self._began_ms = {
+            snapshot: at_ms for snapshot, at_ms in self._began_ms.items() if snapshot in existing
+        }
         self._holds = {
             key: hold
             for key, hold in self._holds.items()

@@ -49,8 +49,8 @@ def check_state(core: CoreState) -> None:
     Raises:
         InvariantViolated: an invariant is violated.
     """
-    for law in LAWS_OF_A_STATE:
-        law(core)
+    for invariant in LAWS_OF_A_STATE:
+        invariant(core)
 
 
 def check_step(before: Summary, after: Summary) -> None:
@@ -59,8 +59,8 @@ def check_step(before: Summary, after: Summary) -> None:
     Raises:
         InvariantViolated: an invariant is violated.
     """
-    for law in LAWS_OF_A_STEP:
-        law(before, after)
+    for invariant in LAWS_OF_A_STEP:
+        invariant(before, after)
 
 
 # ---- one moment --------------------------------------------------------------------------------------
@@ -68,9 +68,9 @@ def check_step(before: Summary, after: Summary) -> None:
 
 def high_watermark_is_in_the_log(core: CoreState) -> None:
     """Since the high watermark never decreases, committed records are never truncated either."""
-    known = core.high_watermark
+    high_watermark = core.high_watermark
     check(
-        known is None or known <= core.log.end.offset or core.installing is not None,
+        high_watermark is None or high_watermark <= core.log.end.offset or core.installing is not None,
         "the high watermark lies beyond the log",
     )
 
@@ -78,7 +78,7 @@ def high_watermark_is_in_the_log(core: CoreState) -> None:
 def snapshot_covers_the_deleted_log(core: CoreState) -> None:
     log = core.log
     check(
-        log.start == 0 or any(one.offset >= log.start for one in log.snapshots),
+        log.start == 0 or any(snapshot.offset >= log.start for snapshot in log.snapshots),
         "the log has lost its beginning and no snapshot stands for it",
     )
 
@@ -86,7 +86,10 @@ def snapshot_covers_the_deleted_log(core: CoreState) -> None:
 def epochs_rise_along_the_log(core: CoreState) -> None:
     starts = core.log.epochs.starts
     check(
-        all(one.epoch < other.epoch and one.offset < other.offset for one, other in pairwise(starts)),
+        all(
+            earlier.epoch < later.epoch and earlier.offset < later.offset
+            for earlier, later in pairwise(starts)
+        ),
         "epochs do not rise along the log",
     )
 
@@ -177,8 +180,11 @@ def resigned_leader_never_leads_its_epoch_again(before: Summary, after: Summary)
 
 
 def high_watermark_never_decreases(before: Summary, after: Summary) -> None:
-    known = before.high_watermark
-    check(known is None or (after.high_watermark or 0) >= known, "the high watermark went back")
+    high_watermark = before.high_watermark
+    check(
+        high_watermark is None or (after.high_watermark or 0) >= high_watermark,
+        "the high watermark went back",
+    )
 
 
 def leader_never_truncates(before: Summary, after: Summary) -> None:

@@ -59,9 +59,9 @@ def poll(core: CoreState, now_ms: int) -> None:
             core, "was removed from the voters and stays an observer; `add-controller` lets it vote again"
         )
         return
-    known = core.voters.keys.get(core.id)
+    existing = core.voters.keys.get(core.id)
     request: AddVoterRequest | RemoveVoterRequest
-    if known is None:
+    if existing is None:
         # Do not wait for the commit: the Fetch that the commit may need is queued behind this response.
         request = AddVoterRequest(
             voter=core.config.replica,
@@ -70,12 +70,12 @@ def poll(core: CoreState, now_ms: int) -> None:
             ack_when_committed=False,
         )
     elif core.voters.endpoint(core.id, core.config.listener) in core.config.endpoints:
-        request = RemoveVoterRequest(voter=known)
+        request = RemoveVoterRequest(voter=existing)
     else:
         where = core.voters.endpoint(core.id, core.config.listener)
         _note_once(
             core,
-            f"does not ask to vote: {known} votes at {where}, and may be alive. If it is permanently down: "
+            f"does not ask to vote: {existing} votes at {where}, and may be alive. If it is permanently down: "
             f"`quorate quorum replace-controller {core.id}`",
         )
         return
@@ -121,7 +121,7 @@ def _joining_follower(core: CoreState) -> Follower | None:
     ):
         return None
     ready = role.has_fetched and role.snapshot is None and not core.disk_low and not core.shutting_down
-    reachable = any(one.name == config.listener for one in config.endpoints)
+    reachable = any(endpoint.name == config.listener for endpoint in config.endpoints)
     return role if ready and reachable else None
 
 

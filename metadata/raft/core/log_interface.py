@@ -87,7 +87,9 @@ class LogUse:
 
     @property
     def byte_count(self) -> int:
-        return sum(one.byte_count for one in self.parts) + sum(one.byte_count for one in self.snapshots)
+        return sum(stored.byte_count for stored in self.parts) + sum(
+            stored.byte_count for stored in self.snapshots
+        )
 
 
 class SnapshotWriter(Protocol):
