@@ -308,14 +308,16 @@ def on_vote_response(
 
 
 def _stop_awaiting_leader(core: CoreState, role: Prospective, now_ms: int) -> None:
-    """The deadline was that of the wait for the leader: it must not cut the pre-vote short."""
+    """Stops waiting for the old leader, and extends that wait's deadline so that it does not cut the pre-vote
+    short.
+    """
     if role.awaits_leader:
         role.awaits_leader = False
         role.election_deadline_ms = max(role.election_deadline_ms, now_ms + core.config.election_timeout_ms)
 
 
 def _count(role: Prospective | Candidate, peer_id: NodeId, granted: bool) -> None:
-    """The last response counts: a peer may decide differently about a repeated pre-vote."""
+    """Records a peer's vote. The last response counts, since a peer may decide differently on a repeated pre-vote."""
     (role.granted if granted else role.rejected).add(peer_id)
     (role.rejected if granted else role.granted).discard(peer_id)
 
@@ -384,7 +386,7 @@ def on_vote_request(core: CoreState, token: Token, request: VoteRequest, now_ms:
 
 
 def _doubt_arriving_response(core: CoreState, now_ms: int) -> None:
-    """Another voter has lost the leader. If this one hears only the rest of a response, its fetch timeout is over."""
+    """Stops a partly received response from extending the fetch timeout, since another voter has lost the leader."""
     role = core.role
     if isinstance(role, Follower) and role.arriving_ms is not None:
         role.fetch_deadline_ms = min(role.fetch_deadline_ms, role.heard_ms + core.config.fetch_timeout_ms)
@@ -417,7 +419,8 @@ def _respond_to_vote(
 
 
 def _grants_pre_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
-    """A pre-vote promises nothing, so it is not stored. A leader rejects it, as does a follower with a live leader.
+    """Decides on a pre-vote, which is not binding or stored. A leader rejects it, as does a follower with a live
+    leader.
 
     A replica that cannot stand for election (an observer, or a voter with a full disk) stays a follower when its leader
     is silent. It must still grant pre-votes: in the sender's log it may be a voter.
@@ -576,7 +579,7 @@ def _position(preferred: tuple[ReplicaKey, ...], replica: ReplicaKey) -> int | N
 
 
 def _successor_wait(longest_ms: int, position: int | None, count: int) -> int:
-    """Kafka's formula: the later in the list, the longer the wait."""
+    """Returns how long a successor waits before an election. As in Kafka, later positions in the list wait longer."""
     if position is None:
         return longest_ms
     return min(longest_ms, (longest_ms >> (count - 1)) << (position - 1))
@@ -628,7 +631,7 @@ def on_end_quorum_failure(core: CoreState, peer: Peer, failure: PeerFailure, now
 
 
 def _to_unattached(core: CoreState, why: Why, epoch: Epoch, now_ms: int) -> None:
-    """Keeps a running election timer: higher epochs of others must not postpone this replica's election for ever."""
+    """Becomes Unattached. A running election timer is kept, so that others' epochs cannot postpone it for ever."""
     old = core.role
     deadline: int | None = None
     if core.is_electable:

@@ -16,7 +16,7 @@ from quorate.metadata.raft.core.log_interface import EpochStart
 
 @attrs.frozen
 class EpochHistory:
-    """Epoch starts; epochs and offsets increase strictly."""
+    """The start offset of each leader epoch in the log. Epochs and offsets increase strictly."""
 
     starts: tuple[EpochStart, ...] = ()
 
@@ -32,7 +32,7 @@ class EpochHistory:
         return self.starts[-1].epoch if self.starts else Epoch(0)
 
     def with_append(self, epoch: Epoch, offset: Offset, time_ms: int | None = None) -> "EpochHistory":
-        """A batch of `epoch` was appended at `offset`."""
+        """Returns the history after a batch of `epoch` was appended at `offset`."""
         starts = self.starts
         if starts and epoch == starts[-1].epoch:
             return self

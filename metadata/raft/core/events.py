@@ -48,13 +48,13 @@ class TimePassed:
 
 @value_class
 class RequestReceived:
-    """cluster_id None: the request has none (older versions), so it is not checked."""
+    """A request has arrived. `cluster_id` is None, and is not checked, if the request's version lacks it."""
 
     token: Token
     request: Request
     cluster_id: str | None = None
     own_append_ms: int | None = None
-    """For a Fetch with `last_append_ms` at a leader: the same of this log. The shell reads it just before the step."""
+    """For a Fetch with `last_append_ms` at a leader: the local append time there, read just before the step."""
 
 
 @value_class
@@ -123,7 +123,9 @@ class RetentionReached:
 
 @attrs.frozen
 class ResignRequested:
-    """The controller cannot continue as leader of this epoch (a fault after an append, a full disk)."""
+    """The controller cannot continue as leader of this epoch, after an error following an append or with a full
+    disk.
+    """
 
     epoch: Epoch
     reason: str

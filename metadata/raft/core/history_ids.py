@@ -38,8 +38,10 @@ def differs(core: CoreState, peer_history: int | None) -> bool:
 
 
 def cannot_vouch_for(core: CoreState, peer_history: int | None) -> bool:
-    """Whether a voter of a log without a commit lacks the first batch of that history. It then tells a replica that
-    fetches nothing about its leader and epoch: they may be those of another history."""
+    """Whether this voter's log has no commit yet and lacks the first batch of the peer's history.
+
+    The voter then tells a fetching replica nothing about its leader and epoch, which may belong to another history.
+    """
     election = core.election
     if peer_history is None or election.history_id is not None or election.origin is None:
         return False
@@ -47,19 +49,22 @@ def cannot_vouch_for(core: CoreState, peer_history: int | None) -> bool:
 
 
 def on_first_commit(core: CoreState) -> None:
-    """This leader has committed a record of its epoch, and with it the log's first batch."""
+    """Derives the history id once this leader has committed a record of its epoch, and so the log's first batch."""
     if core.election.history_id is None:
         _keep(core, _first_append_ms(core))
 
 
 def on_fetched(core: CoreState, response: FetchResponse) -> None:
-    """The leader has accepted this replica's log, or replaces it."""
+    """Adopts the leader's history id, once the leader has accepted this replica's log or is replacing it."""
     if core.election.history_id is None and response.diverging is None:
         _keep(core, response.history_id)
 
 
 def on_other_history(core: CoreState, peer: Peer, peer_history: int) -> None:
-    """Only an observer of a restored log follows, and only a later restore: a format may be a mistake."""
+    """Handles a peer that serves another history, by warning or by discarding the local log.
+
+    Only an observer of a restored log follows, and only a later restore, because a reformat may be a mistake.
+    """
     own, recovery_id = core.election.history_id or 0, core.config.recovery_id
     conflict = (
         f"{peer.endpoint} serves history {peer_history} of this cluster, and this directory has history {own}"

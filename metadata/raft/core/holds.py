@@ -13,16 +13,16 @@ import attrs
 from quorate.metadata.ids import Offset, OffsetAndEpoch, ReplicaKey
 
 READER_TIMEOUT_MS: Final = 30_000
-"""A hold ends this long after the last request for the snapshot…"""
+"""How long a hold lasts after the last request for the snapshot."""
 LOG_READER_TIMEOUT_MS: Final = 120_000
-"""…or for the log after it: the largest batch takes 84 s at 100 kB/s."""
+"""How long a hold lasts after the last fetch of the log after it. The largest batch takes 84 s at 100 kB/s."""
 READER_LIMIT_MS: Final = 60 * 60 * 1000
 """No snapshot is held for longer: an endless fetch must not fill the disk. The newest one is kept anyway, so reading
 that does not count."""
 OFFER_LIMIT_MS: Final = 10 * 60 * 1000
 """An older snapshot is not offered for longer: its conversion may fail where that of a newer one would not."""
 MAX_HELD: Final = 3
-"""With more, those of voters are kept, then the oldest: their readers are closest to the end."""
+"""The maximum number of held snapshots. Voters' come first, then the oldest, whose readers are closest to the end."""
 
 
 @attrs.define(eq=False)
@@ -34,7 +34,11 @@ class _Hold:
 
 @attrs.define(eq=False)
 class SnapshotHolds:
-    """`reader` is a replica that the leader tracks, or None. `snapshots` are the leader's, the newest last."""
+    """Tracks the snapshots that replicas are reading, so that retention does not delete them.
+
+    In each method, `reader` is a replica that the leader tracks, or None, and `snapshots` are the leader's, newest
+    last.
+    """
 
     _holds: dict[ReplicaKey | OffsetAndEpoch, _Hold] = attrs.Factory(dict)
     _began_ms: dict[OffsetAndEpoch, int] = attrs.Factory(dict)
@@ -61,7 +65,7 @@ class SnapshotHolds:
         snapshots: Sequence[OffsetAndEpoch],
         now_ms: int,
     ) -> None:
-        """A replica that asks again in the middle of a transfer may go on with it, so that hold stays."""
+        """Holds an offered snapshot. An existing hold stays instead, because the replica may resume that transfer."""
         if (
             reader is None
             or not self._lasts(reader, now_ms)
@@ -78,7 +82,7 @@ class SnapshotHolds:
         *,
         is_converted: bool = False,
     ) -> None:
-        """The snapshot, which exists, is requested."""
+        """Starts or renews the hold on an existing snapshot that a reader has requested."""
         if snapshot_id not in self._began_ms:
             self._forget_ended(snapshots, now_ms)
             self._began_ms[snapshot_id] = now_ms
@@ -94,7 +98,7 @@ class SnapshotHolds:
         snapshots: Sequence[OffsetAndEpoch],
         now_ms: int,
     ) -> None:
-        """A valid Fetch. It continues a hold, and begins none."""
+        """Extends or ends a reader's hold after a valid Fetch. A reader without a hold gets none."""
         if not self._holds:
             return
         key: ReplicaKey | OffsetAndEpoch | None = reader

@@ -112,7 +112,7 @@ def a_candidate_votes_for_itself(core: CoreState) -> None:
 
 
 def followed_leader_is_in_the_election_state(core: CoreState) -> None:
-    """Also for a Prospective, which returns to that leader unless it is down."""
+    """Checks a Follower, and also a Prospective, which returns to its leader unless that is down."""
     match core.role:
         case Follower(leader_id=leader_id) | Prospective(leader=Follower(leader_id=leader_id)):
             check(core.election.leader_id == leader_id, "a replica follows somebody else than is on record")
@@ -174,7 +174,6 @@ def one_leader_per_epoch(before: Summary, after: Summary) -> None:
 
 
 def resigned_leader_never_leads_its_epoch_again(before: Summary, after: Summary) -> None:
-    """In that epoch."""
     again = before.role is RoleName.RESIGNED and after.role is RoleName.LEADER
     check(not again or not _same_epoch(before, after), "an epoch is led a second time after resignation")
 

@@ -1,4 +1,4 @@
-"""A controller that adds itself to the voters (controller.quorum.auto.join.enable; KIP-853).
+"""Lets a controller add itself to the voters (controller.quorum.auto.join.enable; KIP-853).
 
 It fetches as an observer and sends AddRaftVoter. The leader rejects it until it has caught up, so it retries. If its
 node id is a voter with another directory id, that voter is removed first. Two rules that Kafka does not have:
@@ -40,7 +40,7 @@ def remember(core: CoreState) -> None:
 
 
 def forget(core: CoreState) -> None:
-    """The record that made it a voter was truncated: it never was one."""
+    """Clears `was_voter` after the record that made this replica a voter was truncated."""
     if core.election.was_voter:
         _write(core, was_voter=False)
 

@@ -17,7 +17,7 @@ from quorate.metadata.records.declare import Record
 
 ANY_COUNT: Final = 2**63
 MAX_BATCHES_PER_READ: Final = 1_000
-"""Of a read on the event loop: each batch has its cost, and a megabyte may have ten thousand of them."""
+"""The batch limit of a read on the event loop. Each batch has a cost, and a megabyte may have ten thousand."""
 
 
 class StorageFailed(FatalError):
