@@ -63,24 +63,24 @@ def on_add_voter(core: CoreState, token: Token, request: AddVoterRequest, now_ms
         return
     deadline_ms = now_ms + _timeout_ms(core, request.timeout_ms)
     core.note(f"is asked to add voter {request.voter}: requests its versions")
-    asked = core.send(Peer(request.voter.id, endpoint, request.voter), VersionsRequest(), now_ms)
-    role.change = VoterChange(token, request, deadline_ms, asked=asked)
+    correlation = core.send(Peer(request.voter.id, endpoint, request.voter), VersionsRequest(), now_ms)
+    role.change = VoterChange(token, request, deadline_ms, asked=correlation)
 
 
-def on_versions(core: CoreState, asked: Correlation, response: Response, now_ms: int) -> None:
+def on_versions(core: CoreState, correlation: Correlation, response: Response, now_ms: int) -> None:
     """Handles a response from a new address: of a voter that has moved, or of the replica to add.
 
     The new replica is appended if it supports the quorum's kraft.version and has caught up.
     """
     role = core.role
-    if isinstance(role, Leader) and asked in role.trials:
-        trial = role.trials.pop(asked)
+    if isinstance(role, Leader) and correlation in role.trials:
+        trial = role.trials.pop(correlation)
         if isinstance(response, VersionsResponse):
-            trial.found[asked] = response
-        _on_tried(core, role, trial, asked, now_ms)
+            trial.found[correlation] = response
+        _on_tried(core, role, trial, correlation, now_ms)
         return
     change = role.change if isinstance(role, Leader) else None
-    if not isinstance(role, Leader) or change is None or change.asked != asked:
+    if not isinstance(role, Leader) or change is None or change.asked != correlation:
         return  # the change has timed out, and its client has the response
     if not isinstance(change.request, AddVoterRequest):
         return
@@ -103,17 +103,17 @@ def on_versions(core: CoreState, asked: Correlation, response: Response, now_ms:
 
 
 def on_versions_failure(
-    core: CoreState, asked: Correlation, peer: Peer, failure: PeerFailure, now_ms: int
+    core: CoreState, correlation: Correlation, peer: Peer, failure: PeerFailure, now_ms: int
 ) -> None:
     role = core.role
-    if isinstance(role, Leader) and asked in role.trials:
-        trial = role.trials.pop(asked)
-        if asked == trial.at_new:
+    if isinstance(role, Leader) and correlation in role.trials:
+        trial = role.trials.pop(correlation)
+        if correlation == trial.at_new:
             trial.failure = failure
-        _on_tried(core, role, trial, asked, now_ms)
+        _on_tried(core, role, trial, correlation, now_ms)
         return
     change = role.change if isinstance(role, Leader) else None
-    if not isinstance(role, Leader) or change is None or change.asked != asked:
+    if not isinstance(role, Leader) or change is None or change.asked != correlation:
         return
     core.end_voter_change(
         role,
@@ -131,9 +131,9 @@ def on_remove_voter(core: CoreState, token: Token, request: RemoveVoterRequest, 
         core.respond(token, RemoveVoterResponse(leader=core.leader_and_epoch, error=code, message=why))
         return
     role.change = VoterChange(token, request, now_ms + _timeout_ms(core, request.timeout_ms))
-    left = [one for node_id, one in core.voters.voters.items() if node_id != request.voter.id]
+    remaining = [entry for node_id, entry in core.voters.voters.items() if node_id != request.voter.id]
     core.note(f"removes voter {request.voter}")
-    role.change.offset = _append(core, VoterSet.of(left), now_ms)
+    role.change.offset = _append(core, VoterSet.of(remaining), now_ms)
     _after_append(core, role, now_ms)
 
 
@@ -153,25 +153,27 @@ def on_update_voter(core: CoreState, token: Token, request: UpdateVoterRequest, 
         return
     addresses.on_advertised(core, request.voter, endpoint)
     trial = AddressTrial(token, request)
-    known = core.voters.endpoint(request.voter.id, core.config.listener)
-    if endpoint == known:
+    logged = core.voters.endpoint(request.voter.id, core.config.listener)
+    if endpoint == logged:
         _end_trial(core, trial, now_ms)
         return
-    for place in (endpoint, known):
-        if place is not None:
-            peer = Peer(request.voter.id, place, request.voter, must_identify=not request.is_from_kafka)
-            asked = core.send(peer, VersionsRequest(), now_ms)
-            role.trials[asked] = trial
-            trial.open.add(asked)
-            trial.at_new = trial.at_new or asked
+    for address in (endpoint, logged):
+        if address is not None:
+            peer = Peer(request.voter.id, address, request.voter, must_identify=not request.is_from_kafka)
+            correlation = core.send(peer, VersionsRequest(), now_ms)
+            role.trials[correlation] = trial
+            trial.open.add(correlation)
+            trial.at_new = trial.at_new or correlation
 
 
-def _on_tried(core: CoreState, role: Leader, trial: AddressTrial, asked: Correlation, now_ms: int) -> None:
+def _on_tried(
+    core: CoreState, role: Leader, trial: AddressTrial, correlation: Correlation, now_ms: int
+) -> None:
     """Decides whether the new and the logged address lead to the same process."""
-    trial.open.discard(asked)
+    trial.open.discard(correlation)
     if trial.open:
         return
-    incarnations = {found.incarnation_id for found in trial.found.values()} - {None}
+    incarnations = {response.incarnation_id for response in trial.found.values()} - {None}
     if len(incarnations) < 2:
         role.duplicates.pop(trial.request.voter, None)
         _end_trial(core, trial, now_ms)
@@ -198,13 +200,13 @@ def _end_trial(core: CoreState, trial: AddressTrial, now_ms: int) -> None:
     elif trial.failure is None:
         _replace_entry(core, voter_entry(request.voter, request.endpoints, request.kraft_versions), now_ms)
     else:
-        known = core.voters.voters[request.voter.id]
+        logged = core.voters.voters[request.voter.id]
         error = ErrorCode.request_timed_out
         core.warn_once(
-            f"keeps {', '.join(map(str, known.endpoints))} as the address of voter {request.voter.id}: it says that it "
+            f"keeps {', '.join(map(str, logged.endpoints))} as the address of voter {request.voter.id}: it says that it "
             f"is reached at {', '.join(map(str, request.endpoints))}, and is not found there ({trial.failure.value})"
         )
-        _replace_entry(core, voter_entry(request.voter, known.endpoints, request.kraft_versions), now_ms)
+        _replace_entry(core, voter_entry(request.voter, logged.endpoints, request.kraft_versions), now_ms)
     core.respond(trial.token, UpdateVoterResponse(leader=core.leader_and_epoch, error=error))
 
 
@@ -248,11 +250,11 @@ def _cannot_add(core: CoreState, request: AddVoterRequest) -> Rejection | None:
         return ErrorCode.invalid_request, why
     if _listener_endpoint(core, request.endpoints) is None:
         return _no_endpoint(core, voter)
-    known = core.voters.keys.get(voter.id)
-    if known == voter:
+    existing = core.voters.keys.get(voter.id)
+    if existing == voter:
         return ErrorCode.duplicate_voter, f"{voter} is already a voter."
-    if known is not None:
-        why = f"Node {voter.id} is already a voter, as {known}. If its disk is lost, remove it first."
+    if existing is not None:
+        why = f"Node {voter.id} is already a voter, as {existing}. If its disk is lost, remove it first."
         return ErrorCode.duplicate_voter, why
     return None
 
@@ -286,11 +288,11 @@ def _cannot_join(
 
 
 def _cannot_remove(core: CoreState, voter: ReplicaKey) -> Rejection | None:
-    known = core.voters.keys.get(voter.id)
-    if known is None:
+    existing = core.voters.keys.get(voter.id)
+    if existing is None:
         return ErrorCode.voter_not_found, f"Node {voter.id} is not a voter."
-    if known != voter:
-        return ErrorCode.voter_not_found, f"{voter} is not a voter; node {voter.id} votes as {known}."
+    if existing != voter:
+        return ErrorCode.voter_not_found, f"{voter} is not a voter; node {voter.id} votes as {existing}."
     if len(core.voters) == 1:
         return ErrorCode.voter_not_found, f"{voter} is the only voter. Add another voter first."
     return None
@@ -308,11 +310,11 @@ def _cannot_update(core: CoreState, request: UpdateVoterRequest) -> Rejection | 
 
 
 def _listener_endpoint(core: CoreState, endpoints: tuple[Endpoint, ...]) -> Endpoint | None:
-    return next((one for one in endpoints if one.name == core.config.listener), None)
+    return next((endpoint for endpoint in endpoints if endpoint.name == core.config.listener), None)
 
 
-def _timeout_ms(core: CoreState, asked_ms: int) -> int:
-    return asked_ms if asked_ms > 0 else core.config.request_timeout_ms
+def _timeout_ms(core: CoreState, requested_ms: int) -> int:
+    return requested_ms if requested_ms > 0 else core.config.request_timeout_ms
 
 
 # ---- carrying out ------------------------------------------------------------------------------------
@@ -343,11 +345,11 @@ def _after_append(core: CoreState, role: Leader, now_ms: int) -> None:
 
 
 def _replace_entry(core: CoreState, voter: Voter, now_ms: int) -> None:
-    known = core.voters.voters[NodeId(voter.voter_id)]
-    if known == voter:
+    logged = core.voters.voters[NodeId(voter.voter_id)]
+    if logged == voter:
         return
     core.note(f"voter {voter.voter_id} is reached at {', '.join(map(str, voter.endpoints))} from now on")
-    others = [one for one in core.voters.voters.values() if one.voter_id != voter.voter_id]
+    others = [entry for entry in core.voters.voters.values() if entry.voter_id != voter.voter_id]
     _append(core, VoterSet.of([*others, voter]), now_ms)
     replication.after_leader_append(core, now_ms)
 

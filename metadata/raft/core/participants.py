@@ -31,11 +31,11 @@ from quorate.metadata.raft.core.state import CoreState
 
 def on_fetch(core: CoreState, request: FetchRequest) -> None:
     """Lists the sender and the leader once both have stored the committed first record of this epoch."""
-    role, known = core.role, core.election.participants
+    role, listed = core.role, core.election.participants
     if not isinstance(role, Leader) or not role.high_watermark_known or core.election.history_id is None:
         return
     directory_ids = {request.replica.directory_id, core.config.replica.directory_id}
-    if directory_ids <= known or not core.voters.contains(request.replica):
+    if directory_ids <= listed or not core.voters.contains(request.replica):
         return
     progress = role.progress.get(request.replica)
     if progress is not None and min(progress.end_offset or 0, core.log.flushed_end) > role.epoch_start:
@@ -85,8 +85,8 @@ def poll_lost_log(core: CoreState) -> None:
 
 def _add(core: CoreState, directory_ids: Collection[uuid.UUID | None]) -> None:
     """Keeps only current voters, which bounds the list."""
-    known = core.election.participants
+    listed = core.election.participants
     voters = (key.directory_id for key in core.voters.keys.values() if key.directory_id is not None)
-    updated = frozenset(voter for voter in voters if voter in known or voter in directory_ids)
-    if not updated <= known:
+    updated = frozenset(voter for voter in voters if voter in listed or voter in directory_ids)
+    if not updated <= listed:
         core.election = core.effects.election = attrs.evolve(core.election, participants=updated)

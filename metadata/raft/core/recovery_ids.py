@@ -72,8 +72,8 @@ def reject(core: CoreState, event: RequestReceived) -> None:
     if named != core.quorum_name:
         core.warn_once(f"rejects requests for {_named(named)}: this is {_named(core.quorum_name)}")
     elif own is not None:
-        theirs = history_ids.of_request(event.request)
-        core.warn_once(f"rejects requests for history {theirs} of this cluster: this is history {own}")
+        peer_history = history_ids.of_request(event.request)
+        core.warn_once(f"rejects requests for history {peer_history} of this cluster: this is history {own}")
     else:  # see `history_ids.cannot_vouch_for`
         unknown = LeaderAndEpoch(Epoch(0))
         error = ErrorCode.not_leader_or_follower
@@ -96,13 +96,13 @@ def is_from_another_log(core: CoreState, response: Response) -> bool:
 def on_other_log(core: CoreState, peer: Peer, response: FetchResponse, now_ms: int) -> None:
     """Handles a response from a log with another recovery id or history id. The rest of the response is ignored."""
     core.fetch_at_ms = now_ms + _ASK_AGAIN_MS
-    role, theirs = core.role, response.recovery_id
+    role, peer_recovery = core.role, response.recovery_id
     if isinstance(role, Follower) and not core.is_voter:
         role.reconnecting = True  # the next Fetch goes to another server
-    name = _named(quorum_name(core.config.cluster_id, theirs))
-    if theirs == core.config.recovery_id and response.history_id is not None:
+    name = _named(quorum_name(core.config.cluster_id, peer_recovery))
+    if peer_recovery == core.config.recovery_id and response.history_id is not None:
         history_ids.on_other_history(core, peer, response.history_id)
-    elif theirs is None or response.leader.epoch <= core.election.epoch:
+    elif peer_recovery is None or response.leader.epoch <= core.election.epoch:
         core.warn_once(
             f"does not follow {peer.endpoint}: it serves {name}, which was left behind (epoch "
             f"{response.leader.epoch}, here {core.election.epoch})",
@@ -114,11 +114,11 @@ def on_other_log(core: CoreState, peer: Peer, response: FetchResponse, now_ms: i
         )
     else:
         end = core.log.end
-        mine = f"discards its copy of the log, which ends at {end}" if end.offset else "has no log yet"
+        outcome = f"discards its copy of the log, which ends at {end}" if end.offset else "has no log yet"
         core.note(
-            f"{mine}: {peer.endpoint} serves {name}, epoch {response.leader.epoch}, which it fetches now"
+            f"{outcome}: {peer.endpoint} serves {name}, epoch {response.leader.epoch}, which it fetches now"
         )
-        core.effects.superseded_by = theirs
+        core.effects.superseded_by = peer_recovery
 
 
 # ---- which log replaces which ------------------------------------------------------------------------
@@ -151,18 +151,18 @@ def is_successor(other: Generation, own: Generation, cluster_id: str) -> bool:
 # ---- how such a log begins ---------------------------------------------------------------------------
 
 
-def first_epoch(known: Iterable[int]) -> Epoch:
+def first_epoch(reported_epochs: Iterable[int]) -> Epoch:
     """Far above every reported epoch, so that no unreported one can reach it."""
-    return Epoch(max(known, default=0) + EPOCHS_SKIPPED)
+    return Epoch(max(reported_epochs, default=0) + EPOCHS_SKIPPED)
 
 
 def unelected_epoch(end: OffsetAndEpoch, epoch: Epoch, voters: VotersRecord, time_ms: int) -> RecordBatch:
     """The batch that begins an epoch with voters that an operator chose. It names the lowest id as the leader."""
     named = tuple(
-        LeaderChangeVoter(voter_id=one.voter_id, voter_directory_id=one.voter_directory_id)
-        for one in voters.voters
+        LeaderChangeVoter(voter_id=voter.voter_id, voter_directory_id=voter.voter_directory_id)
+        for voter in voters.voters
     )
-    leader_id = min(one.voter_id for one in named)
+    leader_id = min(voter.voter_id for voter in named)
     change = LeaderChangeRecord(version=1, leader_id=leader_id, voters=named, granting_voters=())
     records = (change, KRaftVersionRecord(k_raft_version=1), voters)
     return RecordBatch.seal(

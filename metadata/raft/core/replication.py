@@ -383,12 +383,12 @@ def _diverging(core: CoreState, request: FetchRequest) -> OffsetAndEpoch | None:
     log = core.log
     if request.offset == 0 or (request.offset == log.start and request.offset <= log.end.offset):
         return None
-    found = log.epochs.end_for(request.last_fetched_epoch, log.end.offset)
-    if found is None:
+    epoch_end = log.epochs.end_for(request.last_fetched_epoch, log.end.offset)
+    if epoch_end is None:
         return OffsetAndEpoch(log.start, core.log.epoch_before(log.start))
-    if found.epoch == request.last_fetched_epoch and request.offset <= found.offset:
+    if epoch_end.epoch == request.last_fetched_epoch and request.offset <= epoch_end.offset:
         return None
-    return found
+    return epoch_end
 
 
 def _valid_fetch(
@@ -434,12 +434,12 @@ def _empty_response(core: CoreState, role: Leader, request: FetchRequest) -> Fet
     )
 
 
-def response_bytes(core: CoreState, replica: ReplicaKey, asked: int) -> int:
+def response_bytes(core: CoreState, replica: ReplicaKey, requested_bytes: int) -> int:
     """How much of the log or of a snapshot one response may have."""
     config = core.config
     if core.voters.contains(replica):
-        return min(asked, config.response_max_bytes)
-    return min(asked, config.response_max_bytes, config.observer_response_max_bytes)
+        return min(requested_bytes, config.response_max_bytes)
+    return min(requested_bytes, config.response_max_bytes, config.observer_response_max_bytes)
 
 
 def _response(
