@@ -53,7 +53,7 @@ _DUPLICATES_FOR: Final = 3 * _UPDATE_EVERY
 
 
 def on_add_voter(core: CoreState, token: Token, request: AddVoterRequest, now_ms: int) -> None:
-    """Checks in Kafka's order, then asks the new voter for its kraft.versions."""
+    """Handles AddRaftVoter: validates it in Kafka's order, then asks the new voter for its kraft.versions."""
     role = core.role
     rejection = _cannot_change_now(core) or _cannot_add(core, request)
     endpoint = _listener_endpoint(core, request.endpoints)
@@ -211,7 +211,7 @@ def _end_trial(core: CoreState, trial: AddressTrial, now_ms: int) -> None:
 
 
 def on_begin_response(core: CoreState, response: Response, now_ms: int) -> None:
-    """Another voter may have reached this leader at its new address."""
+    """Records that another voter has reached this leader at its new address, if the response says so."""
     role = core.role
     if not isinstance(role, Leader) or not isinstance(response, BeginQuorumEpochResponse):
         return
@@ -334,7 +334,7 @@ def _append(core: CoreState, voters: VoterSet, now_ms: int) -> Offset:
 
 
 def _after_append(core: CoreState, role: Leader, now_ms: int) -> None:
-    """The new set takes effect: for the high watermark and for check quorum."""
+    """Applies the new voter set to the high watermark and to check quorum."""
     role.fetched_since_check.intersection_update(core.voters.ids)
     if core.voters.ids == (core.id,):
         role.check_quorum_at_ms = None
@@ -414,7 +414,10 @@ def on_update_response(core: CoreState, response: Response) -> None:
 
 
 def _differs_only_in_order(core: CoreState) -> bool:
-    """Kafka's leader writes the listeners in the order of their hashes, and appends a record for every request."""
+    """Whether this voter's entry in the log differs from its own only in the order of the listeners.
+
+    A Kafka leader writes the listeners in the order of their hashes, and appends a record for every request.
+    """
     logged = core.voters.voters[core.id]
     own = core.own_entry()
     has_same_listeners = set(logged.endpoints) == set(own.endpoints)

@@ -30,7 +30,9 @@ class LeaderAndEpoch:
     """The leader's directory id, if the sender knows it."""
 
     def for_kafka(self, receiver_id: NodeId | None) -> "LeaderAndEpoch":
-        """Leaves out a leader without an endpoint, and the receiver itself as leader: either would end Kafka's node."""
+        """Omits a leader that has no endpoint or is the receiver itself, because either would make a Kafka node
+        exit.
+        """
         if self.endpoint is None or self.leader_id == receiver_id:
             return LeaderAndEpoch(self.epoch)
         return self
@@ -51,7 +53,7 @@ class VoteRequest:
     endpoint: Endpoint | None = None
     """The endpoint that the candidate advertises."""
     history_id: int | None = None
-    """Here and in other messages: the sender's, if it has one (`history_ids`)."""
+    """The sender's history id, if it has one, here and in other messages (`history_ids`)."""
     participants: frozenset[uuid.UUID] = frozenset()
     """The directory ids of the voters that have stored a committed record (`participants`)."""
 
@@ -137,7 +139,7 @@ class FetchRequest:
 
 @value_class
 class LogRead:
-    """Whole batches from `start` below `end`, about `max_bytes` of them, at least one."""
+    """A log range to read for a response: whole batches from `start` below `end`, about `max_bytes`, at least one."""
 
     start: Offset
     end: Offset
@@ -146,7 +148,10 @@ class LogRead:
 
 @value_class(kw_only=True)
 class FetchResponse:
-    """At most one of diverging, snapshot_id, read/batches is set. `read` is sent, `batches` is received."""
+    """The response to a Fetch. It has at most one of a diverging epoch, a snapshot id and records.
+
+    The sender names the records in `read`, and the receiver gets them in `batches`.
+    """
 
     leader: LeaderAndEpoch
     error: ErrorCode = ErrorCode.none
@@ -191,7 +196,7 @@ class SnapshotRead:
 
 @attrs.frozen(kw_only=True)
 class FetchSnapshotResponse:
-    """The sender sets `read`, the receiver gets `size` and `data`."""
+    """A chunk of a snapshot, or an error. The sender sets `read`, and the receiver gets `size` and `data`."""
 
     leader: LeaderAndEpoch
     snapshot_id: OffsetAndEpoch
@@ -266,7 +271,7 @@ class VersionsRequest:
 
 @attrs.frozen(kw_only=True)
 class VersionsResponse:
-    """`kraft_versions` None: the feature is unknown there."""
+    """The identity and supported kraft.versions of a process. `kraft_versions` is None if it lacks the feature."""
 
     kraft_versions: tuple[int, int] | None
     replica: ReplicaKey | None = None

@@ -1,4 +1,4 @@
-"""When a leader responds to its observers: at each commit while commits are rare, in steps while they are frequent.
+"""Paces a leader's responses to observers: one per commit while commits are rare, one per interval otherwise.
 
 A response for each commit and observer would be 100,000 responses a second with a hundred brokers and a thousand
 commits. Never delayed are: voters, errors, an observer that is catching up, and a Fetch that waits no longer than a

@@ -58,7 +58,7 @@ def is_known_without_history(core: CoreState, request: FetchRequest) -> bool:
 
 
 def on_fetched(core: CoreState, response: FetchResponse) -> None:
-    """Covers a voter that finds the leader by itself, and so gets records before any list."""
+    """Handles the participant flag of a Fetch response. A voter that finds the leader gets records before any list."""
     if response.is_participant:
         _on_listed(core)
 
@@ -84,7 +84,7 @@ def poll_lost_log(core: CoreState) -> None:
 
 
 def _add(core: CoreState, directory_ids: Collection[uuid.UUID | None]) -> None:
-    """Keeps only current voters, which bounds the list."""
+    """Adds directory ids to the participants. Only current voters are kept, which bounds the list."""
     listed = core.election.participants
     voters = (key.directory_id for key in core.voters.keys.values() if key.directory_id is not None)
     updated = frozenset(voter for voter in voters if voter in listed or voter in directory_ids)

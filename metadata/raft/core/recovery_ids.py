@@ -125,7 +125,7 @@ def on_other_log(core: CoreState, peer: Peer, response: FetchResponse, now_ms: i
 
 
 class Generation(NamedTuple):
-    """What orders the quorums of one cluster."""
+    """The values that order the successive quorums of one cluster."""
 
     quorum_name: str
     epoch: int
@@ -152,7 +152,7 @@ def is_successor(other: Generation, own: Generation, cluster_id: str) -> bool:
 
 
 def first_epoch(reported_epochs: Iterable[int]) -> Epoch:
-    """Far above every reported epoch, so that no unreported one can reach it."""
+    """Returns a recovered log's first epoch: so far above every reported epoch that no unreported one can reach it."""
     return Epoch(max(reported_epochs, default=0) + EPOCHS_SKIPPED)
 
 

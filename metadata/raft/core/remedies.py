@@ -11,7 +11,7 @@ import attrs
 
 @attrs.frozen(kw_only=True)
 class Remedies:
-    """The advice for each fault."""
+    """The advice that one kind of node gives for each problem in Raft's warnings."""
 
     copied_directory: str
     """For the unwanted one of two processes with one identity, after it has stopped."""

@@ -317,7 +317,7 @@ def _progress(core: CoreState, role: Leader, replica: ReplicaKey) -> Progress | 
 
 
 def track(core: CoreState, role: Leader, replica: ReplicaKey, now_ms: int) -> Progress | None:
-    """Notes a Fetch or a FetchSnapshot as a sign of life of that replica."""
+    """Records a Fetch or a FetchSnapshot as a heartbeat of that replica, and returns its progress."""
     progress = _progress(core, role, replica)
     if progress is not None:
         _seen(core, role, progress, now_ms)
@@ -418,7 +418,7 @@ def _limit(core: CoreState, *, is_voter: bool) -> Offset:
 
 
 def _reported_high_watermark(core: CoreState, role: Leader) -> Offset | None:
-    """Unknown until a record of this epoch is committed: an earlier leader may have reported a higher one."""
+    """Returns the high watermark to report: None until this epoch has a commit, as an earlier one may be higher."""
     return core.high_watermark if role.high_watermark_known else None
 
 
@@ -537,7 +537,7 @@ def poll(core: CoreState, role: Leader, now_ms: int) -> None:
 
 
 def complete_parked_before(core: CoreState, start: Offset, now_ms: int) -> None:
-    """The log before `start` is about to be deleted. The responses of a step are read before its deletions."""
+    """Completes waiting Fetches below `start` before that log is deleted. A step reads responses before it deletes."""
     role = core.role
     if isinstance(role, Leader):
         for progress in role.progress.values():

@@ -35,7 +35,9 @@ from quorate.metadata.raft.core.transitions import RoleName
 
 @attrs.define(eq=False)
 class Unattached:
-    """Has no leader. `election_deadline_ms` is None for observers, which never stand for election."""
+    """The role of a replica without a leader. `election_deadline_ms` is None for observers, which are never
+    elected.
+    """
 
     election_deadline_ms: int | None
     name = RoleName.UNATTACHED
@@ -68,7 +70,9 @@ class Prospective:
 
 @attrs.define(eq=False)
 class Candidate:
-    """Has raised the epoch and voted for itself. `retry_at_ms`: the backoff after a lost election."""
+    """The role of a replica that has raised the epoch and requests votes. `retry_at_ms` ends the backoff after a
+    loss.
+    """
 
     election_deadline_ms: int
     granted: set[NodeId]
@@ -80,7 +84,7 @@ class Candidate:
 
 @attrs.define(eq=False)
 class Leader:
-    """Has won this epoch: it alone adds new records, and it decides when they are committed."""
+    """The role of the epoch's winner: it alone adds new records, and it decides when they are committed."""
 
     epoch_start: Offset
     """The offset of its first record, the LeaderChange. All records below are those of earlier leaders."""
@@ -134,7 +138,7 @@ class Leader:
 
 @attrs.define(eq=False)
 class Follower:
-    """Fetches from the leader of this epoch."""
+    """The role of a replica that fetches from the leader of this epoch."""
 
     leader: ReplicaKey
     """A node id and a directory id, which tells a replaced disk from the old one. The latter may be unknown."""
@@ -156,7 +160,7 @@ class Follower:
     arriving_ms: int | None = None
     """When a part of an incomplete response last arrived."""
     heard_ms: int = 0
-    """The leader's last sign of life. Parts of a response are none: buffers deliver them long after its death."""
+    """When the leader was last heard from. Partial responses do not count: buffers deliver them long after a crash."""
     leader_resigned: bool = False
     update_at_ms: int = 0
     """The earliest time of the next request to update its voter entry."""
@@ -179,7 +183,7 @@ class Follower:
 
 @attrs.define(eq=False)
 class Resigned:
-    """Was leader of this epoch, never appends in it again, and notifies the voters with EndQuorumEpoch."""
+    """The role of this epoch's former leader. It never appends in it again, and sends EndQuorumEpoch to the voters."""
 
     election_deadline_ms: int
     unacknowledged: set[NodeId]
@@ -262,7 +266,7 @@ class DuplicateVoter:
 
 @attrs.frozen
 class PendingRead:
-    """`index`: everything below must be applied before the read is served."""
+    """A linearizable read that awaits confirmation of the leadership. All below `index` must be applied first."""
 
     id: ReadId
     index: Offset
