@@ -76,7 +76,7 @@ def _has_other_records(core: CoreState, request: FetchRequest, own_append_ms: in
     if own_epoch == epoch:
         times = (own_append_ms or UNKNOWN_TIME, request.last_append_ms)
         return UNKNOWN_TIME not in times and own_append_ms != request.last_append_ms
-    begins_later_here = any(one.epoch == epoch for one in log.epochs.starts)
+    begins_later_here = any(start.epoch == epoch for start in log.epochs.starts)
     return offset > log.start and own_epoch < epoch and begins_later_here
 
 
@@ -130,9 +130,9 @@ def lacks_record(log: LogState, certain_end: Offset, other_end: OffsetAndEpoch) 
 def has_kept_its_voters(log: LogState, other_end: OffsetAndEpoch) -> bool:
     """Tells whether all who may have led since the two logs parted still vote, so that their kind is known."""
     shared = [
-        one.offset
-        for one in log.epochs.starts
-        if one.epoch <= other_end.epoch and one.offset < other_end.offset
+        start.offset
+        for start in log.epochs.starts
+        if start.epoch <= other_end.epoch and start.offset < other_end.offset
     ]
     since = Offset(max(log.start, _FIRST_BATCH_END, *shared))
     _, first = log.voters.at(since)

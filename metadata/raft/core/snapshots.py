@@ -90,17 +90,17 @@ def on_fetch_snapshot_response(
 
 def on_installed(core: CoreState, summary: LogSummary, now_ms: int) -> None:
     """The log restarts at the snapshot's end, with the voters and epochs of the snapshot."""
-    wanted = core.installing
+    snapshot_id = core.installing
     core.installing = None
-    if wanted is None or summary.end != wanted:
-        core.note(f"snapshot {wanted} is corrupt; discarded")
+    if snapshot_id is None or summary.end != snapshot_id:
+        core.note(f"snapshot {snapshot_id} is corrupt; discarded")
         _adopt(core, summary)
         core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
         return
     _adopt(core, summary)
-    if core.high_watermark is None or core.high_watermark < wanted.offset:
-        core.high_watermark = wanted.offset
-        core.effects.committed = wanted.offset
+    if core.high_watermark is None or core.high_watermark < snapshot_id.offset:
+        core.high_watermark = snapshot_id.offset
+        core.effects.committed = snapshot_id.offset
     core.fetch_at_ms = now_ms
 
 
@@ -166,7 +166,7 @@ def on_created(core: CoreState, snapshot_id: OffsetAndEpoch) -> None:
         snapshot_id.offset <= limit,
         f"snapshot {snapshot_id} ends beyond what is committed and flushed ({limit})",
     )
-    log.snapshots = tuple(sorted((*log.snapshots, snapshot_id), key=lambda one: one.offset))
+    log.snapshots = tuple(sorted((*log.snapshots, snapshot_id), key=lambda snapshot: snapshot.offset))
     core.note(f"has snapshot {snapshot_id}")
 
 
@@ -178,7 +178,10 @@ def delete_before(core: CoreState, oldest_kept: OffsetAndEpoch, now_ms: int) -> 
     first = log.snapshots.index(oldest_kept)
     older, role = log.snapshots[:first], core.role
     held = role.holds.held(older, [*core.voters.keys.values()], now_ms) if isinstance(role, Leader) else []
-    dropped, kept = tuple(one for one in older if one not in held), (*held, *log.snapshots[first:])
+    dropped, kept = (
+        tuple(snapshot for snapshot in older if snapshot not in held),
+        (*held, *log.snapshots[first:]),
+    )
     if kept[0].offset <= log.start and not dropped:
         return
     replication.complete_parked_before(core, kept[0].offset, now_ms)

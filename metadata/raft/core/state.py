@@ -176,16 +176,16 @@ class CoreState:
 
     def _voter_status(self) -> "_VoterStatus":
         """Cached: each step asks many times, and the voters rarely change."""
-        voters, known = self.log.voters.last, self._cached_status
-        if known is None or known.voters is not voters:
+        voters, status = self.log.voters.last, self._cached_status
+        if status is None or status.voters is not voters:
             config = self.config
             is_voter = voters.contains(config.replica)
-            known = self._cached_status = _VoterStatus(
+            status = self._cached_status = _VoterStatus(
                 voters,
                 is_voter=is_voter,
                 entry_is_old=is_voter and self._own_entry_is_old(),
             )
-        return known
+        return status
 
     @property
     def is_electable(self) -> bool:
@@ -266,8 +266,8 @@ class CoreState:
         return voter.matches(self.config.replica) and (voter.directory_id is not None or self.is_voter)
 
     def own_entry(self) -> Voter:
-        known = self.voters.key(self.id)
-        return voter_entry(known, self._wanted_endpoints(), self.config.kraft_versions)
+        key = self.voters.key(self.id)
+        return voter_entry(key, self._wanted_endpoints(), self.config.kraft_versions)
 
     def _wanted_endpoints(self) -> tuple[Endpoint, ...]:
         return self.config.endpoints if self._approved_endpoints is None else self._approved_endpoints

@@ -55,18 +55,18 @@ class ResponseSize:
     _sent: tuple[bool, int, int, int] | None = None
     """Of the last response with data: whether of a snapshot, its place, its limit, its time."""
 
-    def on_request(self, place: int, now_ms: int, timeout_ms: int, *, is_snapshot: bool) -> None:
+    def on_request(self, position: int, now_ms: int, timeout_ms: int, *, is_snapshot: bool) -> None:
         sent, self._sent = self._sent, None
         if sent is None or sent[0] != is_snapshot:
             return
-        _, sent_place, max_bytes, sent_ms = sent
-        if place <= sent_place:
+        _, sent_position, max_bytes, sent_ms = sent
+        if position <= sent_position:
             self.limit = max(LEAST_BYTES, max_bytes // _RETRY_SHARE)
         elif self.limit is not None and (now_ms - sent_ms) * _TURNS_PER_TIMEOUT < timeout_ms:
             self.limit = 2 * self.limit if self.limit < _NO_LIMIT_FROM else None
 
-    def take(self, place: int, most: int, now_ms: int, *, is_snapshot: bool) -> int:
+    def take(self, position: int, allowed_bytes: int, now_ms: int, *, is_snapshot: bool) -> int:
         """The limit of the response that is sent now."""
-        max_bytes = most if self.limit is None else min(most, self.limit)
-        self._sent = is_snapshot, place, max_bytes, now_ms
+        max_bytes = allowed_bytes if self.limit is None else min(allowed_bytes, self.limit)
+        self._sent = is_snapshot, position, max_bytes, now_ms
         return max_bytes

@@ -29,10 +29,10 @@ class VoterSet:
     @classmethod
     def of(cls, voters: Iterable[Voter]) -> "VoterSet":
         ordered = sorted(voters, key=lambda voter: voter.voter_id)
-        found = {NodeId(voter.voter_id): voter for voter in ordered}
-        if len(found) != len(ordered):
+        by_id = {NodeId(voter.voter_id): voter for voter in ordered}
+        if len(by_id) != len(ordered):
             raise InvariantViolated("a voter set names a node twice")
-        return cls(found)
+        return cls(by_id)
 
     @classmethod
     def empty(cls) -> "VoterSet":
@@ -63,9 +63,9 @@ class VoterSet:
 
         A replica without a directory id then is not: it may be a voter whose disk was wiped.
         """
-        known = self.keys.get(key.id)
-        return known is not None and (
-            known is key or known.directory_id is None or known.directory_id == key.directory_id
+        voter_key = self.keys.get(key.id)
+        return voter_key is not None and (
+            voter_key is key or voter_key.directory_id is None or voter_key.directory_id == key.directory_id
         )
 
     def endpoint(self, node_id: NodeId, listener: str | None = None) -> Endpoint | None:

@@ -56,13 +56,13 @@ class DiskSpeed:
             return f"the disk has stalled: {overdue(overdue_ms)}"
         if was_overdue:
             return "the overdue flush has ended"
-        taken, slow = self.median_ms, self.slow
-        if taken is None or (slow == self._reported_slow and (not slow or now_ms < self._report_at_ms)):
+        median_ms, slow = self.median_ms, self.slow
+        if median_ms is None or (slow == self._reported_slow and (not slow or now_ms < self._report_at_ms)):
             return None
         self._reported_slow, self._report_at_ms = slow, now_ms + _REPORT_EVERY_MS
         if slow:
-            return f"the disk is slow: {verdict(taken, self.slow_ms)}"
-        return f"the disk is fast again: a flush takes {taken} ms"
+            return f"the disk is slow: {verdict(median_ms, self.slow_ms)}"
+        return f"the disk is fast again: a flush takes {median_ms} ms"
 
     def observed(self, overdue_ms: int | None = None) -> dict[str, str]:
         values = {OBSERVED_FLUSH: self.median_ms, OBSERVED_OVERDUE: overdue_ms}

@@ -70,10 +70,10 @@ class FreeSpace:
         Raises:
             NoRoom: it may not.
         """
-        kept = self.reserve.clears_at_bytes if self.is_low or is_urgent else self.floor.min_bytes
+        reserved = self.reserve.clears_at_bytes if self.is_low or is_urgent else self.floor.min_bytes
         free = self._measure()
-        if free < kept + size:
+        if free < reserved + size:
             raise NoRoom(
-                f"the disk has {free} bytes free, and {kept} are kept for the log (quorate.free.space.floor.bytes); "
+                f"the disk has {free} bytes free, and {reserved} are kept for the log (quorate.free.space.floor.bytes); "
                 "make room on this file system"
             )
