@@ -132,7 +132,7 @@ def _install(handler: EffectHandler, snapshot_id: OffsetAndEpoch) -> None:
 
 
 def _send(effects: Effects, handler: EffectHandler) -> None:
-    """Equal responses in a row share their data: they agree in offsets, size limit, epoch and high watermark."""
+    """Sends the step's messages. Consecutive equal responses share their data, so that it is read only once."""
     last: tuple[Response, Response] | None = None
     for message in effects.send:
         if isinstance(message, SendResponse):

@@ -1,4 +1,4 @@
-"""Notices a log that was set back: voters that returned to older copies of their disks.
+"""Detects a reverted log: voters that have returned to older copies of their disks.
 
 Such voters count their epochs and offsets again, with the same recovery id and history id. A replica that kept its disk
 then has other records at equal offsets and epochs, and Raft's log matching no longer holds. So it is checked:
@@ -45,7 +45,9 @@ _SEE: Final = (
 
 
 def intercepts(core: CoreState, event: RequestReceived, request: FetchRequest, now_ms: int) -> bool:
-    """Takes a Fetch whose log is not known to match. Such a Fetch acknowledges nothing, and gets no records."""
+    """Handles a Fetch whose log is not known to match, and says if it did. Such a Fetch acknowledges and gets
+    nothing.
+    """
     role = core.role
     if not isinstance(role, Leader) or request.accepted_by == role.began_ms:
         return False
@@ -89,13 +91,15 @@ def _has_newer_records(core: CoreState, request: FetchRequest) -> bool:
 
 
 def _rejection(core: CoreState, role: Leader) -> FetchResponse:
-    """Its high watermark shows that a majority follows this leader."""
+    """Builds the response that rejects a conflicting log. A high watermark in it shows that this leader has a
+    majority.
+    """
     committed = core.high_watermark if role.high_watermark_known else None
     return attrs.evolve(core.fetch_error(_OTHER_RECORDS), high_watermark=committed, began_ms=role.began_ms)
 
 
 def _reject(core: CoreState, role: Leader, request: FetchRequest) -> None:
-    """Raises: LogSetBack, if too few voters are left for a first commit."""
+    """Records a replica with a conflicting log. Raises LogSetBack if too few voters are left for a first commit."""
     core.warn_once(f"does not serve node {request.replica.id}: its log has other records. {_SEE}")
     voters = core.voters
     if role.high_watermark_known or request.replica.id == core.id or not voters.contains(request.replica):
@@ -145,7 +149,7 @@ def has_kept_its_voters(log: LogState, other_end: OffsetAndEpoch) -> bool:
 
 
 def is_rejection(core: CoreState, peer: Peer, response: FetchResponse, now_ms: int) -> bool:
-    """Handles an error response, whatever its epoch. True: nothing else of it counts.
+    """Handles an error response of any epoch. Returns True if it rejects this log; the rest of it is then ignored.
 
     Raises:
         LogSetBack: a leader with a majority has other records.
@@ -173,7 +177,7 @@ def committed_end(core: CoreState) -> Offset:
 
 
 def object_to(core: CoreState, role: Follower, response: FetchResponse, why: str, now_ms: int) -> None:
-    """The response would remove committed records. The next Fetch tells the leader.
+    """Refuses a response that would remove committed records. The next Fetch tells the leader.
 
     Raises:
         LogSetBack: the leader has a majority, or is of an earlier release.
@@ -185,7 +189,7 @@ def object_to(core: CoreState, role: Follower, response: FetchResponse, why: str
 
 
 def _stop_or_wait(core: CoreState, response: FetchResponse, why: str, now_ms: int) -> None:
-    """Until the leader has committed a record, it may be the one that has to stop."""
+    """Raises LogSetBack if the leader has committed a record. Otherwise it waits, as the leader may have to stop."""
     if response.high_watermark is not None:
         raise LogSetBack(why)
     core.warn_once(f"does not follow: {why}. {_SEE}")

@@ -194,5 +194,7 @@ def delete_before(core: CoreState, oldest_kept: OffsetAndEpoch, now_ms: int) -> 
 
 
 def max_snapshot_end(core: CoreState) -> Offset:
-    """A snapshot must be committed and flushed here: otherwise the log could end before it after a crash."""
+    """Returns the highest offset for a snapshot. It must be committed and flushed, or a crash could shorten the
+    log.
+    """
     return min(core.high_watermark or Offset(0), core.log.flushed_end)

@@ -61,7 +61,7 @@ from quorate.metadata.values import value_class
 
 _TEXTS_KEPT: Final = 64
 _PATIENCE: Final = (1, 1, 1, 3, 5)
-"""By the number of epochs that a replica has entered since replication last worked. One split vote is normal."""
+"""The timeout factor by the number of epochs entered since replication last worked. One split vote is normal."""
 MIN_FLUSH_TIMEOUT_MS: Final = 2_000
 """A flush is overdue after the fetch timeout, but not before this."""
 
@@ -175,7 +175,7 @@ class CoreState:
         return self._voter_status().entry_is_old
 
     def _voter_status(self) -> "_VoterStatus":
-        """Cached: each step asks many times, and the voters rarely change."""
+        """Returns this replica's status in the voter set. It is cached, because each step asks many times."""
         voters, status = self.log.voters.last, self._cached_status
         if status is None or status.voters is not voters:
             config = self.config
@@ -237,7 +237,7 @@ class CoreState:
         return Epoch(self.election.epoch + 1)
 
     def election_timeout(self) -> int:
-        """Uniform in [base, 2 × base), as Kafka draws it."""
+        """Returns a random election timeout, uniform in [base, 2 × base) as in Kafka."""
         base = self.config.election_timeout_ms
         return base + self.rng.randrange(base)
 
@@ -376,7 +376,7 @@ class CoreState:
         self.fetch_at_ms = now_ms
 
     def try_next_address(self, peer: Peer) -> None:
-        """This address did not respond. A bootstrap server stands for every voter that was sought there."""
+        """Moves on from an address that did not respond. A bootstrap server counts for every voter sought there."""
         for known in self.addresses.values():
             used = known.current
             if used is peer or (peer.replica is None and used is not None and used.endpoint == peer.endpoint):
@@ -423,7 +423,7 @@ class LogState:
 
     @classmethod
     def of(cls, summary: LogSummary) -> "LogState":
-        """From disk. Recovery ends with an fsync, so all of it is durable."""
+        """Builds the state of a recovered log. Recovery ends with an fsync, so all of it is durable."""
         return cls(
             start=summary.start,
             end=summary.end,
@@ -550,7 +550,7 @@ class DuplicateSearch:
 
 @attrs.define(eq=False)
 class Counters:
-    """For metrics, since the process started; they affect no decision."""
+    """Counters for metrics, since the process started. They affect no decision."""
 
     role_changes: Counter[tuple[RoleName, Why]] = attrs.Factory(Counter)
     """By the previous role and the reason."""

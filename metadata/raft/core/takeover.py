@@ -1,4 +1,4 @@
-"""A voter that is far behind with replaying its log leaves the leadership to one that is ready.
+"""Moves the leadership from a voter that is far behind with replaying its log to one that is ready.
 
 A leader becomes the active controller only when it has replayed its log, which takes many seconds after a restart with
 millions of partitions. Such a voter stands for election late. It still stands: its log may be the longest. If it wins,

@@ -40,7 +40,7 @@ class RequestSize:
         self.was_slow = True
 
     def on_complete(self, byte_count: int) -> None:
-        """A response that was neither slow nor small shows that the link carries more."""
+        """Raises the limit after a response that was neither slow nor small, since the link can carry more."""
         if self.limit is not None and not self.was_slow and 2 * byte_count >= self.limit:
             grown = self.limit * _REQUEST_GROWTH
             self.limit = grown if grown < _NO_LIMIT_FROM else None
@@ -49,11 +49,11 @@ class RequestSize:
 
 @attrs.define(eq=False)
 class ResponseSize:
-    """How much a leader sends to one replica. A place is an offset of the log, or a position in a snapshot."""
+    """How much a leader sends to one replica. A position is a log offset, or a byte position in a snapshot."""
 
     limit: int | None = None
     _sent: tuple[bool, int, int, int] | None = None
-    """Of the last response with data: whether of a snapshot, its place, its limit, its time."""
+    """The last response with data: whether it was from a snapshot, its position, its limit and its time."""
 
     def on_request(self, position: int, now_ms: int, timeout_ms: int, *, is_snapshot: bool) -> None:
         sent, self._sent = self._sent, None

@@ -43,7 +43,7 @@ class VoterSet:
 
     @cached_property
     def ids(self) -> tuple[NodeId, ...]:
-        """In ascending order, for deterministic iteration."""
+        """The voters' node ids in ascending order, for deterministic iteration."""
         return tuple(self.voters)
 
     @cached_property

@@ -18,7 +18,7 @@ PATIENCE_S: Final = 0.25
 
 
 class DiskCall:
-    """One call, from its start."""
+    """A blocking disk call that runs in a worker thread. Creating the object starts it."""
 
     def __init__(self, call: Callable[[], None], on_ended: Callable[[], None]) -> None:
         """Returns when the call has ended, or after `PATIENCE_S`. The event loop calls `on_ended` in both cases."""
@@ -35,7 +35,7 @@ class DiskCall:
         self._ended.wait(PATIENCE_S)
 
     def has_ended(self) -> bool:
-        """Raises what the call has raised."""
+        """Returns whether the call has ended, and re-raises its exception if it failed."""
         ended = self._ended.is_set()
         if ended and self._error is not None:
             raise self._error

@@ -19,7 +19,7 @@ _REPORT_EVERY_MS: Final = 60_000
 
 
 class DiskSpeed:
-    """The flush thread may call `add`; everything else belongs to the node's task."""
+    """Tracks recent flush latencies. The flush thread may call `add`; everything else belongs to the node's task."""
 
     def __init__(self, slow_ms: int) -> None:
         self.slow_ms = slow_ms
@@ -38,7 +38,7 @@ class DiskSpeed:
 
     @property
     def median_ms(self) -> int | None:
-        """None: too few flushes so far."""
+        """The median latency of recent flushes, or None if there were too few."""
         seen = list(self._spent_ms)
         return round(median(seen)) if len(seen) >= _NEEDS else None
 
@@ -74,10 +74,10 @@ def is_slow(median_ms: int | None, slow_ms: int) -> bool:
 
 
 def verdict(median_ms: int, slow_ms: int) -> str:
-    """A message for operators."""
+    """Describes a slow disk for operators."""
     return f"it takes {median_ms} ms for a flush (median of the last {LOOKS_AT}; more than {slow_ms})"
 
 
 def overdue(waited_ms: int) -> str:
-    """A message for operators."""
+    """Describes an overdue flush for operators."""
     return f"a flush has not ended for {waited_ms // 1000} s"

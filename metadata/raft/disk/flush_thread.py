@@ -35,7 +35,7 @@ _BOUNDS_S: Final = (0.0005, 0.001, 0.002, 0.003, 0.005, 0.01, 0.02, 0.05, 0.1, 0
 
 
 class FlushThread:
-    """`run` owns the thread; the node's task calls everything else."""
+    """Flushes the log in a dedicated thread. `run` owns the thread; the node's task calls everything else."""
 
     def __init__(
         self,
