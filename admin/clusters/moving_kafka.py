@@ -66,9 +66,9 @@ class Release:
     def is_before(self, major: int, minor: int) -> bool:
         return tuple(int(part) for part in self.version.split(".")[:2]) < (major, minor)
 
-    def command(self, *words: str | pathlib.Path) -> list[str]:
+    def command(self, *args: str | pathlib.Path) -> list[str]:
         """`words`: options for Java, a class or a source file, and its arguments."""
-        return [*java_command(kafka_distribution.java(), self.class_path, _SHORT_LIVED), *map(str, words)]
+        return [*java_command(kafka_distribution.java(), self.class_path, _SHORT_LIVED), *map(str, args)]
 
 
 class _JavaServer(ServerProcess):
@@ -90,12 +90,12 @@ class MovingKafka:
 
     @property
     def bootstrap(self) -> str:
-        return ",".join(one.address for one in self.brokers)
+        return ",".join(broker.address for broker in self.brokers)
 
     @property
     def voters(self) -> str:
         """ID@HOST:PORT,…"""
-        return ",".join(f"{one.id}@{one.address}" for one in self.controllers)
+        return ",".join(f"{controller.id}@{controller.address}" for controller in self.controllers)
 
     @property
     def metadata_dir(self) -> pathlib.Path:
@@ -129,10 +129,11 @@ class MovingKafka:
     ) -> None:
         """Starts brokers, or Kafka's own controllers. `kraft`: with the configuration that `prepare` wrote."""
         configs = {
-            one: one.config.with_suffix(".kraft.properties") if kraft else one.config for one in servers
+            server: server.config.with_suffix(".kraft.properties") if kraft else server.config
+            for server in servers
         }
         await self._start(
-            [_JavaServer(one, release.command(MAIN_CLASS, path)) for one, path in configs.items()]
+            [_JavaServer(server, release.command(MAIN_CLASS, path)) for server, path in configs.items()]
         )
 
     async def start_controllers(self, servers: Sequence[ServerFiles] | None = None) -> None:
@@ -144,28 +145,28 @@ class MovingKafka:
 
     async def stop(self, servers: Iterable[ServerFiles]) -> None:
         """Shuts them down in turn."""
-        for one in servers:
-            await self._processes[one].stop()
-            del self._processes[one]
+        for server in servers:
+            await self._processes[server].stop()
+            del self._processes[server]
 
     async def kill(self, servers: Iterable[ServerFiles] | None = None) -> None:
         """Kills them at once. None: all that run."""
         processes = (
             list(self._processes.values()) if servers is None else [self._processes[s] for s in servers]
         )
-        for one in processes:
-            one.kill()
-        for one in processes:
-            await one.wait()
-            del self._processes[one.files]
+        for process in processes:
+            process.kill()
+        for process in processes:
+            await process.wait()
+            del self._processes[process.files]
 
     async def _start(self, processes: Sequence[ServerProcess]) -> None:
-        earlier = [len(one.lines()) for one in processes]
-        for one in processes:
-            self._processes[one.files] = one
-            await one.start()
-        for one, lines in zip(processes, earlier, strict=True):
-            await _until_listening(one, lines)
+        earlier = [len(process.lines()) for process in processes]
+        for process in processes:
+            self._processes[process.files] = process
+            await process.start()
+        for process, lines in zip(processes, earlier, strict=True):
+            await _until_listening(process, lines)
 
 
 async def _until_listening(server: ServerProcess, earlier_lines: int) -> None:
@@ -204,7 +205,7 @@ async def output_of(command: Sequence[str], name: str, directory: pathlib.Path) 
     Raises:
         Refused: it failed.
     """
-    done = await trio.run_process(
+    process = await trio.run_process(
         command,
         capture_stdout=True,
         stderr=subprocess.STDOUT,
@@ -212,7 +213,9 @@ async def output_of(command: Sequence[str], name: str, directory: pathlib.Path) 
         check=False,
         start_new_session=True,
     )
-    output = done.stdout.decode(errors="replace")
-    if done.returncode:
-        raise Refused(f"{name} has exited with code {done.returncode}.", why=f"its output:\n{output[-4000:]}")
+    output = process.stdout.decode(errors="replace")
+    if process.returncode:
+        raise Refused(
+            f"{name} has exited with code {process.returncode}.", why=f"its output:\n{output[-4000:]}"
+        )
     return output

@@ -71,11 +71,11 @@ class Network:
                 self._rules[way] = rule
         self._tell()
 
-    def separate(self, ones: Iterable[Party], others: Iterable[Party], rule: Rule) -> None:
+    def separate(self, parties: Iterable[Party], others: Iterable[Party], rule: Rule) -> None:
         """In both directions."""
-        ones, others = tuple(ones), tuple(others)
-        self.set(ones, others, rule)
-        self.set(others, ones, rule)
+        parties, others = tuple(parties), tuple(others)
+        self.set(parties, others, rule)
+        self.set(others, parties, rule)
 
     def heal(self) -> None:
         """Clears all rules, and resets the connections that lost bytes."""
@@ -88,19 +88,19 @@ class Network:
 
     def reset(self, parties: Iterable[Party]) -> int:
         """Resets every connection from or to these parties, and returns their number."""
-        hit = self._of(parties)
-        for link in hit:
+        links = self._of(parties)
+        for link in links:
             link.reset()
-        self.counts["reset"] += len(hit)
-        return len(hit)
+        self.counts["reset"] += len(links)
+        return len(links)
 
     def half_close(self, parties: Iterable[Party]) -> int:
         """Ends one direction of every connection from or to them, while the other goes on."""
-        hit = self._of(parties)
-        for link in hit:
+        links = self._of(parties)
+        for link in links:
             link.half_close(self._rng.random() < 0.5)
-        self.counts["half-closed"] += len(hit)
-        return len(hit)
+        self.counts["half-closed"] += len(links)
+        return len(links)
 
     def _of(self, parties: Iterable[Party]) -> "list[_Link]":
         wanted = frozenset(parties)
@@ -274,51 +274,53 @@ class _Link:
 
     def half_close(self, towards_target: bool) -> None:
         """Sends EOF to that side and forwards nothing more to it."""
-        go = self._upstream if towards_target else self._downstream
-        self._half_closed.add(go)
+        output_stream = self._upstream if towards_target else self._downstream
+        self._half_closed.add(output_stream)
         with contextlib.suppress(OSError):  # it is closed already
-            go.socket.shutdown(socket.SHUT_WR)
+            output_stream.socket.shutdown(socket.SHUT_WR)
 
-    async def _direction(self, come: trio.SocketStream, go: trio.SocketStream, first: bytes) -> None:
+    async def _direction(
+        self, input_stream: trio.SocketStream, output_stream: trio.SocketStream, first: bytes
+    ) -> None:
         """Forwards one direction. A reset of one end is passed to the other as soon as the rule allows."""
         send, receive = trio.open_memory_channel[tuple[float, bytes]](_CHUNKS)
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._take, come, go, send, first)
-                await self._deliver(go, receive)
+                nursery.start_soon(self._take, input_stream, output_stream, send, first)
+                await self._deliver(output_stream, receive)
                 nursery.cancel_scope.cancel()
         except* (trio.BrokenResourceError, trio.ClosedResourceError):
             self.reset()
 
     async def _take(
         self,
-        come: trio.SocketStream,
-        go: trio.SocketStream,
+        input_stream: trio.SocketStream,
+        output_stream: trio.SocketStream,
         send: "trio.MemorySendChannel[tuple[float, bytes]]",
         first: bytes,
     ) -> None:
-        sender, receiver = self._way(go)
+        sender, receiver = self._way(output_stream)
         async with send:
-            data: bytes | bytearray = first or await come.receive_some(_CHUNK_BYTES)
+            data: bytes | bytearray = first or await input_stream.receive_some(_CHUNK_BYTES)
             while data:
                 late = self._network.delay_s(self._network.rule(sender, receiver))
                 await send.send((trio.current_time() + late, bytes(data)))
-                data = await come.receive_some(_CHUNK_BYTES)
+                data = await input_stream.receive_some(_CHUNK_BYTES)
 
     async def _deliver(
-        self, go: trio.SocketStream, receive: "trio.MemoryReceiveChannel[tuple[float, bytes]]"
+        self, output_stream: trio.SocketStream, receive: "trio.MemoryReceiveChannel[tuple[float, bytes]]"
     ) -> None:
-        sender, receiver = self._way(go)
+        sender, receiver = self._way(output_stream)
         async for due, data in receive:
             await trio.sleep_until(due)
             rule = await self._network.passable(sender, receiver)
             if rule.swallows:
-                self._torn.add(go)
-            if go not in self._torn and go not in self._half_closed:
-                await go.send_all(data)
+                self._torn.add(output_stream)
+            if output_stream not in self._torn and output_stream not in self._half_closed:
+                await output_stream.send_all(data)
         await self._network.passable(sender, receiver)
-        if go not in self._half_closed:
-            await go.send_eof()
+        if output_stream not in self._half_closed:
+            await output_stream.send_eof()
 
-    def _way(self, go: trio.SocketStream) -> tuple[Party, Party]:
-        return (self.source, self.target) if go is self._upstream else (self.target, self.source)
+    def _way(self, output_stream: trio.SocketStream) -> tuple[Party, Party]:
+        return (self.source, self.target) if output_stream is self._upstream else (self.target, self.source)

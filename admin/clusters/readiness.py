@@ -103,23 +103,23 @@ def evaluate_readiness(
         why = failure_text(responses[node.id])
         if why is not None:
             return Readiness(missing=f"{node.name}: {why}")
-    named = {node.id: _metadata(responses[node.id]).controller_id for node in controllers}
+    reported_leaders = {node.id: _metadata(responses[node.id]).controller_id for node in controllers}
     for node in controllers:
-        if named[node.id] < 0:
+        if reported_leaders[node.id] < 0:
             return Readiness(missing=f"{node.name} does not know the active controller yet")
-    if len(set(named.values())) > 1:
-        return Readiness(missing=f"the controllers report different active controllers: {named}")
-    active = NodeId(next(iter(named.values()))) if named else None
+    if len(set(reported_leaders.values())) > 1:
+        return Readiness(missing=f"the controllers report different active controllers: {reported_leaders}")
+    active = NodeId(next(iter(reported_leaders.values()))) if reported_leaders else None
     if active in down:
         return Readiness(missing=f"controller {active} is down and has no successor yet")
-    wanted = {node.id for node in brokers}
+    expected = {node.id for node in brokers}
     for node in brokers:
-        unfenced = {one.node_id for one in _metadata(responses[node.id]).brokers}
+        unfenced = {broker.node_id for broker in _metadata(responses[node.id]).brokers}
         if stale := unfenced.intersection(down):
             return Readiness(
                 active=active, missing=f"{node.name} does not yet see brokers {sorted(stale)} as fenced"
             )
-        absent = wanted - unfenced
+        absent = expected - unfenced
         if absent:
             return Readiness(
                 active=active, missing=f"{node.name} does not see {sorted(absent)} among the unfenced brokers"

@@ -48,13 +48,13 @@ def _differing(before: Contents, after: Contents) -> list[str]:
 
 
 def sort_changes(before: Contents, after: Contents, is_planned_removal: Callable[[str], bool]) -> Changes:
-    every = _differing(before, after)
-    removed = {path for path in every if path not in after and is_planned_removal(path)}
-    states = [path for path in every if path in after and _STATE.fullmatch(path)]
+    changed = _differing(before, after)
+    removed = {path for path in changed if path not in after and is_planned_removal(path)}
+    states = [path for path in changed if path in after and _STATE.fullmatch(path)]
     parents = {parent for path in (*states, *paths.ALWAYS_THERE) for parent in _with_parents(path)}
     unexplained: list[str] = []
     reassigned: list[str] = []
-    for path in every:
+    for path in changed:
         is_new_parent = path in parents and path not in before and not after[path]
         if path in removed or is_new_parent or (path in after and _STATE.fullmatch(path)):
             continue
@@ -88,7 +88,9 @@ def _ended_reassignments(path: str, before: Contents, after: Contents) -> list[s
     except ZnodeFormatError:
         return []
     targets = {
-        index: tuple(one for one in old.partitions[index] if one not in old.removing.get(index, ()))
+        index: tuple(
+            replica for replica in old.partitions[index] if replica not in old.removing.get(index, ())
+        )
         for index in ended
     }
     expected = attrs.evolve(
@@ -103,7 +105,7 @@ def _ended_reassignments(path: str, before: Contents, after: Contents) -> list[s
 def _moving(topic: TopicZnode) -> TopicZnode:
     """Without the empty lists of a reassignment, which mean the same as missing ones."""
     adding, removing = (
-        {index: ids for index, ids in one.items() if ids} for one in (topic.adding, topic.removing)
+        {index: ids for index, ids in replicas.items() if ids} for replicas in (topic.adding, topic.removing)
     )
     return attrs.evolve(topic, adding=adding, removing=removing)
 

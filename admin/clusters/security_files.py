@@ -102,7 +102,9 @@ class SecurityFiles:
     def node_settings(self) -> dict[str, str]:
         """For controllers and brokers, Kafka's too. They contain passwords."""
         users = " ".join(f'user_{user}="{self.password(user)}"' for user in (_NODE, ADMIN, APP))
-        login = f'{_PLAIN_MODULE} required username="{_NODE}" password="{self.password(_NODE)}" {users};'
+        jaas_config = (
+            f'{_PLAIN_MODULE} required username="{_NODE}" password="{self.password(_NODE)}" {users};'
+        )
         return {
             "listener.security.protocol.map": f"CONTROLLER:{PROTOCOL},{PROTOCOL}:{PROTOCOL}",
             "ssl.keystore.type": "PEM",
@@ -110,8 +112,8 @@ class SecurityFiles:
             **self._truststore(),
             "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
             "sasl.mechanism.controller.protocol": "PLAIN",
-            "listener.name.controller.plain.sasl.jaas.config": login,
-            "listener.name.sasl_ssl.plain.sasl.jaas.config": login,
+            "listener.name.controller.plain.sasl.jaas.config": jaas_config,
+            "listener.name.sasl_ssl.plain.sasl.jaas.config": jaas_config,
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": f"User:{_NODE};User:{ADMIN}",
         }

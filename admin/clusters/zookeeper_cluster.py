@@ -84,23 +84,23 @@ def lay_out(
     summary = directory / _SUMMARY
     if summary.exists():
         servers = _known_members(summary, members, ports)
-        known = sorted(directory.glob("broker-*.toml"))
-        nodes = [_known(directory, config) for config in known]
+        configs = sorted(directory.glob("broker-*.toml"))
+        nodes = [_known(directory, config) for config in configs]
         for node in nodes:
             ports.hold(node.port, node.name)
     else:
         servers, nodes = plan_members(directory, members or 1, ports, rng), []
     write_members(servers)
-    wanted = brokers if brokers is not None else len(nodes) or DEFAULT_BROKERS
-    while len(nodes) < wanted:
+    count = brokers if brokers is not None else len(nodes) or DEFAULT_BROKERS
+    while len(nodes) < count:
         node_id = NodeId(len(nodes) + 1)
         added = node_files(directory, f"broker-{node_id}", node_id, ports.reserve(rng))
         _write(added, _connect_string(servers), settings or {})
         nodes.append(added)
-    pairs = [[one.port, one.quorum_port] for one in servers]
+    pairs = [[member.port, member.quorum_port] for member in servers]
     summary.write_text(json.dumps({"port": servers[0].port, "members": pairs}) + "\n")
-    found = ClusterFiles(directory=directory, cluster_id="", controllers=(), brokers=tuple(nodes[:wanted]))
-    return ZooKeeperFiles(members=servers, brokers=found)
+    cluster = ClusterFiles(directory=directory, cluster_id="", controllers=(), brokers=tuple(nodes[:count]))
+    return ZooKeeperFiles(members=servers, brokers=cluster)
 
 
 @contextlib.asynccontextmanager
@@ -122,16 +122,16 @@ async def running_on(ensemble: Ensemble, brokers: ClusterFiles) -> AsyncIterator
 
 
 def _connect_string(members: tuple[MemberFiles, ...]) -> str:
-    return ",".join(one.address for one in members) + CHROOT
+    return ",".join(member.address for member in members) + CHROOT
 
 
-def _known_members(summary: pathlib.Path, wanted: int | None, ports: HeldPorts) -> tuple[MemberFiles, ...]:
+def _known_members(summary: pathlib.Path, count: int | None, ports: HeldPorts) -> tuple[MemberFiles, ...]:
     """Earlier releases wrote only the port of a standalone server."""
-    known = json.loads(summary.read_text())
-    pairs = known.get("members", [[known["port"], None]])
-    if wanted not in (None, len(pairs)):
+    document = json.loads(summary.read_text())
+    pairs = document.get("members", [[document["port"], None]])
+    if count not in (None, len(pairs)):
         raise Refused(
-            f"This cluster's ZooKeeper has {plural(len(pairs), 'member')}, not {wanted}.",
+            f"This cluster's ZooKeeper has {plural(len(pairs), 'member')}, not {count}.",
             where=str(summary.parent),
             why="its members were set when it was created",
             remedy="omit --members, or use another --dir",

@@ -172,23 +172,23 @@ async def list_acls(
 
 async def _found(session: CommandSession, requests: Iterable[DescribeAclsRequest]) -> list[Acl]:
     """The ACLs that any node returns for these requests: each once, sorted."""
-    found: dict[Acl, None] = {}
+    acls: dict[Acl, None] = {}
     for request in requests:
         response = await session.read(request)
         check_response("The ACLs were not listed.", response.error_code, response.error_message)
         for resource in response.resources:
-            for one in resource.acls:
+            for entry in resource.acls:
                 acl = Acl(
                     resource_type=resource.resource_type,
                     resource_name=resource.resource_name,
                     pattern_type=resource.pattern_type,
-                    principal=one.principal,
-                    host=one.host,
-                    operation=one.operation,
-                    permission_type=one.permission_type,
+                    principal=entry.principal,
+                    host=entry.host,
+                    operation=entry.operation,
+                    permission_type=entry.permission_type,
                 )
-                found[acl] = None
-    return sorted(found, key=attrs.astuple)
+                acls[acl] = None
+    return sorted(acls, key=attrs.astuple)
 
 
 def _describe_requests(
@@ -229,7 +229,7 @@ async def add_acls(session: CommandSession, resources: _Resources, access: _Acce
     acls = _combined(rights, pattern, grantees)
     session.printer.warn(_warnings(rights, pattern, grantees))
     response = await session.write(
-        CreateAclsRequest(creations=tuple(convert_acl(one, AclCreation) for one in acls))
+        CreateAclsRequest(creations=tuple(convert_acl(acl, AclCreation) for acl in acls))
     )
     documents, lines, errors = [], [], []
     for acl, result in zip(acls, response.results, strict=True):
@@ -276,7 +276,7 @@ async def remove_acls(
         )
     else:
         filters = tuple(_all_of(target, pattern) for target in targets)
-    requests = [DescribeAclsRequest(**attrs.asdict(one)) for one in filters]
+    requests = [DescribeAclsRequest(**attrs.asdict(acl_filter)) for acl_filter in filters]
     if dry_run:
         acls = await _found(session, requests)
         session.printer.warn(_reach(acls, targets).warnings)
@@ -322,9 +322,9 @@ async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]
     response = await session.write(DeleteAclsRequest(filters=filters))
     removed: dict[Acl, None] = {}
     errors = []
-    for one, result in zip(filters, response.filter_results, strict=True):
+    for acl_filter, result in zip(filters, response.filter_results, strict=True):
         if result.error_code is not ErrorCode.none:
-            item = f"the ACLs of {one.resource_name_filter}"
+            item = f"the ACLs of {acl_filter.resource_name_filter}"
             errors.append(
                 ItemError(item=item, code=result.error_code, message=result.error_message, many=True)
             )
@@ -352,15 +352,15 @@ def _targets(resources: _Resources) -> list[_Target]:
         (Resource.DELEGATION_TOKEN, resources.delegation_token),
         (Resource.USER, resources.user_principal),
     )
-    found = [_Target(kind, name) for kind, names in named for name in names or ()]
-    for target in found:
+    targets = [_Target(kind, name) for kind, names in named for name in names or ()]
+    for target in targets:
         if not target.name:
             raise WrongUsage(
                 f"Invalid --{target.type.name.lower().replace('_', '-')}.",
                 why="the name is empty",
                 remedy="use * for all names",
             )
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys(targets))
 
 
 def _required(targets: list[_Target]) -> list[_Target]:
@@ -373,28 +373,28 @@ def _required(targets: list[_Target]) -> list[_Target]:
 
 
 def _pattern(text: str) -> int:
-    words = {"any": ANY} | {one.name.lower(): int(one) for one in Pattern}
-    found = words.get(text.lower())
-    if found is None:
+    patterns = {"any": ANY} | {member.name.lower(): int(member) for member in Pattern}
+    pattern = patterns.get(text.lower())
+    if pattern is None:
         raise WrongUsage(
             "Invalid --resource-pattern-type.",
             why=f"{text!r} is not a pattern type",
-            remedy=f"use one of {', '.join(words)}",
+            remedy=f"use one of {', '.join(patterns)}",
         )
-    return found
+    return pattern
 
 
 def _operation(text: str) -> Operation:
     """Accepts all spellings of Kafka's tools: DescribeConfigs, describe-configs, DESCRIBE_CONFIGS."""
-    words = {one.name.replace("_", "").lower(): one for one in Operation}
-    found = words.get(text.replace("_", "").replace("-", "").lower())
-    if found is None:
+    operations = {member.name.replace("_", "").lower(): member for member in Operation}
+    operation = operations.get(text.replace("_", "").replace("-", "").lower())
+    if operation is None:
         raise WrongUsage(
             "Invalid --operation.",
             why=f"{text!r} is not an operation",
-            remedy=f"use one of {', '.join(_camel(one) for one in Operation)}",
+            remedy=f"use one of {', '.join(_camel(member) for member in Operation)}",
         )
-    return found
+    return operation
 
 
 def _camel(operation: Operation) -> str:
@@ -437,7 +437,7 @@ def _rights(targets: Sequence[_Target], access: _Access) -> list[tuple[_Target, 
     if not (producer or consumer):
         if access.idempotent:
             raise WrongUsage("--idempotent requires --producer.", remedy="add --producer")
-        return [(target, one) for target in targets for one in named or (Operation.ALL,)]
+        return [(target, operation) for target in targets for operation in named or (Operation.ALL,)]
     if named:
         raise WrongUsage("Invalid --operation.", why="--producer and --consumer imply their operations")
     kinds = {target.type for target in targets}
@@ -445,12 +445,14 @@ def _rights(targets: Sequence[_Target], access: _Access) -> list[tuple[_Target, 
     needed: list[tuple[Resource, Operation]] = []
     if producer:
         on_topic = (Operation.WRITE, Operation.DESCRIBE, Operation.CREATE)
-        needed += [(Resource.TOPIC, one) for one in on_topic]
-        needed += [(Resource.TRANSACTIONAL_ID, one) for one in (Operation.WRITE, Operation.DESCRIBE)]
+        needed += [(Resource.TOPIC, operation) for operation in on_topic]
+        needed += [
+            (Resource.TRANSACTIONAL_ID, operation) for operation in (Operation.WRITE, Operation.DESCRIBE)
+        ]
     if consumer:
-        needed += [(Resource.TOPIC, one) for one in (Operation.READ, Operation.DESCRIBE)]
+        needed += [(Resource.TOPIC, operation) for operation in (Operation.READ, Operation.DESCRIBE)]
         needed += [(Resource.GROUP, Operation.READ)]
-    rights = [(target, one) for kind, one in needed for target in targets if target.type is kind]
+    rights = [(target, operation) for kind, operation in needed for target in targets if target.type is kind]
     if access.idempotent:
         rights.append((_Target(Resource.CLUSTER, CLUSTER_NAME), Operation.IDEMPOTENT_WRITE))
     return list(dict.fromkeys(rights))
@@ -479,9 +481,9 @@ def _warnings(
             yield from value_warnings.for_resource(target.type, target.name, pattern)
         yield from value_warnings.for_operation(target.type, operation)
     for permission, principal, host in grantees:
-        word = permission.name.lower()
-        yield from value_warnings.for_principal(f"--{word}-principal", principal)
-        yield from value_warnings.for_host(f"--{word}-host", host)
+        prefix = permission.name.lower()
+        yield from value_warnings.for_principal(f"--{prefix}-principal", principal)
+        yield from value_warnings.for_host(f"--{prefix}-host", host)
 
 
 def _combined(
@@ -521,7 +523,7 @@ def _all_of(target: _Target, pattern: int) -> DeleteAclsFilter:
 
 def _word(kind: type[Resource] | type[Pattern] | type[Operation] | type[Permission], number: int) -> str:
     """A newer Kafka may send numbers that this version does not know."""
-    return next((one.name for one in kind if one == number), str(number))
+    return next((member.name for member in kind if member == number), str(number))
 
 
 def _document(acl: Acl) -> dict[str, Any]:
@@ -537,10 +539,10 @@ def _document(acl: Acl) -> dict[str, Any]:
 
 
 def _text(acl: Acl) -> str:
-    words = _document(acl)
+    fields = _document(acl)
     return (
-        f"{words['permission']} {words['principal']} {words['operation']} on {words['resource_type']} "
-        f"{words['resource_name']}"
+        f"{fields['permission']} {fields['principal']} {fields['operation']} on {fields['resource_type']} "
+        f"{fields['resource_name']}"
     )
 
 

@@ -71,14 +71,14 @@ async def drain(
     if options.cancel and not dry_run:
         await command.cancel()
         session.printer.warn(
-            f"broker {one} stays cordoned. {_lifting(one)}" for one in cordons if cordons[one]
+            f"broker {broker} stays cordoned. {_lifting(broker)}" for broker in cordons if cordons[broker]
         )
         return
     if not command.path.exists():
         await require_known_brokers(session, brokers, drained)
     if cordon:
-        await _require_cordons(session, [one for one in drained if one not in cordons])
-    uncordoned = {one: brokers.running[one] for one in cordons if not cordons[one]}
+        await _require_cordons(session, [broker for broker in drained if broker not in cordons])
+    uncordoned = {broker: brokers.running[broker] for broker in cordons if not cordons[broker]}
     offer = partial(_offer_cordon, session, uncordoned, is_wanted=cordon, dry_run=dry_run, yes=yes)
     if dry_run:
         await offer()
@@ -107,8 +107,8 @@ async def _read_cordons(
 ) -> dict[int, bool]:
     """Returns whether each drained broker is cordoned. Those that cannot be cordoned now are left out."""
     running = {id: address for id, address in brokers.running_with_data.items() if id in drained}
-    found = await disks.read_cordons(session, running)
-    return {id: told.is_cordoned for id, told in found.items() if told.is_cordoned is not None}
+    broker_disks = await disks.read_cordons(session, running)
+    return {id: report.is_cordoned for id, report in broker_disks.items() if report.is_cordoned is not None}
 
 
 async def _require_cordons(session: CommandSession, unable: Sequence[int]) -> None:

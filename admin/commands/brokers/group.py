@@ -51,11 +51,12 @@ async def list_brokers(session: CommandSession) -> None:
     """Lists the registered brokers, including fenced ones."""
     brokers = (await _registered(session)).by_id.values()
     rows = [
-        (one.broker_id, f"{one.host}:{one.port}", one.rack, _state(one), one.kind or None) for one in brokers
+        (broker.broker_id, f"{broker.host}:{broker.port}", broker.rack, _state(broker), broker.kind or None)
+        for broker in brokers
     ]
-    fenced = sum(one.is_fenced for one in brokers)
+    fenced = sum(broker.is_fenced for broker in brokers)
     session.printer.show(
-        {"brokers": [_document(one) for one in brokers]},
+        {"brokers": [_document(broker) for broker in brokers]},
         Table(("BROKER", "ADDRESS", "RACK", "STATE", "KIND"), rows),
         f"{plural(len(brokers), 'broker')}, {fenced} fenced" if brokers else "No registered brokers.",
     )
@@ -65,18 +66,18 @@ async def list_brokers(session: CommandSession) -> None:
 @cluster_command
 async def describe_brokers(session: CommandSession, id: IdsOption = None) -> None:
     """Describes all or the given brokers, and their partitions."""
-    wanted = parsing.broker_ids("--id", id) if id else None
+    requested = parsing.broker_ids("--id", id) if id else None
     listed = await _registered(session)
     registered = listed.by_id
     cordoned = await _cordoned(session, listed)
-    found = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
-    partitions = [partition for topic in found.topics for partition in topic.partitions]
+    metadata = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    partitions = [partition for topic in metadata.topics for partition in topic.partitions]
     leads = Counter(partition.leader_id for partition in partitions)
     holds = Counter(broker for partition in partitions for broker in partition.replica_nodes)
     observed = await _observed(session)
     problems = _problems(observed)
     fencing = early_fencing.states_by_broker(observed.get(OBSERVED_EARLY_FENCING, {}), partitions)
-    shown = sorted(registered) if wanted is None else wanted
+    shown = sorted(registered) if requested is None else requested
     documents: list[dict[str, Any]] = []
     rows, errors = [], []
     for broker_id in shown:
@@ -131,8 +132,8 @@ async def unregister_broker(
         unfenced = await session.read(DescribeClusterRequest())  # every release supports this
         session.printer.warn(
             f"broker {id} is running and will register again: stop it, then repeat this command"
-            for one in unfenced.brokers
-            if one.broker_id == id
+            for broker in unfenced.brokers
+            if broker.broker_id == id
         )
     await show_reach(session, partial(reach.of_unregistration, session, id), dry_run=dry_run)
     if dry_run:
@@ -157,7 +158,7 @@ async def _cordoned(session: CommandSession, brokers: BrokerList) -> set[int]:
     """The brokers that say in time that they are cordoned."""
     impatient = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
     disks = await read_disks(impatient, brokers.running_with_data, with_replicas=False)
-    return {id for id, found in disks.items() if found.is_cordoned}
+    return {id for id, report in disks.items() if report.is_cordoned}
 
 
 async def _observed(session: CommandSession) -> dict[str, dict[int, str]]:
@@ -169,14 +170,14 @@ async def _observed(session: CommandSession) -> dict[str, dict[int, str]]:
     except (NoResponse, RequestRejected):
         return {}
     leader = quorum.topics[0].partitions[0].leader_id if quorum.topics else None
-    where = [one.listeners[0] for one in quorum.nodes if one.node_id == leader and one.listeners]
-    if not where:
+    listeners = [node.listeners[0] for node in quorum.nodes if node.node_id == leader and node.listeners]
+    if not listeners:
         return {}  # there is no quorum in ZooKeeper mode
     keys = (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS, OBSERVED_EARLY_FENCING)
     resource = DescribeConfigsResource(
         resource_type=ResourceType.BROKER, resource_name=str(leader), configuration_keys=keys
     )
-    address = Address(where[0].host, where[0].port)
+    address = Address(listeners[0].host, listeners[0].port)
     response = await call_node(
         address, DescribeConfigsRequest(resources=(resource,)), session.request_options
     )

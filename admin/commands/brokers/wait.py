@@ -50,13 +50,13 @@ async def wait_for_broker(
             remedy="start or drain the brokers that are down, and repeat the command. "
             "If a running broker does not respond, use --bootstrap and --command-config of a broker's listener",
         )
-    held = sum(id in partition.isr_nodes for partition in seen.partitions.values())
-    lines = [f"Broker {id} has {plural(held, 'replica')} in sync. The next broker may stop."]
+    in_sync = sum(id in partition.isr_nodes for partition in seen.partitions.values())
+    lines = [f"Broker {id} has {plural(in_sync, 'replica')} in sync. The next broker may stop."]
     if not elect:
         session.printer.show(document, *lines)
         return
     elected, errors = await return_leaderships(session, id, seen)
-    if held and all(partition.replica_nodes[0] != id for partition in seen.partitions.values()):
+    if in_sync and all(partition.replica_nodes[0] != id for partition in seen.partitions.values()):
         lines.insert(0, "It is not the preferred replica of any partition. If it is demoted, undo that.")
     if errors:
         lines = []
@@ -74,12 +74,12 @@ async def return_leaderships(
     session: Session, broker: int, seen: broker_wait.Look
 ) -> tuple[list[Place], list[ItemError]]:
     """Elects the broker where it is the preferred replica and in sync. Returns those partitions, and the errors."""
-    places = [
-        place
-        for place, partition in seen.partitions.items()
+    topic_partitions = [
+        topic_partition
+        for topic_partition, partition in seen.partitions.items()
         if partition.replica_nodes[0] == broker != partition.leader_id and broker in partition.isr_nodes
     ]
-    errors = await elections.elect_preferred(session, places)
-    accepted = [place for place in places if place not in errors]
+    errors = await elections.elect_preferred(session, topic_partitions)
+    accepted = [topic_partition for topic_partition in topic_partitions if topic_partition not in errors]
     elected = await wait_until_visible(session, accepted, lambda _, partition: partition.leader_id == broker)
     return sorted(elected), [*errors.values()]
