@@ -58,7 +58,7 @@ _SMALL_BROKER: Final = {
 
 @attrs.frozen
 class Release:
-    """A release of Apache Kafka, and its archives."""
+    """An Apache Kafka version and the class path of its jars."""
 
     version: str
     class_path: str
@@ -67,7 +67,7 @@ class Release:
         return tuple(int(part) for part in self.version.split(".")[:2]) < (major, minor)
 
     def command(self, *args: str | pathlib.Path) -> list[str]:
-        """`words`: options for Java, a class or a source file, and its arguments."""
+        """Returns a Java command line. `args` has JVM options, a class or source file, and its arguments."""
         return [*java_command(kafka_distribution.java(), self.class_path, _SHORT_LIVED), *map(str, args)]
 
 
@@ -76,7 +76,7 @@ class _JavaServer(ServerProcess):
 
 
 class MovingKafka:
-    """The servers' files, and the processes that run. Made by `moving_kafka`."""
+    """Configures, starts and stops the servers of a local Kafka cluster that migrates. Created by `moving_kafka`."""
 
     def __init__(self, directory: pathlib.Path, ports: HeldPorts, rng: random.Random) -> None:
         def files(id: int, config: str) -> ServerFiles:
@@ -94,7 +94,7 @@ class MovingKafka:
 
     @property
     def voters(self) -> str:
-        """ID@HOST:PORT,…"""
+        """The controllers, as a comma-separated list of ID@HOST:PORT."""
         return ",".join(f"{controller.id}@{controller.address}" for controller in self.controllers)
 
     @property
@@ -105,7 +105,7 @@ class MovingKafka:
         return [broker.config.with_name(f"data-{n}") for n in range(2 if broker == self.brokers[0] else 1)]
 
     def configure_broker(self, broker: ServerFiles, settings: Mapping[str, str]) -> None:
-        """Writes its configuration for ZooKeeper mode."""
+        """Writes the broker's configuration for ZooKeeper mode."""
         own = {
             "broker.id": str(broker.id),
             "listeners": f"PLAINTEXT://{broker.address}",
@@ -144,13 +144,13 @@ class MovingKafka:
         )
 
     async def stop(self, servers: Iterable[ServerFiles]) -> None:
-        """Shuts them down in turn."""
+        """Shuts these servers down, one after the other."""
         for server in servers:
             await self._processes[server].stop()
             del self._processes[server]
 
     async def kill(self, servers: Iterable[ServerFiles] | None = None) -> None:
-        """Kills them at once. None: all that run."""
+        """Kills these servers at once; by default, all that are running."""
         processes = (
             list(self._processes.values()) if servers is None else [self._processes[s] for s in servers]
         )
@@ -185,7 +185,7 @@ async def _until_listening(server: ServerProcess, earlier_lines: int) -> None:
 async def moving_kafka(
     directory: pathlib.Path, ports: HeldPorts, rng: random.Random
 ) -> AsyncIterator[MovingKafka]:
-    """A cluster of which nothing runs yet. What runs at the end is killed."""
+    """Yields a cluster with no server started yet, and kills those that still run at the end."""
     cluster = MovingKafka(directory, ports, rng)
     try:
         yield cluster

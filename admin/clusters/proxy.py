@@ -30,9 +30,9 @@ _CHUNK_BYTES: Final = 64 * 1024
 _CHUNKS: Final = 64
 """The most bytes in flight in one direction; beyond it the proxy stops reading from the sender."""
 _ROUNDS_PER_ADMISSION: Final = 16
-"""Of trio's scheduler: about as many as a new connection needs for its first response."""
+"""Rounds of trio's scheduler between two admissions: about what a new connection needs for its first response."""
 _HEAD: Final = struct.Struct(">ihhih")
-"""Of a request: length, API, version, correlation id, length of the client id."""
+"""The start of a request: length, API key, version, correlation id, length of the client id."""
 
 
 @attrs.frozen(kw_only=True)
@@ -51,7 +51,7 @@ WELL: Final = Rule()
 
 
 class Network:
-    """All proxies and all rules. `serve` runs until cancelled. `party_of` takes a client id."""
+    """Runs the proxies, and holds the fault rule of each direction. `party_of` maps a client id to its party."""
 
     def __init__(self, rng: random.Random, party_of: Callable[[str], Party]) -> None:
         self.counts: Counter[str] = Counter()
@@ -72,7 +72,7 @@ class Network:
         self._tell()
 
     def separate(self, parties: Iterable[Party], others: Iterable[Party], rule: Rule) -> None:
-        """In both directions."""
+        """Sets the rule between two groups of parties, in both directions."""
         parties, others = tuple(parties), tuple(others)
         self.set(parties, others, rule)
         self.set(others, parties, rule)
@@ -192,7 +192,7 @@ class Admission:
         return True
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Admits waiting connections until it is cancelled."""
         takes_oldest = itertools.cycle((False, False, False, True))
         while True:
             await self._arrivals.acquire()
@@ -220,7 +220,7 @@ async def _first_request(stream: trio.SocketStream) -> bytes:
 
 
 def client_id_of(first: bytes) -> str:
-    """Of a connection's first request."""
+    """Returns the client id in a connection's first request."""
     length = max(0, _HEAD.unpack_from(first)[4])
     return first[_HEAD.size : _HEAD.size + length].decode(errors="replace")
 
@@ -233,7 +233,7 @@ def _reset(stream: trio.SocketStream) -> None:
 
 
 class _Link:
-    """One carried connection: `source` opened it, and its requests go to `target`."""
+    """One proxied connection: `source` opened it, and its requests go to `target`."""
 
     _numbers = itertools.count()
 

@@ -1,4 +1,4 @@
-"""Whether a cluster is ready: every node is asked over the client protocol.
+"""Checks whether a cluster is ready, by asking every node over the client protocol.
 
 A controller reports the active controller in its Metadata response, and a controller is active only after a record of
 its epoch is committed. A ready broker has itself and the other brokers in its image, unfenced. If all responses agree,
@@ -41,7 +41,7 @@ class Target(Protocol):
 
 @attrs.frozen(kw_only=True)
 class Readiness:
-    """The result. `missing`: why the cluster is not ready; None: it is ready."""
+    """The result of a readiness check. `missing` says why the cluster is not ready, and is None if it is ready."""
 
     active: NodeId | None = None
     missing: str | None = None
@@ -98,7 +98,7 @@ def evaluate_readiness(
     responses: Mapping[int, Any],
     down: Collection[int] = (),
 ) -> Readiness:
-    """Evaluates the responses and errors."""
+    """Decides from the nodes' Metadata responses and failures whether the cluster is ready."""
     for node in (*controllers, *brokers):
         why = failure_text(responses[node.id])
         if why is not None:

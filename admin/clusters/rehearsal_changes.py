@@ -1,7 +1,7 @@
-"""Sorts the znodes that differ after a rehearsal by their cause (pure).
+"""Classifies the znodes that differ after a migration rehearsal by their cause (pure).
 
-The rehearsal's controller is live, and its stand-ins for the brokers are in sync at once. So it does what any
-controller would do with that tree. Every difference that none of these duties explains is a failure.
+The rehearsal's controller is live, and its simulated brokers are in sync at once, so it changes the tree as any
+controller would. Every difference that this does not explain is a failure.
 """
 
 import re
@@ -37,7 +37,7 @@ class Changes:
 
 
 def _differing(before: Contents, after: Contents) -> list[str]:
-    """Compares data and existence; ignores notifications."""
+    """Returns the paths whose data or existence differs, except for notifications and `_NOT_COMPARED`."""
     return [
         path
         for path in sorted(before.keys() | after.keys())
@@ -75,7 +75,10 @@ def _with_parents(path: str) -> list[str]:
 
 
 def _ended_reassignments(path: str, before: Contents, after: Contents) -> list[str]:
-    """Empty unless they are the only change of this topic's znode, and their new replicas are in sync."""
+    """Returns the topic's partitions whose reassignment ended.
+
+    The result is empty unless that is the only change to the topic's znode, and the new replicas are in sync.
+    """
     name = paths.name(path)
     try:
         old, new = _moving(decode_topic(before.get(path))), _moving(decode_topic(after.get(path)))
@@ -103,7 +106,7 @@ def _ended_reassignments(path: str, before: Contents, after: Contents) -> list[s
 
 
 def _moving(topic: TopicZnode) -> TopicZnode:
-    """Without the empty lists of a reassignment, which mean the same as missing ones."""
+    """Returns the topic without empty reassignment lists, which mean the same as missing ones."""
     adding, removing = (
         {index: ids for index, ids in replicas.items() if ids} for replicas in (topic.adding, topic.removing)
     )

@@ -11,7 +11,7 @@ from quorate.admin.error_translation import as_explained
 
 @contextlib.contextmanager
 def scratch_directory(prefix: str) -> Iterator[pathlib.Path]:
-    """It is removed at the end, unless the block fails with an error that sends its reader there."""
+    """Yields a temporary directory, and removes it afterwards unless the block fails with an error that names it."""
     directory = pathlib.Path(tempfile.mkdtemp(prefix=prefix))
     is_named = False
     try:

@@ -36,7 +36,7 @@ _SCRAM_MODULE: Final = "org.apache.kafka.common.security.scram.ScramLoginModule"
 
 @attrs.frozen
 class SecurityFiles:
-    """The folder, and the settings that refer to it."""
+    """The certificates and passwords of a secure local cluster, and the settings that use them."""
 
     directory: pathlib.Path
 
@@ -82,7 +82,7 @@ class SecurityFiles:
         return records
 
     def write_client_files(self, bootstrap: str) -> None:
-        """At each start, because the brokers may have changed."""
+        """Writes each user's client settings. This runs at each start, because the brokers may have changed."""
         servers = {"bootstrap.servers": bootstrap}
         for user in (ADMIN, APP):
             write_private(self.command_config(user), properties_text(servers | self._java_settings(user)))
@@ -100,7 +100,7 @@ class SecurityFiles:
         }
 
     def node_settings(self) -> dict[str, str]:
-        """For controllers and brokers, Kafka's too. They contain passwords."""
+        """Returns the security settings of controllers and brokers, including Kafka's. They contain passwords."""
         users = " ".join(f'user_{user}="{self.password(user)}"' for user in (_NODE, ADMIN, APP))
         jaas_config = (
             f'{_PLAIN_MODULE} required username="{_NODE}" password="{self.password(_NODE)}" {users};'
@@ -119,7 +119,7 @@ class SecurityFiles:
         }
 
     def kafka_broker_settings(self, address: str) -> dict[str, str]:
-        """For one of Apache Kafka's brokers, which also connect to each other."""
+        """Returns the security settings of a Kafka broker, including those for inter-broker connections."""
         return self.node_settings() | {
             "listeners": f"{PROTOCOL}://{address}",
             "inter.broker.listener.name": PROTOCOL,
@@ -147,5 +147,5 @@ def write_private(path: pathlib.Path, text: str) -> None:
 
 
 def _librdkafka_text(settings: Mapping[str, str]) -> str:
-    """This format has no escapes."""
+    """Formats settings as a librdkafka configuration file, which has no escapes."""
     return "".join(f"{key}={value}\n" for key, value in settings.items())

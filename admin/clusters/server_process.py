@@ -1,4 +1,4 @@
-"""A server with a folder of its own, whether Quorate's, Kafka's or ZooKeeper's (shell).
+"""Runs a Quorate, Kafka or ZooKeeper server as a child process with its own directory (shell).
 
 The demos with Kafka, the tests' clusters and the benchmarks all start their servers with it.
 """

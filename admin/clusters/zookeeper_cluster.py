@@ -1,4 +1,4 @@
-"""A cluster in ZooKeeper mode on loopback: our ZooKeeper and brokers, each in a process.
+"""Runs a cluster in ZooKeeper mode on loopback: Quorate's ZooKeeper members and brokers, each in a process.
 
     zookeeper.json           ZooKeeper's ports; written last, so its presence means that all files are there
     zookeeper*               the files of its members; see `ensemble`
@@ -44,7 +44,7 @@ _SERVES_WITHIN_S: Final = 60.0
 
 @attrs.frozen(kw_only=True)
 class ZooKeeperFiles:
-    """A cluster in ZooKeeper mode that can be started."""
+    """The files of the ensemble members and brokers of a local cluster in ZooKeeper mode."""
 
     members: tuple[MemberFiles, ...]
     brokers: ClusterFiles
@@ -64,7 +64,7 @@ def lay_out(
     members: int | None = None,
     settings: Mapping[str, str] | None = None,
 ) -> ZooKeeperFiles:
-    """The cluster in a directory: the existing one, or a new one. Reserves all ports.
+    """Loads the cluster in a directory, or creates one there, and reserves all its ports.
 
     `brokers`: their number; None: as before, or three for a new cluster.
     `members`: of ZooKeeper; None: as before, or one. `settings`: additional ones for new brokers.
@@ -126,7 +126,7 @@ def _connect_string(members: tuple[MemberFiles, ...]) -> str:
 
 
 def _known_members(summary: pathlib.Path, count: int | None, ports: HeldPorts) -> tuple[MemberFiles, ...]:
-    """Earlier releases wrote only the port of a standalone server."""
+    """Loads the existing members, and reserves their ports. Earlier releases wrote only a standalone server's port."""
     document = json.loads(summary.read_text())
     pairs = document.get("members", [[document["port"], None]])
     if count not in (None, len(pairs)):
@@ -147,7 +147,7 @@ def _known_members(summary: pathlib.Path, count: int | None, ports: HeldPorts) -
 
 
 def _known(directory: pathlib.Path, config: pathlib.Path) -> NodeFiles:
-    """Id and port come from the current configuration."""
+    """Reads an existing broker's id and port from its current configuration."""
     texts = read(config).texts
     port = int(texts["listeners"].value.rpartition(":")[2])
     return node_files(directory, config.stem, NodeId(int(texts["broker.id"].value)), port)

@@ -44,7 +44,7 @@ _TITLES: Final = ("RESOURCE", "NAME", "PATTERN", "PRINCIPAL", "HOST", "OPERATION
 
 @attrs.frozen
 class _Target:
-    """One resource."""
+    """A resource that ACLs apply to."""
 
     type: Resource
     name: str
@@ -52,7 +52,7 @@ class _Target:
 
 @attrs.frozen
 class _Resources(OptionGroup):
-    """The resources of ACLs."""
+    """The options that select the resources of ACLs."""
 
     topic: Annotated[
         list[str] | None,
@@ -92,7 +92,7 @@ class _Resources(OptionGroup):
 
 @attrs.frozen
 class _Access(OptionGroup):
-    """The principals, hosts and operations of ACLs."""
+    """The options that select the principals, hosts and operations of ACLs."""
 
     allow_principal: Annotated[
         list[str] | None,
@@ -343,7 +343,7 @@ async def _remove(session: CommandSession, filters: tuple[DeleteAclsFilter, ...]
 
 
 def _targets(resources: _Resources) -> list[_Target]:
-    """Names are taken literally: unlike topic names, other names may contain commas."""
+    """Returns the resources that the options name. Names are not split, because some kinds may contain commas."""
     named = (
         (Resource.TOPIC, resources.topic),
         (Resource.GROUP, resources.group),
@@ -385,7 +385,7 @@ def _pattern(text: str) -> int:
 
 
 def _operation(text: str) -> Operation:
-    """Accepts all spellings of Kafka's tools: DescribeConfigs, describe-configs, DESCRIBE_CONFIGS."""
+    """Parses an operation in any spelling of Kafka's tools: DescribeConfigs, describe-configs, DESCRIBE_CONFIGS."""
     operations = {member.name.replace("_", "").lower(): member for member in Operation}
     operation = operations.get(text.replace("_", "").replace("-", "").lower())
     if operation is None:
@@ -408,7 +408,7 @@ def _principals(option: str, texts: list[str] | None) -> list[str]:
 
 
 def _grantees(access: _Access) -> list[tuple[Permission, str, str]]:
-    """(permission, principal, host)"""
+    """Returns each (permission, principal, host) that the options name."""
     allow, deny = access.allow_principal, access.deny_principal
     for hosts, principals, name in ((access.allow_host, allow, "allow"), (access.deny_host, deny, "deny")):
         if hosts and not principals:
@@ -518,11 +518,11 @@ def _all_of(target: _Target, pattern: int) -> DeleteAclsFilter:
     )
 
 
-# --- words
+# --- output
 
 
 def _word(kind: type[Resource] | type[Pattern] | type[Operation] | type[Permission], number: int) -> str:
-    """A newer Kafka may send numbers that this version does not know."""
+    """Returns the name of an enum value, or its number if a newer Kafka sent one that is unknown here."""
     return next((member.name for member in kind if member == number), str(number))
 
 

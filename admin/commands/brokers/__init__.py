@@ -1,4 +1,4 @@
-"""`quorate brokers`."""
+"""`quorate brokers`: the commands that administer a cluster's brokers."""
 
 from quorate.admin.commands.brokers.group import app
 

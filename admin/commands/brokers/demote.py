@@ -1,4 +1,4 @@
-"""`quorate brokers demote`."""
+"""`quorate brokers demote`: moves partition leadership off brokers, or gives it back."""
 
 import pathlib
 from typing import Annotated, Any, Final

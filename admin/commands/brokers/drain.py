@@ -1,4 +1,4 @@
-"""`quorate brokers drain`."""
+"""`quorate brokers drain`: moves all replicas off brokers, and confirms that they are empty."""
 
 import sys
 from collections.abc import Mapping, Sequence
@@ -147,7 +147,7 @@ def _lifting(broker: int) -> str:
 
 
 async def _show_end(command: MoveCommand, state: MoveState, done: Plan) -> None:
-    """Calls the brokers empty only if they say so themselves."""
+    """Prints the result of a drain. The brokers are reported as empty only if they confirm it themselves."""
     brokers = f"broker {listed_ids(state.brokers)}"
     remains = await wait_until_empty(command.session, state.brokers)
     command.session.printer.warn(

@@ -37,7 +37,7 @@ from quorate.metadata.server.shared_ids import OBSERVED_REFUSED_BROKERS, OBSERVE
 app = command_group("List, describe, demote, drain and unregister brokers.")
 
 _PROBE_TIMEOUT_MS: Final = 2_000
-"""Short: the list is also shown without an active controller."""
+"""The timeout of optional requests. It is short, because brokers are also described without an active controller."""
 
 IdsOption = Annotated[
     list[str] | None,

@@ -1,4 +1,4 @@
-"""`quorate brokers wait`."""
+"""`quorate brokers wait`: waits in a rolling restart until the next broker may stop."""
 
 from functools import partial
 from typing import Annotated
