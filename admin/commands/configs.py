@@ -195,23 +195,23 @@ async def _describe(
     if any(entity.type is ResourceType.BROKER and entity.name for entity in entities):
         view = await session.client.describe(session.timeout_ms)
         brokers = {str(node.id): node.address for node in view.nodes}
-    found: dict[_Entity, DescribeConfigsResult] = {}
+    results: dict[_Entity, DescribeConfigsResult] = {}
     elsewhere = [entity for entity in entities if _address_of(entity, brokers) is None]
     if any(entity.type is ResourceType.BROKER and entity.name for entity in elsewhere):
         # One of Kafka's controllers has listed only controllers; this finds a broker or says that one is needed.
         listed = await session.read(MetadataRequest(topics=(), allow_auto_topic_creation=False))
-        brokers |= {str(one.node_id): Address(one.host, one.port) for one in listed.brokers}
+        brokers |= {str(broker.node_id): Address(broker.host, broker.port) for broker in listed.brokers}
         elsewhere = [entity for entity in elsewhere if _address_of(entity, brokers) is None]
     for part in in_parts(elsewhere):
         response = await session.read(_describe_request(part, documentation=documentation))
-        found.update(_by_entity(response.results))
+        results.update(_by_entity(response.results))
     for entity in entities:
         address = _address_of(entity, brokers)
         if address is not None:
             request = _describe_request([entity], documentation=documentation)
             response = await session.client.call_at(address, request, session.timeout_ms)
-            found.update(_by_entity(response.results))
-    return [found[entity] for entity in entities]
+            results.update(_by_entity(response.results))
+    return [results[entity] for entity in entities]
 
 
 def _address_of(entity: _Entity, brokers: dict[str, Any]) -> Any | None:
@@ -230,7 +230,7 @@ def _describe_request(entities: Sequence[_Entity], *, documentation: bool) -> De
 
 
 def _by_entity(results: Sequence[DescribeConfigsResult]) -> dict[_Entity, DescribeConfigsResult]:
-    return {_Entity(ResourceType(one.resource_type), one.resource_name): one for one in results}
+    return {_Entity(ResourceType(result.resource_type), result.resource_name): result for result in results}
 
 
 def _is_set(entity: _Entity, config: DescribeConfigsResourceResult) -> bool:
@@ -260,8 +260,8 @@ def _described_document(
                 "read_only": config.read_only,
                 "documentation": config.documentation,
                 "synonyms": [
-                    {"name": one.name, "value": one.value, "source": _source(one.source)}
-                    for one in config.synonyms
+                    {"name": synonym.name, "value": synonym.value, "source": _source(synonym.source)}
+                    for synonym in config.synonyms
                 ],
             }
             for config in shown
@@ -283,7 +283,7 @@ def _described_parts(
             _source(config.config_source),
             *((config.documentation,) if documentation else ()),
         )
-        for config in sorted(shown, key=lambda one: one.name)
+        for config in sorted(shown, key=lambda config: config.name)
     ]
     return [f"Configs of {entity}:", Table(titles, rows)]
 
@@ -331,9 +331,9 @@ async def alter_configs(
     if any(entity.type is ResourceType.BROKER for entity in entities):
         session.printer.warn(
             warning
-            for one in changes
-            if one.value is not None
-            for warning in value_warnings.for_broker_config(one.name)
+            for change in changes
+            if change.value is not None
+            for warning in value_warnings.for_broker_config(change.name)
         )
     await _check_deletions(session, entities, parsing.names(delete_config or ()))
     await _show_losses(session, entities, changes)
@@ -360,9 +360,9 @@ async def _altered(session: CommandSession, request: IncrementalAlterConfigsRequ
             view = await session.client.describe(session.timeout_ms)
             if address := _address_of(entity, {str(node.id): node.address for node in view.nodes}):
                 own = [
-                    one
-                    for one in request.resources
-                    if (one.resource_type, one.resource_name) == (entity.type, entity.name)
+                    resource
+                    for resource in request.resources
+                    if (resource.resource_type, resource.resource_name) == (entity.type, entity.name)
                 ]
                 again = attrs.evolve(request, resources=tuple(own))
                 results += (await session.client.call_at(address, again, session.timeout_ms)).responses
@@ -472,44 +472,44 @@ def _short(options: _EntityOptions) -> list[_Entity]:
         (ResourceType.GROUP, options.group),
         (ResourceType.CLIENT_METRICS, options.client_metrics),
     )
-    found = [_Entity(type, name) for type, texts in named for name in parsing.names(texts or ())]
-    return [*found, _Entity(ResourceType.BROKER, "")] if options.broker_defaults else found
+    entities = [_Entity(type, name) for type, texts in named for name in parsing.names(texts or ())]
+    return [*entities, _Entity(ResourceType.BROKER, "")] if options.broker_defaults else entities
 
 
 def _entities(options: _EntityOptions) -> list[_Entity]:
     """The entities that the options name; at least one."""
-    type_word, names, default = options.entity_type, options.entity_name, options.entity_default
+    type_name, names, default = options.entity_type, options.entity_name, options.entity_default
     short = _short(options)
-    if type_word is None:
+    if type_name is None:
         if not short or names or default:
             raise WrongUsage(
                 "No entity given.",
                 remedy="add --topic NAME, --broker ID, --broker-defaults, or --entity-type TYPE --entity-name NAME",
             )
         return short
-    if type_word == "broker-defaults":
-        type_word, default = "brokers", True
-    type = _type(type_word)
+    if type_name == "broker-defaults":
+        type_name, default = "brokers", True
+    type = _type(type_name)
     if default:
         if type is not ResourceType.BROKER or names:
             raise WrongUsage("--entity-default applies to brokers only, and takes no name.")
         return [*short, _Entity(type, "")]
-    found = [_Entity(type, name) for name in parsing.names(names or ())]
-    return [*short, *(found or [_Entity(type, _ALL)])]
+    entities = [_Entity(type, name) for name in parsing.names(names or ())]
+    return [*short, *(entities or [_Entity(type, _ALL)])]
 
 
-def _type(word: str) -> ResourceType:
+def _type(name: str) -> ResourceType:
     """`topics`, or `topic`."""
-    for known in (word, f"{word}s"):
-        if known in _TYPES:
-            return _TYPES[known]
-        if known in _OTHER_COMMANDS:
+    for candidate in (name, f"{name}s"):
+        if candidate in _TYPES:
+            return _TYPES[candidate]
+        if candidate in _OTHER_COMMANDS:
             raise WrongUsage(
                 "Invalid --entity-type.",
-                why=f"{known} have their own command",
-                remedy=f"use {_OTHER_COMMANDS[known]}",
+                why=f"{candidate} have their own command",
+                remedy=f"use {_OTHER_COMMANDS[candidate]}",
             )
-    raise parsing.unknown("--entity-type", "type", word, _TYPES)
+    raise parsing.unknown("--entity-type", "type", name, _TYPES)
 
 
 async def _all_of_type(session: CommandSession, entities: list[_Entity]) -> list[_Entity]:
@@ -524,7 +524,7 @@ async def _all_of_type(session: CommandSession, entities: list[_Entity]) -> list
         elif entity.type is ResourceType.TOPIC:
             expanded += [_Entity(entity.type, name) for name in sorted(topic.name for topic in view.topics)]
         elif entity.type is ResourceType.BROKER:
-            expanded += [_Entity(entity.type, str(one.node_id)) for one in view.brokers]
+            expanded += [_Entity(entity.type, str(broker.node_id)) for broker in view.brokers]
         else:
             expanded += await _listed(session, entity.type)
     return expanded
@@ -534,4 +534,4 @@ async def _listed(session: CommandSession, type: ResourceType) -> list[_Entity]:
     """The entities that have configs (KIP-714, KIP-1142)."""
     response = await session.read(ListConfigResourcesRequest(resource_types=(type,)))
     check_response("Could not list the entities.", response.error_code, None)
-    return [_Entity(type, one.resource_name) for one in response.config_resources]
+    return [_Entity(type, resource.resource_name) for resource in response.config_resources]

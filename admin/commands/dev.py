@@ -168,10 +168,10 @@ async def _run(
             with trio.CancelScope() as stopping:
                 async with start(files) as cluster:
                     nursery.start_soon(stop_on_signals, signals, stopping, cluster.nodes.values())
-                    found = await cluster.ready(within_s=READY_WITHIN_S)
+                    readiness = await cluster.ready(within_s=READY_WITHIN_S)
                     printer.line(
                         ready_document(files, cluster, zookeeper, members),
-                        _ready_text(files, found, time.monotonic() - began, zookeeper),
+                        _ready_text(files, readiness, time.monotonic() - began, zookeeper),
                     )
                     await report_exits([*cluster.nodes.values(), *members], exit_error, announce)
 
@@ -185,40 +185,40 @@ def ready_document(
     """The ready line; a stable shape that tests and scripts rely on. In ZooKeeper mode it names ZooKeeper, which has
     the cluster's id."""
 
-    def process(one: NodeFiles | MemberFiles, pid: int | None) -> dict[str, Any]:
-        return {"id": one.id, "address": one.address, "pid": pid, "config": str(one.config)}
+    def process(server: NodeFiles | MemberFiles, pid: int | None) -> dict[str, Any]:
+        return {"id": server.id, "address": server.address, "pid": pid, "config": str(server.config)}
 
-    def node(one: NodeFiles) -> dict[str, Any]:
-        return process(one, cluster.node(one.id).pid)
+    def node(server: NodeFiles) -> dict[str, Any]:
+        return process(server, cluster.node(server.id).pid)
 
     return {
         **({"cluster_id": files.cluster_id} if zookeeper is None else {"zookeeper": zookeeper}),
         "bootstrap": files.bootstrap,
         "bootstrap_controllers": files.bootstrap_controllers,
-        "controllers": [node(one) for one in files.controllers],
-        "brokers": [node(one) for one in files.brokers],
-        **({"members": [process(one.files, one.pid) for one in members]} if members else {}),
+        "controllers": [node(controller) for controller in files.controllers],
+        "brokers": [node(broker) for broker in files.brokers],
+        **({"members": [process(member.files, member.pid) for member in members]} if members else {}),
         **({} if files.client_config is None else {"client_config": str(files.client_config)}),
     }
 
 
 def _first_steps(files: ClusterFiles) -> Iterator[str]:
-    security, login = files.security, ""
+    security, auth_option = files.security, ""
     if security is not None:
         yield f"  users        {ADMIN} (super user), {APP} (needs ACLs); client files in {security.directory}"
     yield "Try, in another terminal:"
     yield f"  export QUORATE_BOOTSTRAP={files.bootstrap.partition(',')[0]}"
     if files.client_config is not None:
         yield f"  ADMIN={shlex.quote(str(files.client_config))}"
-        login = ' --command-config "$ADMIN"'
-    yield f"  quorate topics create --topic orders --partitions 6{login}"
-    yield f"  quorate quorum status{login}"
+        auth_option = ' --command-config "$ADMIN"'
+    yield f"  quorate topics create --topic orders --partitions 6{auth_option}"
+    yield f"  quorate quorum status{auth_option}"
     if security is not None:
-        yield f"  quorate acls add --allow-principal User:{APP} --operation Describe --topic orders{login}"
+        yield f"  quorate acls add --allow-principal User:{APP} --operation Describe --topic orders{auth_option}"
         yield f"  kcat -L -F {shlex.quote(str(security.librdkafka_config(APP)))}"
 
 
-def _ready_text(files: ClusterFiles, found: Readiness, took_s: float, zookeeper: str | None) -> str:
+def _ready_text(files: ClusterFiles, readiness: Readiness, took_s: float, zookeeper: str | None) -> str:
     first = files.bootstrap.partition(",")[0]
     if zookeeper is not None:
         return "\n".join(
@@ -237,7 +237,7 @@ def _ready_text(files: ClusterFiles, found: Readiness, took_s: float, zookeeper:
     counts = f"{plural(len(files.controllers), 'controller')}, {plural(len(files.brokers), 'broker')}"
     return "\n".join(
         [
-            f"Cluster {files.cluster_id} is up after {took_s:.1f} s: {counts}; controller {found.active} leads.",
+            f"Cluster {files.cluster_id} is up after {took_s:.1f} s: {counts}; controller {readiness.active} leads.",
             f"  clients      {files.bootstrap}",
             f"  controllers  {files.bootstrap_controllers}",
             f"  files        {files.directory} (logs: *.log)",

@@ -67,10 +67,12 @@ async def describe_features(session: CommandSession) -> None:
 
     The supported levels are those of the node that responds.
     """
-    found = await session.read(API_VERSIONS)
-    check_response("Could not describe the features.", found.error_code, None)
-    finalized = {one.name: one.max_version_level for one in found.finalized_features}
-    supported = {one.name: (one.min_version, one.max_version) for one in found.supported_features}
+    response = await session.read(API_VERSIONS)
+    check_response("Could not describe the features.", response.error_code, None)
+    finalized = {feature.name: feature.max_version_level for feature in response.finalized_features}
+    supported = {
+        feature.name: (feature.min_version, feature.max_version) for feature in response.supported_features
+    }
     names = sorted({*finalized, *supported})
     documents = [
         {
@@ -94,9 +96,9 @@ async def describe_features(session: CommandSession) -> None:
         for name in names
     ]
     session.printer.show(
-        {"features": documents, "epoch": found.finalized_features_epoch},
+        {"features": documents, "epoch": response.finalized_features_epoch},
         Table(("FEATURE", "FINALIZED", "SUPPORTED FROM", "TO"), rows),
-        f"Epoch (offset of the last change seen): {found.finalized_features_epoch}",
+        f"Epoch (offset of the last change seen): {response.finalized_features_epoch}",
     )
 
 
@@ -173,7 +175,8 @@ async def _update(
     session: CommandSession, levels: Mapping[str, int], kind: int, verb: str, *, dry_run: bool
 ) -> None:
     before = {
-        one.name: one.max_version_level for one in (await session.write(API_VERSIONS)).finalized_features
+        feature.name: feature.max_version_level
+        for feature in (await session.write(API_VERSIONS)).finalized_features
     }
     enables_elr = levels.get(ELR_VERSION, 0) > 0 and before.get(ELR_VERSION, 0) == 0
     min_isr = await _brokers_min_isr(session) if enables_elr else {}
@@ -190,7 +193,7 @@ async def _update(
     )
     outcomes = dict.fromkeys(levels, (response.error_code, response.error_message))
     if response.error_code is ErrorCode.none:  # Kafka 3.9 decides about each feature separately
-        outcomes |= {one.feature: (one.error_code, one.error_message) for one in response.results}
+        outcomes |= {result.feature: (result.error_code, result.error_message) for result in response.results}
     documents, lines, errors = [], [], []
     for name, level in levels.items():
         code, message = outcomes[name]
@@ -221,16 +224,16 @@ async def _brokers_min_isr(session: CommandSession) -> dict[int, int | None]:
         brokers = (await session.brokers())[0].brokers
     except RequestRejected:  # Kafka's controllers do not list brokers
         return {}
-    found: dict[int, int | None] = dict.fromkeys(one.broker_id for one in brokers)
+    min_isr: dict[int, int | None] = dict.fromkeys(broker.broker_id for broker in brokers)
     with trio.move_on_after(session.timeout_ms / 1000):
         for first in range(0, len(brokers), _BROKERS_ASKED_AT_ONCE):
             requests = {
-                one.broker_id: (Address(one.host, one.port), _min_isr_request(one.broker_id))
-                for one in brokers[first : first + _BROKERS_ASKED_AT_ONCE]
+                broker.broker_id: (Address(broker.host, broker.port), _min_isr_request(broker.broker_id))
+                for broker in brokers[first : first + _BROKERS_ASKED_AT_ONCE]
             }
             responses = await call_nodes(requests, session.request_options)
-            found |= {broker_id: _own_min_isr(response) for broker_id, response in responses.items()}
-    return found
+            min_isr |= {broker_id: _own_min_isr(response) for broker_id, response in responses.items()}
+    return min_isr
 
 
 def _min_isr_request(broker_id: int) -> DescribeConfigsRequest:
@@ -266,16 +269,16 @@ def _min_isr_warnings(response: UpdateFeaturesResponse, min_isr: Mapping[int, in
 
 def _remedy(message: str | None) -> str | None:
     """What to do about a node that blocks a level. The response names it only in its message, in Kafka's words."""
-    found = re.search(
+    match = re.search(
         r"(Broker|Controller) (\d+) (only supports|does not support|has not registered)", message or ""
     )
-    if found is None:
+    if match is None:
         return None
-    role, node_id = found[1].lower(), found[2]
+    role, node_id = match[1].lower(), match[2]
     removal = f"`quorate brokers unregister --id {node_id}`"
     if role == "controller":
         removal = f"`quorate quorum remove-controller {node_id}`"
-        if found[3] != "has not registered":
+        if match[3] != "has not registered":
             removal += f", then `quorate quorum unregister-controller --id {node_id}`"
     return f"run {role} {node_id} with a release that supports the level. If it is permanently gone, run:\n{removal}"
 
@@ -288,8 +291,8 @@ def _outcome_line(name: str, before: int, level: int, verb: str, *, dry_run: boo
 
 
 def _level_name(feature: str, level: int) -> str | None:
-    known = METADATA_VERSIONS.get(level) if feature == METADATA_VERSION else None
-    return known.name if known else None
+    version = METADATA_VERSIONS.get(level) if feature == METADATA_VERSION else None
+    return version.name if version else None
 
 
 def _shown(feature: str, level: int) -> str:

@@ -35,13 +35,13 @@ async def ls(
     printer: Printer, source: LogSource, path: PathsArgument = None, offset: OffsetOption = None
 ) -> None:
     """Lists the children of a path. Directories end with a slash."""
-    image, found = await _find(printer, source, path, offset)
+    image, matches = await _find(printer, source, path, offset)
     lines: list[str] = []
-    for where, node in found:
-        if len(found) > 1:
+    for where, node in matches:
+        if len(matches) > 1:
             lines.append(f"{where}:")
         lines += tree.ls(node) if isinstance(node, tree.Directory) else [where.rpartition("/")[2]]
-    entries = [{"path": where, "names": tree.ls(node)} for where, node in found]
+    entries = [{"path": where, "names": tree.ls(node)} for where, node in matches]
     printer.show({"offset": image.offset, "entries": entries}, *lines)
 
 
@@ -51,8 +51,8 @@ async def cat(
     printer: Printer, source: LogSource, path: PathsArgument = None, offset: OffsetOption = None
 ) -> None:
     """Prints values. A directory is printed whole, as one JSON object."""
-    image, found = await _find(printer, source, path, offset)
-    entries = [{"path": where, "value": tree.cat(node)} for where, node in found]
+    image, matches = await _find(printer, source, path, offset)
+    entries = [{"path": where, "value": tree.cat(node)} for where, node in matches]
     lines = [_value_text(entry["value"]) for entry in entries]
     printer.show({"offset": image.offset, "entries": entries}, *lines)
 
@@ -67,10 +67,10 @@ async def show_tree(
     depth: Annotated[int | None, typer.Option(metavar="N", min=1, help="How many levels to show.")] = None,
 ) -> None:
     """Prints the tree below a path, indented."""
-    image, found = await _find(printer, source, path, offset)
+    image, matches = await _find(printer, source, path, offset)
     lines: list[str] = []
     entries: list[dict[str, Any]] = []
-    for where, node in found:
+    for where, node in matches:
         lines.append(where if where == "/" or isinstance(node, tree.Leaf) else f"{where}/")
         nodes = list(tree.tree(node, depth))
         lines += [_tree_line(level + 1, name, value) for level, name, value in nodes]
@@ -91,13 +91,13 @@ async def _find(
     with printer.progress("Reading the log"):
         image = await source.image(None if offset is None else Offset(offset))
     root = tree.browse(image)
-    found: list[tuple[str, tree.Node]] = []
+    matches: list[tuple[str, tree.Node]] = []
     for path in paths or ["/"]:
         matched = list(tree.matching(root, path))
         if not matched:
             _refuse_path(root, path)
-        found += matched
-    return image, found
+        matches += matched
+    return image, matches
 
 
 def _refuse_path(root: tree.Directory, path: str) -> None:

@@ -97,13 +97,13 @@ async def up(
     quorum = await _describe_quorum(session)
     rng = random.SystemRandom()
     with HeldPorts() as ports:
-        found = [
+        broker_files = [
             _broker_files(
                 dir / f"kafka-{first_id + number}", first_id + number, quorum, ports, rng, brokers, log_dirs
             )
             for number in range(brokers)
         ]
-    processes = [KafkaProcess(files, java=java, class_path=class_path) for files in found]
+    processes = [KafkaProcess(files, java=java, class_path=class_path) for files in broker_files]
     await _run(session, quorum, processes)
 
 
@@ -140,8 +140,8 @@ async def _describe_quorum(session: CommandSession) -> _Quorum:
     return _Quorum(
         cluster_id=cluster.cluster_id,
         listener=listeners[0].name,
-        controllers=",".join(f"{one.host}:{one.port}" for one in listeners),
-        voters=frozenset(one.node_id for one in response.nodes),
+        controllers=",".join(f"{listener.host}:{listener.port}" for listener in listeners),
+        voters=frozenset(node.node_id for node in response.nodes),
     )
 
 
@@ -156,9 +156,9 @@ def _broker_files(
 ) -> KafkaBrokerFiles:
     directory = directory.absolute()
     if directory.exists():
-        known = find_broker(directory, quorum.cluster_id)
-        ports.hold(known.port, known.name)
-        return known
+        existing = find_broker(directory, quorum.cluster_id)
+        ports.hold(existing.port, existing.name)
+        return existing
     plan = KafkaBrokerPlan(
         id=id,
         port=ports.reserve(rng),
@@ -181,8 +181,8 @@ async def _run(session: CommandSession, quorum: _Quorum, processes: Sequence[Kaf
             try:
                 with trio.CancelScope() as stopping:
                     nursery.start_soon(stop_on_signals, signals, stopping, processes)
-                    for one in processes:
-                        await one.start()
+                    for process in processes:
+                        await process.start()
                     await _ready(session, processes)
                     warnings = await _feature_warnings(session, processes[0].files)
                     took_s = time.monotonic() - began
@@ -200,17 +200,17 @@ async def _ready(session: CommandSession, processes: Sequence[KafkaProcess]) -> 
     Raises:
         Refused: a broker has exited. TimedOut: timeout.
     """
-    missing = {one.files.id for one in processes}
+    missing = {process.files.id for process in processes}
     with trio.move_on_after(_READY_WITHIN_S):
         while True:
-            for one in processes:
-                if one.ended_by_itself:
-                    raise _exit_error(one, await one.wait())
+            for process in processes:
+                if process.ended_by_itself:
+                    raise _exit_error(process, await process.wait())
             missing -= await _unfenced(session)
             if not missing:
                 return
             await trio.sleep(_POLL_INTERVAL_S)
-    late = next(one for one in processes if one.files.id in missing)
+    late = next(process for process in processes if process.files.id in missing)
     raise TimedOut(
         f"Broker {late.files.id} is not ready after {_READY_WITHIN_S:g} s.",
         where=str(late.files.log),
@@ -220,12 +220,12 @@ async def _ready(session: CommandSession, processes: Sequence[KafkaProcess]) -> 
 
 async def _unfenced(session: CommandSession) -> set[int]:
     try:
-        found = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
+        response = await session.read(DescribeClusterRequest(include_fenced_brokers=True))
     except (NoResponse, RequestRejected):  # no leader at the moment; retried
         return set()
-    if found.error_code is not ErrorCode.none:
+    if response.error_code is not ErrorCode.none:
         return set()
-    return {one.broker_id for one in found.brokers if not one.is_fenced}
+    return {broker.broker_id for broker in response.brokers if not broker.is_fenced}
 
 
 async def _feature_warnings(session: CommandSession, broker: KafkaBrokerFiles) -> list[str]:
@@ -244,8 +244,8 @@ async def _feature_warnings(session: CommandSession, broker: KafkaBrokerFiles) -
 
 def missing_groups(found: ApiVersionsResponse, bootstrap: str) -> list[str]:
     """The kinds of groups that the broker supports and whose features are not finalized, in one line."""
-    finalized = {one.name: one.max_version_level for one in found.finalized_features}
-    supported = {one.name: one.max_version for one in found.supported_features}
+    finalized = {feature.name: feature.max_version_level for feature in found.finalized_features}
+    supported = {feature.name: feature.max_version for feature in found.supported_features}
     levels = {
         name: min(supported.get(name, 0), SUPPORTED[name].highest)
         for name in _GROUPS
@@ -263,40 +263,40 @@ def missing_groups(found: ApiVersionsResponse, bootstrap: str) -> list[str]:
 
 async def _stop(processes: Sequence[KafkaProcess]) -> None:
     async with trio.open_nursery() as nursery:
-        for one in processes:
-            nursery.start_soon(one.stop)
+        for process in processes:
+            nursery.start_soon(process.stop)
 
 
-def _exit_error(one: KafkaProcess, code: int) -> Refused:
+def _exit_error(process: KafkaProcess, code: int) -> Refused:
     if code in (0, 128 + signal.SIGINT, 128 + signal.SIGTERM):  # how a JVM exits after its shutdown hooks
-        return Refused(f"Broker {one.files.id} has shut down cleanly.")
+        return Refused(f"Broker {process.files.id} has shut down cleanly.")
     how = f"exit code {code}" if code >= 0 else f"killed by {signal.Signals(-code).name}"
     return Refused(
-        f"Broker {one.files.id} has exited ({how}).",
-        where=str(one.files.log),
-        why=f"its last output:\n{one.last_output()}",
+        f"Broker {process.files.id} has exited ({how}).",
+        where=str(process.files.log),
+        why=f"its last output:\n{process.last_output()}",
     )
 
 
 def _document(quorum: _Quorum, processes: Sequence[KafkaProcess]) -> dict[str, Any]:
     return {
         "cluster_id": quorum.cluster_id,
-        "bootstrap": ",".join(one.files.address for one in processes),
+        "bootstrap": ",".join(process.files.address for process in processes),
         "brokers": [
             {
-                "id": one.files.id,
-                "address": one.files.address,
-                "pid": one.pid,
-                "config": str(one.files.config),
+                "id": process.files.id,
+                "address": process.files.address,
+                "pid": process.pid,
+                "config": str(process.files.config),
             }
-            for one in processes
+            for process in processes
         ],
     }
 
 
 def _text(quorum: _Quorum, processes: Sequence[KafkaProcess], took_s: float) -> str:
     count = plural(len(processes), "broker")
-    bootstrap = ",".join(one.files.address for one in processes)
+    bootstrap = ",".join(process.files.address for process in processes)
     return "\n".join(
         [
             f"Apache Kafka is up after {took_s:.1f} s: {count} on cluster {quorum.cluster_id}.",

@@ -123,14 +123,14 @@ def dump(
     For a directory, prints all log segments. To dump a snapshot or a backup, name its file. With --output json, prints
     one record per line. The records of a ZooKeeper member are shown as operations on paths.
     """
-    wanted = _RecordFilter(first=first or 0, last=last, types=_types(type), no_ops=not changes)
+    record_filter = _RecordFilter(first=first or 0, last=last, types=_types(type), no_ops=not changes)
     shown_file = None
     for piece in _pieces(path):
         if isinstance(piece, UnreadableTail):
             sys.stderr.write(f"The intact batches end at {piece}\n")
             continue
-        records = [] if batches_only else list(wanted.of(piece.batch))
-        if not records and not (batches_only and next(wanted.of(piece.batch), None) is not None):
+        records = [] if batches_only else list(record_filter.of(piece.batch))
+        if not records and not (batches_only and next(record_filter.of(piece.batch), None) is not None):
             continue
         if piece.path != shown_file:
             shown_file = piece.path
@@ -167,13 +167,13 @@ def _dump_batch(printer: Printer, piece: Piece, records: list[tuple[int, AnyReco
 
 def _types(texts: list[str] | None) -> frozenset[str]:
     known = set(type_names())
-    found = {text.upper() for text in names(texts or ())}
-    for text in sorted(found - known):
+    requested = {text.upper() for text in names(texts or ())}
+    for text in sorted(requested - known):
         close = difflib.get_close_matches(text, known, n=1, cutoff=0.5)
         raise WrongUsage(
             f"Unknown record type {text}.", remedy=f"did you mean {close[0]}?" if close else None
         )
-    return frozenset(found)
+    return frozenset(requested)
 
 
 # --- tail
@@ -197,18 +197,18 @@ async def tail(
     show_data: ShowDataOption = False,
 ) -> None:
     """Prints the last records. For a running cluster, prints only committed records."""
-    wanted = _RecordFilter(first=first or 0, types=_types(type), no_ops=not changes)
+    record_filter = _RecordFilter(first=first or 0, types=_types(type), no_ops=not changes)
     if first is None:
-        batches = await newest(source, lines, lambda batch: len(list(wanted.of(batch))))
-        records = [(batch, *found) for batch in batches for found in wanted.of(batch)]
-        for found in records[len(records) - min(lines, len(records)) :]:
-            _tail_record(printer, *found, show_data)
+        batches = await newest(source, lines, lambda batch: len(list(record_filter.of(batch))))
+        records = [(batch, *entry) for batch in batches for entry in record_filter.of(batch)]
+        for entry in records[len(records) - min(lines, len(records)) :]:
+            _tail_record(printer, *entry, show_data)
         if not follow:
             return
     else:
         source.rewind()
     while (batch := await source.next(wait=follow)) is not None:
-        for offset, record in wanted.of(batch):
+        for offset, record in record_filter.of(batch):
             _tail_record(printer, batch, offset, record, show_data)
 
 
@@ -247,7 +247,7 @@ def verify(
     for path in paths:
         try:
             with printer.progress(f"Reading {path}"):
-                found = verify_directory(path)
+                verified = verify_directory(path)
         except ExplainedError as error:
             if len(paths) == 1:
                 raise
@@ -258,8 +258,8 @@ def verify(
                 f"{path}: {verdict}\n{error.text()}\n",
             )
             continue
-        text = "\n".join(_verified_lines(found)) + ("\n" if len(paths) > 1 else "")
-        printer.line(_verified_document(found), text)
+        text = "\n".join(_verified_lines(verified)) + ("\n" if len(paths) > 1 else "")
+        printer.line(_verified_document(verified), text)
     if bad:
         raise Refused(
             f"{len(bad)} of {plural(len(paths), 'directory', 'directories')} failed verification.",
@@ -267,30 +267,35 @@ def verify(
         )
 
 
-def _verified_document(found: Verified) -> dict[str, Any]:
+def _verified_document(verified: Verified) -> dict[str, Any]:
     return {
-        "directory": str(found.directory),
-        "cluster_id": found.info.meta.cluster_id,
-        "node_id": found.info.meta.node_id,
-        "process": found.info.process,
-        "log_start": found.info.log.start,
-        "log_end": found.info.log.end.offset,
-        "last_epoch": found.info.log.end.epoch,
-        "flushed_to": found.info.log.flushed_to,
-        "segments": found.info.log.segments,
-        "batches": found.info.log.batches,
+        "directory": str(verified.directory),
+        "cluster_id": verified.info.meta.cluster_id,
+        "node_id": verified.info.meta.node_id,
+        "process": verified.info.process,
+        "log_start": verified.info.log.start,
+        "log_end": verified.info.log.end.offset,
+        "last_epoch": verified.info.log.end.epoch,
+        "flushed_to": verified.info.log.flushed_to,
+        "segments": verified.info.log.segments,
+        "batches": verified.info.log.batches,
         "snapshots": [
-            {"id": str(one.id), "records": one.records, "digest": one.digest, "agrees_with_log": one.agrees}
-            for one in found.snapshots
+            {
+                "id": str(snapshot.id),
+                "records": snapshot.records,
+                "digest": snapshot.digest,
+                "agrees_with_log": snapshot.agrees,
+            }
+            for snapshot in verified.snapshots
         ],
-        "image_offset": found.offset,
-        "image_digest": found.digest,
-        "findings": found.findings(),
+        "image_offset": verified.offset,
+        "image_digest": verified.digest,
+        "findings": verified.findings(),
     }
 
 
-def _verified_lines(found: Verified) -> list[str]:
-    log = found.info.log
+def _verified_lines(verified: Verified) -> list[str]:
+    log = verified.info.log
     batches = f"{plural(log.batches, 'batch', 'batches')} in {plural(log.segments, 'segment')}"
     compared = {
         True: "agrees with the log",
@@ -298,19 +303,21 @@ def _verified_lines(found: Verified) -> list[str]:
         None: "not compared: the log before it was deleted",
     }
     return [
-        f"{found.directory}: node {found.info.meta.node_id} of cluster {found.info.meta.cluster_id}",
+        f"{verified.directory}: node {verified.info.meta.node_id} of cluster {verified.info.meta.cluster_id}",
         f"log        offsets {log.start} to {log.end.offset}, last epoch {log.end.epoch}; {batches}, all intact",
         *(
-            f"snapshot   {one.id}: {plural(one.records, 'record')}, {compared[one.agrees]}"
-            for one in found.snapshots
+            f"snapshot   {snapshot.id}: {plural(snapshot.records, 'record')}, {compared[snapshot.agrees]}"
+            for snapshot in verified.snapshots
         ),
-        f"image      at offset {found.offset}: digest {found.digest}",
+        f"image      at offset {verified.offset}: digest {verified.digest}",
         *(
             ()
-            if found.info.process is None
-            else (f"running    process {found.info.process}; its log is read up to the last complete batch",)
+            if verified.info.process is None
+            else (
+                f"running    process {verified.info.process}; its log is read up to the last complete batch",
+            )
         ),
-        *(f"note       {line}" for line in found.findings()),
+        *(f"note       {line}" for line in verified.findings()),
     ]
 
 

@@ -193,7 +193,11 @@ def _files(
     given: Sequence[pathlib.Path], zookeeper_config: pathlib.Path | None, inventories: Sequence[Inventory]
 ) -> Mapping[pathlib.Path, Mapping[str, str]]:
     files = {path: log_dirs.read_settings(path) for path in given}
-    local = [pathlib.Path(one.server_properties) for one in inventories if one.host == socket.gethostname()]
+    local = [
+        pathlib.Path(inventory.server_properties)
+        for inventory in inventories
+        if inventory.host == socket.gethostname()
+    ]
     for path in filter(None, (zookeeper_config, *local)):
         with contextlib.suppress(InvalidSettings):  # it need not be a broker's, or readable by this user
             files |= {path: log_dirs.read_settings(path)} if path.is_file() else {}
@@ -201,24 +205,28 @@ def _files(
 
 
 def _controllers(text: str) -> tuple[Controller, ...]:
-    found = []
+    controllers = []
     with option_value("--controllers", remedy="give ID@HOST:PORT of each controller, comma-separated"):
         for part in text.split(","):
             id, at, address = part.strip().partition("@")
             if not (at and id.isdecimal() and int(id) < 2**31):
                 raise ValueError(f"{part!r} does not begin with a node's id and @")
             server = parse_server(address)
-            found.append(Controller(id=int(id), host=server.host, port=server.port))
-        if not len(found) == len({one.id for one in found}) == len({one.address for one in found}):
+            controllers.append(Controller(id=int(id), host=server.host, port=server.port))
+        if (
+            not len(controllers)
+            == len({controller.id for controller in controllers})
+            == len({controller.address for controller in controllers})
+        ):
             raise ValueError("two controllers have the same id or address")
-    return tuple(sorted(found, key=lambda one: one.id))
+    return tuple(sorted(controllers, key=lambda controller: controller.id))
 
 
 def _voters(manifest: Manifest) -> str:
     """With directory ids, which every controller must be given alike."""
     return ",".join(
-        f"{one.id}@{one.address}:{uuid_to_text(derived_id(manifest.backup_sha256, one.id))}"
-        for one in manifest.controllers
+        f"{controller.id}@{controller.address}:{uuid_to_text(derived_id(manifest.backup_sha256, controller.id))}"
+        for controller in manifest.controllers
     )
 
 
@@ -230,17 +238,21 @@ def _document(manifest: Manifest, out: pathlib.Path, suffix: str) -> dict[str, A
         "manifest": str(out / MANIFEST_FILE),
         "backup": str(out / BACKUP_FILE),
         "controller_configs": [
-            f"{out / controller_config.file_name(one)}{suffix}" for one in manifest.controllers
+            f"{out / controller_config.file_name(controller)}{suffix}" for controller in manifest.controllers
         ],
         "initial_controllers": _voters(manifest),
         "topics": len(manifest.topics),
-        "partitions": sum(len(one.partitions) for one in manifest.topics.values()),
+        "partitions": sum(len(topic.partitions) for topic in manifest.topics.values()),
         "brokers": [
             {
                 "id": broker.id,
                 "host": broker.host,
-                "replicas": sum(len(each) for one in broker.directories for each in one.replicas.values()),
-                "strays": sum(len(one.strays) for one in broker.directories),
+                "replicas": sum(
+                    len(indexes)
+                    for directory in broker.directories
+                    for indexes in directory.replicas.values()
+                ),
+                "strays": sum(len(directory.strays) for directory in broker.directories),
                 "sole_copies": broker.sole_copies,
             }
             for broker in manifest.brokers
@@ -258,8 +270,8 @@ def _summary(manifest: Manifest) -> Iterator[str | Table]:
     )
     yield ""
     titles = ("BROKER", "HOST", "REPLICAS", "STRAYS", "ONLY ONE IN SYNC")
-    yield Table(titles, [tuple(one.values()) for one in facts["brokers"]])
-    if needed := [str(one.id) for one in manifest.brokers if one.sole_copies]:
+    yield Table(titles, [tuple(broker.values()) for broker in facts["brokers"]])
+    if needed := [str(broker.id) for broker in manifest.brokers if broker.sole_copies]:
         yield f"These brokers must start again, or partitions stay offline: {', '.join(needed)}."
     yield ""
 

@@ -34,12 +34,14 @@ def inspect(
     """
     check_replaceable(out)
     config = pathlib.Path(os.path.abspath(server_properties))
-    found = inspect_broker(config, host=socket.gethostname(), now_ms=wall_ms(), progress=printer.progress)
-    inventory = found.inventory
+    inspection = inspect_broker(
+        config, host=socket.gethostname(), now_ms=wall_ms(), progress=printer.progress
+    )
+    inventory = inspection.inventory
     check_outside(out, inventory)
     write_inventory(out, inventory)
-    printer.warn(found.warnings)
-    is_stopped = all(one.fingerprint for one in inventory.directories)
+    printer.warn(inspection.warnings)
+    is_stopped = all(directory.fingerprint for directory in inventory.directories)
     step = ("revert" if is_stopped else "verify") if inventory.after_start else "convert"
     following = (
         f"inspect the other brokers, copy all inventories to one host, and give them to "
@@ -47,12 +49,12 @@ def inspect(
     )
     directories = [
         {
-            "path": one.path,
-            "replicas": None if inventory.after_start else len(one.replicas),
-            "clean_shutdown": None if inventory.after_start else one.clean_shutdown,
-            "strays": list(one.strays),
+            "path": directory.path,
+            "replicas": None if inventory.after_start else len(directory.replicas),
+            "clean_shutdown": None if inventory.after_start else directory.clean_shutdown,
+            "strays": list(directory.strays),
         }
-        for one in inventory.directories
+        for directory in inventory.directories
     ]
     document = {
         "broker": inventory.broker_id,
@@ -60,7 +62,7 @@ def inspect(
         "inventory": str(out),
         "after_start": inventory.after_start,
         "directories": directories,
-        "warnings": list(found.warnings),
+        "warnings": list(inspection.warnings),
         "next": following,
     }
     printer.show(document, *_report(inventory), f"Wrote {out}.", f"Next: {following}.")
@@ -69,13 +71,14 @@ def inspect(
 def _report(inventory: Inventory) -> tuple[str | Table, ...]:
     directories = inventory.directories
     if inventory.after_start:
-        strays = [f"  {one.path}/{name}" for one in directories for name in one.strays]
+        strays = [f"  {directory.path}/{name}" for directory in directories for name in directory.strays]
         count = plural(len(strays), "stray directory", "stray directories")
         return (f"Broker {inventory.broker_id} has run in KRaft mode, and has {count}.", *strays)
     rows = [
-        (one.path, len(one.replicas), "clean" if one.clean_shutdown else "unclean") for one in directories
+        (directory.path, len(directory.replicas), "clean" if directory.clean_shutdown else "unclean")
+        for directory in directories
     ]
-    replicas = plural(sum(len(one.replicas) for one in directories), "replica")
+    replicas = plural(sum(len(directory.replicas) for directory in directories), "replica")
     return f"Broker {inventory.broker_id} is stopped, and has {replicas}.", Table(
         ("DIRECTORY", "REPLICAS", "STOP"), rows
     )
