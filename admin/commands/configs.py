@@ -80,7 +80,7 @@ _SOURCES: Final = {
     ConfigSource.CLIENT_METRICS: "DYNAMIC_CLIENT_METRICS_CONFIG",
     ConfigSource.GROUP: "DYNAMIC_GROUP_CONFIG",
 }
-"""The names of Kafka's tools."""
+"""The names that Kafka's tools print for config sources."""
 
 
 @attrs.frozen
@@ -190,7 +190,7 @@ async def describe_configs(
 async def _describe(
     session: CommandSession, entities: Sequence[_Entity], *, documentation: bool
 ) -> list[DescribeConfigsResult]:
-    """A broker's configs are requested from that broker: only it knows its static ones."""
+    """Describes the entities' configs. Each broker is asked for its own, because only it knows its static configs."""
     brokers = {}
     if any(entity.type is ResourceType.BROKER and entity.name for entity in entities):
         view = await session.client.describe(session.timeout_ms)
@@ -352,7 +352,10 @@ async def _show_losses(
 
 
 async def _altered(session: CommandSession, request: IncrementalAlterConfigsRequest) -> list[Any]:
-    """The result of each resource. Kafka's brokers reject another broker's configs: these go to that broker."""
+    """Sends the request, and returns the result of each resource.
+
+    A Kafka broker rejects another broker's configs, so those are sent again to the broker that they belong to.
+    """
     results = []
     for result in (await session.write(request)).responses:
         entity = _Entity(ResourceType(result.resource_type), result.resource_name)
@@ -410,7 +413,9 @@ def _deletions(texts: list[str] | None) -> list[IncrementalAlterableConfig]:
 async def _check_deletions(
     session: CommandSession, entities: Sequence[_Entity], names: Sequence[str]
 ) -> None:
-    """Controllers accept the removal of any key, as Kafka's do; kafka-configs refuses keys that are not set.
+    """Rejects the deletion of unknown keys that are not set.
+
+    Controllers accept the removal of any key, as Kafka's do. In Kafka, it is kafka-configs that refuses unset keys.
 
     Raises:
         WrongUsage: a key that is neither defined nor set on an entity.
@@ -499,7 +504,7 @@ def _entities(options: _EntityOptions) -> list[_Entity]:
 
 
 def _type(name: str) -> ResourceType:
-    """`topics`, or `topic`."""
+    """Parses an entity type in the plural or singular, such as `topics` or `topic`."""
     for candidate in (name, f"{name}s"):
         if candidate in _TYPES:
             return _TYPES[candidate]
@@ -513,7 +518,7 @@ def _type(name: str) -> ResourceType:
 
 
 async def _all_of_type(session: CommandSession, entities: list[_Entity]) -> list[_Entity]:
-    """A type without a name means all its entities."""
+    """Expands each entity type that was given without a name to all entities of that type."""
     if not any(entity.name == _ALL for entity in entities):
         return entities
     view = await session.read(MetadataRequest(topics=None, allow_auto_topic_creation=False))

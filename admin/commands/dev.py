@@ -128,10 +128,7 @@ def _dev_on_zookeeper(
 
 
 def _without_quorum(controllers: int | None, *, in_process: bool, secure: bool) -> None:
-    """
-    Raises:
-        WrongUsage: an option that does not apply to ZooKeeper mode.
-    """
+    """Raises `WrongUsage` for an option that does not apply to ZooKeeper mode."""
     for is_given, option, why in (
         (controllers is not None, "--controllers", "a cluster in ZooKeeper mode has no separate controllers"),
         (in_process, "--in-process", "each broker in ZooKeeper mode is a process"),
@@ -159,7 +156,7 @@ async def _run(
     start: Callable[[ClusterFiles], AbstractAsyncContextManager[Cluster[Any]]],
     ensemble: Ensemble | None = None,
 ) -> None:
-    """Until the first signal. After a second one the nodes are not waited for."""
+    """Runs the cluster until the first stop signal. A second signal kills the nodes."""
     began = time.monotonic()
     zookeeper = None if ensemble is None else ensemble.hosts + zookeeper_cluster.CHROOT
     members = [] if ensemble is None else list(ensemble.members.values())
@@ -182,8 +179,10 @@ def ready_document(
     zookeeper: str | None = None,
     members: Sequence[MemberProcess] = (),
 ) -> dict[str, Any]:
-    """The ready line; a stable shape that tests and scripts rely on. In ZooKeeper mode it names ZooKeeper, which has
-    the cluster's id."""
+    """Returns the JSON document that is printed when the cluster is ready. Tests and scripts rely on its shape.
+
+    In ZooKeeper mode, it has ZooKeeper's connect string instead of the cluster id.
+    """
 
     def process(server: NodeFiles | MemberFiles, pid: int | None) -> dict[str, Any]:
         return {"id": server.id, "address": server.address, "pid": pid, "config": str(server.config)}

@@ -252,7 +252,11 @@ def _own_min_isr(response: Any) -> int | None:
 
 
 def _min_isr_warnings(response: UpdateFeaturesResponse, min_isr: Mapping[int, int | None]) -> list[str]:
-    """The controller's warning. Kafka's controllers and earlier releases have none, and do not tell their value."""
+    """Returns warnings about how eligible leader replicas affect min.insync.replicas.
+
+    It prefers the controller's own warning. Kafka controllers and earlier releases report neither one nor their
+    value.
+    """
     if response.min_isr_compared:
         return [response.warning] if response.warning else []
     if min_isr and set(min_isr.values()) == {1}:

@@ -40,10 +40,10 @@ from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 app = command_group("Run Apache Kafka's own brokers on this quorum.")
 
 FIRST_KAFKA_BROKER_ID: Final = 201
-"""The id shows the kind: `quorate dev` numbers its brokers from 101."""
+"""Distinguishes Kafka brokers from those of `quorate dev`, which are numbered from 101."""
 _READY_WITHIN_S: Final = 120.0
 _LISTENS_WITHIN_S: Final = 20.0
-"""After the broker is unfenced: Kafka's brokers open their client port only then."""
+"""How long to wait for the client port, which a Kafka broker opens only after it is unfenced."""
 _POLL_INTERVAL_S: Final = 0.2
 _MAX_REPLICAS: Final = 3
 _GROUPS: Final = {
@@ -174,7 +174,7 @@ def _broker_files(
 
 
 async def _run(session: CommandSession, quorum: _Quorum, processes: Sequence[KafkaProcess]) -> None:
-    """Until the first signal. After a second one the brokers are not waited for."""
+    """Runs the brokers until the first stop signal. A second signal kills them."""
     began = time.monotonic()
     with trio.open_signal_receiver(*stop_signals()) as signals:
         async with background_tasks() as nursery:
@@ -229,7 +229,7 @@ async def _unfenced(session: CommandSession) -> set[int]:
 
 
 async def _feature_warnings(session: CommandSession, broker: KafkaBrokerFiles) -> list[str]:
-    """The features that clients will miss; empty if the broker requires authentication, as its user configured."""
+    """Returns warnings about features that clients will miss, or none if the broker requires authentication."""
     address, request_options = Address(LOOPBACK, broker.port), RequestOptions(timeout_ms=session.timeout_ms)
     with trio.move_on_after(_LISTENS_WITHIN_S):
         while True:

@@ -68,7 +68,7 @@ FromOption = Annotated[
 
 @attrs.define(kw_only=True)
 class _RecordFilter:
-    """Which records are shown."""
+    """Selects the records to show, by offset range and type."""
 
     first: int = 0
     last: int | None = None
@@ -88,7 +88,10 @@ class _RecordFilter:
                 yield offset, record
 
     def _decode(self, batch: RecordBatch) -> tuple[AnyRecord, ...]:
-        """Reports a batch of Kafka with an unknown record once. A standby stores the log beyond such a batch."""
+        """Decodes a batch. A Kafka batch with an unknown record is skipped, and reported once.
+
+        A standby stores the log beyond such a batch.
+        """
         try:
             return batch.records()
         except MalformedRecord as error:

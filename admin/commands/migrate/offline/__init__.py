@@ -1,4 +1,4 @@
-"""`quorate migrate offline`: an Apache Kafka cluster leaves ZooKeeper offline."""
+"""`quorate migrate offline`: the commands that migrate a stopped Apache Kafka cluster off ZooKeeper."""
 
 from quorate.admin.cli.lazy import Entry, lazy_group
 

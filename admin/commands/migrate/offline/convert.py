@@ -1,4 +1,4 @@
-"""`quorate migrate offline convert`: the metadata of a stopped cluster, for its new controllers."""
+"""`quorate migrate offline convert`: converts the metadata of a stopped cluster for its new controllers."""
 
 import contextlib
 import os
@@ -223,7 +223,7 @@ def _controllers(text: str) -> tuple[Controller, ...]:
 
 
 def _voters(manifest: Manifest) -> str:
-    """With directory ids, which every controller must be given alike."""
+    """Returns the value of --initial-controllers, with the directory ids that must be the same on every controller."""
     return ",".join(
         f"{controller.id}@{controller.address}:{uuid_to_text(derived_id(manifest.backup_sha256, controller.id))}"
         for controller in manifest.controllers

@@ -1,4 +1,4 @@
-"""`quorate migrate offline inspect`."""
+"""`quorate migrate offline inspect`: writes an inventory of a broker's log directories."""
 
 import os
 import pathlib
