@@ -156,7 +156,7 @@ class _LiveFiles:
     def read(cls, controllers: Sequence[pathlib.Path], brokers: Sequence[pathlib.Path]) -> "_LiveFiles":
         configs = map(load_controller, controllers)
         return cls(
-            {one.node_id: ComparedSettings.of_config(one) for one in configs},
+            {config.node_id: ComparedSettings.of_config(config) for config in configs},
             dict(map(_broker_file, brokers)),
         )
 
@@ -173,28 +173,28 @@ def _broker_file(path: pathlib.Path) -> tuple[int, Texts]:
 
 
 def _plan_live(
-    printer: Printer, found: LoadedTree, options: PlanOptions, files: _LiveFiles, accepted: Sequence[str]
+    printer: Printer, loaded: LoadedTree, options: PlanOptions, files: _LiveFiles, accepted: Sequence[str]
 ) -> None:
     with printer.progress("Planning"):
         started = time.perf_counter()
-        reading = read(found.tree, options.reading)
+        reading = read(loaded.tree, options.reading)
         took = time.perf_counter() - started
-        made = planned(found.tree, reading, options)
+        live_plan = planned(loaded.tree, reading, options)
     compared = settings_issues(reading, files.controllers, accepted, files.brokers)
-    made = attrs.evolve(made, issues=in_order([*made.issues, *compared]))
-    estimate = made.estimate(Sample(read_seconds=found.seconds, decode_seconds=took))
+    live_plan = attrs.evolve(live_plan, issues=in_order([*live_plan.issues, *compared]))
+    estimate = live_plan.estimate(Sample(read_seconds=loaded.seconds, decode_seconds=took))
     document = {
-        "source": found.source,
-        "changed_while_read": list(found.changed_znodes),
-        **made.document(estimate),
+        "source": loaded.source,
+        "changed_while_read": list(loaded.changed_znodes),
+        **live_plan.document(estimate),
     }
-    printer.show(document, *changed_tree_notes(found), *_as_text(made, estimate, found))
-    raise_blockers(made.issues)
+    printer.show(document, *changed_tree_notes(loaded), *_as_text(live_plan, estimate, loaded))
+    raise_blockers(live_plan.issues)
 
 
 def _plan_offline(
     printer: Printer,
-    found: LoadedTree,
+    loaded: LoadedTree,
     target: Target,
     controllers: Sequence[int],
     configs: Sequence[pathlib.Path],
@@ -203,20 +203,23 @@ def _plan_offline(
     choices: ControllerChoices,
 ) -> None:
     files = {str(config): _read_file(config) for config in configs}
-    secrets = (*found.secrets, *(one for config in configs for one in secrets_of(config, printer.warn)))
+    secrets = (
+        *loaded.secrets,
+        *(secret for config in configs for secret in secrets_of(config, printer.warn)),
+    )
     with printer.progress("Planning"):
-        surveyed = survey(found.tree, target, secrets, controllers)
+        surveyed = survey(loaded.tree, target, secrets, controllers)
     reading = surveyed.reading
     foreseen = _foreseen(surveyed, files, target, len(controllers), lost, of, choices)
     issues = in_order(
-        [*(_with_brokers_zookeeper(one, files, found.source) for one in surveyed.issues), *foreseen]
+        [*(_with_brokers_zookeeper(issue, files, loaded.source) for issue in surveyed.issues), *foreseen]
     )
     records = Counter(type(record).__name__ for record in reading.records())
     brokers = sorted({*reading.brokers, *reading.assigned} - lost)
     can_run = all(issue.severity is not Severity.BLOCKER for issue in issues)
     document = {
-        "source": found.source,
-        "changed_while_read": list(found.changed_znodes),
+        "source": loaded.source,
+        "changed_while_read": list(loaded.changed_znodes),
         "can_run": can_run,
         "cluster_id": reading.cluster_id,
         "target": target.value,
@@ -231,8 +234,8 @@ def _plan_offline(
     )
     printer.show(
         document,
-        *changed_tree_notes(found),
-        f"Cluster {reading.cluster_id or '(unknown)'}, from {found.source}, to Kafka {target}, offline",
+        *changed_tree_notes(loaded),
+        f"Cluster {reading.cluster_id or '(unknown)'}, from {loaded.source}, to Kafka {target}, offline",
         f"{plural(records['TopicRecord'], 'topic')}, {plural(records['PartitionRecord'], 'partition')}, "
         f"{plural(len(brokers), 'broker')}",
         "",
@@ -263,7 +266,7 @@ def _read_file(config: pathlib.Path) -> dict[str, str]:
 
 
 def _foreseen(
-    found: Survey,
+    surveyed: Survey,
     files: Mapping[str, Mapping[str, str]],
     target: Target,
     controllers: int,
@@ -272,26 +275,26 @@ def _foreseen(
     choices: ControllerChoices,
 ) -> list[Issue]:
     """What `convert` and `prepare` will say."""
-    olds = {path: found.old_config(log_dirs.configured_id(file), file) for path, file in files.items()}
-    issues = IssueCollector(frozenset(), forecast(found, olds))
-    check_absent(found.reading, lost, issues)
-    check_lost(found.reading, lost, found.reading.brokers, issues)
+    olds = {path: surveyed.old_config(log_dirs.configured_id(file), file) for path, file in files.items()}
+    issues = IssueCollector(frozenset(), forecast(surveyed, olds))
+    check_absent(surveyed.reading, lost, issues)
+    check_lost(surveyed.reading, lost, surveyed.reading.brokers, issues)
     for path, old in olds.items():
-        check_settings(path, old, found.reading, issues)
+        check_settings(path, old, surveyed.reading, issues)
         issues.found += server_properties.forecast(path, old, target)
     brokers = [OldBroker(where=path, config=old) for path, old in olds.items()]
     settings = controller_settings(
-        brokers, target, of, choices, controllers or 3, issues, has_tokens=found.has_tokens
+        brokers, target, of, choices, controllers or 3, issues, has_tokens=surveyed.has_tokens
     )
     if of is ControllersOf.QUORATE:
         check_stores(settings, choices, is_java_store, issues)
     if not files:
-        words = "No broker's file was checked: plugins and values in them can block the move after the stop"
+        message = "No broker's file was checked: plugins and values in them can block the move after the stop"
         issues.note(
             Category.BROKER_CONFIGS,
             "server.properties",
             "files-unchecked",
-            words,
+            message,
             "Add --server-properties FILE for each broker",
         )
     remedy = "Write such settings into each server.properties before `inspect`. Keep the JAAS file"
@@ -299,38 +302,38 @@ def _foreseen(
     return issues.found
 
 
-def _as_text(made: Plan, estimate: Estimate, found: LoadedTree) -> Iterator[str | Table]:
-    yield f"Cluster {made.reading.cluster_id or '(unknown)'}, {plural(made.znodes, 'znode')}, from {found.source}"
+def _as_text(live_plan: Plan, estimate: Estimate, loaded: LoadedTree) -> Iterator[str | Table]:
+    yield f"Cluster {live_plan.reading.cluster_id or '(unknown)'}, {plural(live_plan.znodes, 'znode')}, from {loaded.source}"
     yield ""
-    yield f"The copy writes {plural(made.total, 'record')} in {plural(made.batches, 'batch', 'batches')}:"
-    yield Table(("RECORD", "COUNT"), [(kind, f"{count:,}") for kind, count in made.records.items()])
+    yield f"The copy writes {plural(live_plan.total, 'record')} in {plural(live_plan.batches, 'batch', 'batches')}:"
+    yield Table(("RECORD", "COUNT"), [(kind, f"{count:,}") for kind, count in live_plan.records.items()])
     yield ""
-    yield from _sync(made)
-    yield _epochs(made)
+    yield from _sync(live_plan)
+    yield _epochs(live_plan)
     yield _seconds(estimate)
     yield ""
-    yield from issue_lines(made.issues, limit=None)
+    yield from issue_lines(live_plan.issues, limit=None)
 
 
-def _sync(made: Plan) -> Iterator[str]:
-    writes = sum(made.sync_writes.values())
-    if not made.can_run:
+def _sync(live_plan: Plan) -> Iterator[str]:
+    writes = sum(live_plan.sync_writes.values())
+    if not live_plan.can_run:
         yield "The writes to ZooKeeper can be counted once there are no blockers."
         return
     if not writes:
         yield "ZooKeeper then equals the log: nothing is written there."
         return
-    kinds = ", ".join(f"{count:,} of {category.value}" for category, count in made.sync_writes.items())
+    kinds = ", ".join(f"{count:,} of {category.value}" for category, count in live_plan.sync_writes.items())
     yield f"Then {plural(writes, 'write')} to ZooKeeper make it equal to the log: {kinds}."
-    if made.sync_removes:
-        yield f"They delete {plural(len(made.sync_removes), 'znode')}, first {made.sync_removes[0]}."
+    if live_plan.sync_removes:
+        yield f"They delete {plural(len(live_plan.sync_removes), 'znode')}, first {live_plan.sync_removes[0]}."
 
 
-def _epochs(made: Plan) -> str:
-    quorum = "" if made.quorum_epoch is None else f", the quorum's {made.quorum_epoch}"
+def _epochs(live_plan: Plan) -> str:
+    quorum = "" if live_plan.quorum_epoch is None else f", the quorum's {live_plan.quorum_epoch}"
     return (
-        f"The controller epoch is {made.reading.controller_epoch}, the highest in a partition "
-        f"{made.reading.highest_controller_epoch}{quorum}: the claim will use epoch {made.claimed_epoch}."
+        f"The controller epoch is {live_plan.reading.controller_epoch}, the highest in a partition "
+        f"{live_plan.reading.highest_controller_epoch}{quorum}: the claim will use epoch {live_plan.claimed_epoch}."
     )
 
 

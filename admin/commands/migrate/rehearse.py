@@ -34,9 +34,9 @@ def rehearse(
     process and a temporary directory. Nothing is written to the source. Exit code 10 if the rehearsal fails.
     """
 
-    def report(words: str) -> None:
+    def report(message: str) -> None:
         if printer.for_people:
-            typer.echo(words, err=True)
+            typer.echo(message, err=True)
 
     secret = next(iter(found.secrets), None)
     claim = claim_named(replace)
@@ -56,11 +56,14 @@ def _as_text(result: Rehearsal) -> list[str | Table]:
     parts: list[str | Table] = [
         Table(
             ("STEP", "SECONDS", "RESULT"),
-            [(one.title, one.seconds, one.words) for one in result.steps],
+            [(step.title, step.seconds, step.words) for step in result.steps],
         )
     ]
     if result.blockers:
-        rows = [(one["path"], one["words"], one["remedy"] or None) for one in result.blockers[:_SHOWN]]
+        rows = [
+            (blocker["path"], blocker["words"], blocker["remedy"] or None)
+            for blocker in result.blockers[:_SHOWN]
+        ]
         parts.append(Table(("ZNODE", "WHAT", "REMEDY"), rows))
     parts += [f"changed: {path}" for path in result.changes.unexplained[:_SHOWN]]
     if ended := result.changes.reassigned:

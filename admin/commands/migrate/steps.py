@@ -51,8 +51,8 @@ async def status(session: CommandSession) -> None:
 
     Also shows what it waits for, since when, and the last error.
     """
-    found = await _steer(session, STATUS)
-    session.printer.show(found, *_as_text(found))
+    report = await _steer(session, STATUS)
+    session.printer.show(report, *_as_text(report))
 
 
 @cluster_command
@@ -74,50 +74,50 @@ async def run(
     """
     claim = claim_named(replace)
     accepted = ",".join(accept or ())
-    found = await _status_with_estimate(session, RUN, accepted)
-    warned = _warnings(found)
+    report = await _status_with_estimate(session, RUN, accepted)
+    warned = _warnings(report)
     session.printer.warn(warned)
     if not dry_run:
         step, attempt = (RUN, ZERO_UUID) if claim is None else (REPLACE, claim)
-        found = await _steer(session, step, forced=force, attempt=attempt, accepted=accepted)
+        report = await _steer(session, step, forced=force, attempt=attempt, accepted=accepted)
     if not (no_wait or dry_run):
-        found = await _follow(session, found, lambda now: now["state"] == "DUAL_WRITE" or _is_blocked(now))
-    session.printer.warn(line for line in _warnings(found) if line not in warned)
-    session.printer.show(found, *_as_text(found))
-    blocker = _blocker(found, claim)
+        report = await _follow(session, report, lambda now: now["state"] == "DUAL_WRITE" or _is_blocked(now))
+    session.printer.warn(line for line in _warnings(report) if line not in warned)
+    session.printer.show(report, *_as_text(report))
+    blocker = _blocker(report, claim)
     if blocker is not None:
         raise blocker
 
 
-def _warnings(found: Status) -> list[str]:
-    if "warnings" not in found:
+def _warnings(report: Status) -> list[str]:
+    if "warnings" not in report:
         return [
             "The active controller is of an earlier release, and does not compare its settings with the brokers'."
         ]
-    return [f"{one['words']}. {one['remedy']}." for one in found["warnings"]]
+    return [f"{warning['words']}. {warning['remedy']}." for warning in report["warnings"]]
 
 
-def _blocker(found: Status, claim: uuid.UUID | None) -> Refused | None:
-    if _is_blocked(found) and found["blockers"]:
-        first = found["blockers"][0]
-        place = " in ZooKeeper" if first["path"].startswith("/") else ""
+def _blocker(report: Status, claim: uuid.UUID | None) -> Refused | None:
+    if _is_blocked(report) and report["blockers"]:
+        first = report["blockers"][0]
+        location = " in ZooKeeper" if first["path"].startswith("/") else ""
         return Refused(
             "Nothing was copied.",
             where=first["path"],
-            why=f"{plural(len(found['blockers']), 'blocker')}{place}, first: {first['words']}",
+            why=f"{plural(len(report['blockers']), 'blocker')}{location}, first: {first['words']}",
             remedy=first["remedy"] or "see `quorate migrate plan`, then repeat `quorate migrate run`",
         )
-    there = found.get("claim")
+    existing_claim = report.get("claim")
     if (
-        there is None
-        or not there["what_to_do"]
-        or (claim is not None and there["name"] == uuid_to_text(claim))
+        existing_claim is None
+        or not existing_claim["what_to_do"]
+        or (claim is not None and existing_claim["name"] == uuid_to_text(claim))
     ):
         return None
     return Refused(
         "The cluster in ZooKeeper belongs to another quorum.",
-        why=there["words"],
-        remedy=there["what_to_do"],
+        why=existing_claim["words"],
+        remedy=existing_claim["what_to_do"],
     )
 
 
@@ -130,16 +130,16 @@ async def finalize(session: CommandSession, dry_run: DryRunOption = False, yes: 
     before = await _steer(session, STATUS)
     if before["state"] != "FINISHED" and not (dry_run or yes):
         confirm(_as_text(before), "Finalize the migration? Rollback is impossible afterwards.")
-    found = await _steer(session, FINALIZE, dry_run=True)
-    if found["state"] != "FINISHED" and not dry_run:
+    report = await _steer(session, FINALIZE, dry_run=True)
+    if report["state"] != "FINISHED" and not dry_run:
         _print_progress(
             session,
             "Waiting until ZooKeeper has the whole log; then both sides are compared. Writes continue.",
         )
-    while not dry_run and found["state"] != "FINISHED":
-        found = await _steer(session, FINALIZE)
+    while not dry_run and report["state"] != "FINISHED":
+        report = await _steer(session, FINALIZE)
     ready = ("No blockers found without reading ZooKeeper.",) if dry_run else ()
-    session.printer.show(found, *(ready or _as_text(found)))
+    session.printer.show(report, *(ready or _as_text(report)))
 
 
 @cluster_command
@@ -158,25 +158,25 @@ async def rollback(
     Once no broker needs the quorum, synchronizes ZooKeeper with the log, compares both, and releases /controller.
     """
     if withdraw:
-        found = await _steer(session, WITHDRAW, dry_run=dry_run)
-        session.printer.show(found, *_as_text(found))
+        report = await _steer(session, WITHDRAW, dry_run=dry_run)
+        session.printer.show(report, *_as_text(report))
         return
     before = await _status_with_estimate(session, ROLL_BACK)
     if before["log"]["order"] not in ("ROLL_BACK", "HAND_BACK", "ROLLED_BACK") and not (dry_run or yes):
         confirm(_as_text(before), "Roll the cluster back to ZooKeeper?")
-    found = await _steer(session, ROLL_BACK, forced=force, dry_run=dry_run)
+    report = await _steer(session, ROLL_BACK, forced=force, dry_run=dry_run)
     if not (no_wait or dry_run):
-        found = await _follow(session, found, lambda now: now["state"] == "ROLLED_BACK")
-    lines = _as_text(found)
+        report = await _follow(session, report, lambda now: now["state"] == "ROLLED_BACK")
+    lines = _as_text(report)
     if dry_run:
         lines += [
-            f"It would wait for broker {one['id']}, which runs in KRaft mode."
-            for one in found["brokers"]
-            if one["mode"] == "kraft" and not one["fenced"] and not force
+            f"It would wait for broker {broker['id']}, which runs in KRaft mode."
+            for broker in report["brokers"]
+            if broker["mode"] == "kraft" and not broker["fenced"] and not force
         ]
-    if found["state"] == "ROLLED_BACK":
-        lines += _next_steps([str(one["id"]) for one in found["brokers"] if one["mode"] == "kraft"])
-    session.printer.show(found, *lines)
+    if report["state"] == "ROLLED_BACK":
+        lines += _next_steps([str(broker["id"]) for broker in report["brokers"] if broker["mode"] == "kraft"])
+    session.printer.show(report, *lines)
 
 
 # --- requests
@@ -235,27 +235,27 @@ def _migration_api_missing(session: CommandSession) -> Refused:
 
 async def _status_with_estimate(session: CommandSession, step: str, accepted: str = "") -> dict[str, Any]:
     """The status before a request, once it has the estimate of how long writes are blocked; prints that."""
-    found = await _steer(session, step, dry_run=True, accepted=accepted)
-    if "standstill" not in found:
-        return found  # the leader is an earlier release
+    report = await _steer(session, step, dry_run=True, accepted=accepted)
+    if "standstill" not in report:
+        return report  # the leader is an earlier release
     with trio.move_on_after(_LEADER_TIMEOUT_S):
-        while found["standstill"] is None and found["state"] in _BEFORE[step]:
+        while report["standstill"] is None and report["state"] in _BEFORE[step]:
             await trio.sleep(_POLL_INTERVAL_S)
-            found = await _steer(session, STATUS, wait_for_leader=True)
-    if found["standstill"] is not None and found["state"] in _BEFORE[step]:
-        seconds = found["standstill"]["copying" if step == RUN else "rolling_back"]
+            report = await _steer(session, STATUS, wait_for_leader=True)
+    if report["standstill"] is not None and report["state"] in _BEFORE[step]:
+        seconds = report["standstill"]["copying" if step == RUN else "rolling_back"]
         _print_progress(
             session,
-            f"The time without metadata writes could not be estimated: {found['standstill']['why']}"
+            f"The time without metadata writes could not be estimated: {report['standstill']['why']}"
             if seconds is None
             else f"Metadata writes will be blocked for about {seconds:g} s.",
         )
-    return found
+    return report
 
 
-def _print_progress(session: CommandSession, words: str) -> None:
+def _print_progress(session: CommandSession, message: str) -> None:
     if session.printer.for_people:
-        typer.echo(words, err=True)
+        typer.echo(message, err=True)
 
 
 _BEFORE: Final[Mapping[str, tuple[str, ...]]] = {
@@ -275,22 +275,22 @@ _FAILED: Final[Mapping[str, str]] = {
 
 
 async def _follow(
-    session: CommandSession, found: dict[str, Any], is_reached: Callable[[Status], bool]
+    session: CommandSession, report: dict[str, Any], is_reached: Callable[[Status], bool]
 ) -> dict[str, Any]:
     """Polls until a state is reached; prints the progress for people."""
     shown = ""
-    while not is_reached(found):
-        now = "\n  waits for: ".join((_headline(found), *found["waiting_for"]))
+    while not is_reached(report):
+        now = "\n  waits for: ".join((_headline(report), *report["waiting_for"]))
         if now != shown:
             _print_progress(session, now)
         shown = now
         await trio.sleep(_POLL_INTERVAL_S)
-        found = await _steer(session, STATUS, wait_for_leader=True)
-    return found
+        report = await _steer(session, STATUS, wait_for_leader=True)
+    return report
 
 
-def _is_blocked(found: Status) -> bool:
-    return found["state"] == "CLAIM_LOST" or (bool(found["blockers"]) and found["log"]["order"] == "WAIT")
+def _is_blocked(report: Status) -> bool:
+    return report["state"] == "CLAIM_LOST" or (bool(report["blockers"]) and report["log"]["order"] == "WAIT")
 
 
 # --- output
@@ -300,60 +300,62 @@ def _next_steps(moved: list[str]) -> list[str]:
     """After a rollback; `moved`: the brokers that ran in KRaft mode last, as far as the quorum knows."""
     if not moved:
         return ["No broker has to be restarted. Remove the migration keys from their configurations later."]
-    one = len(moved) == 1
-    named = f"{'Broker' if one else 'Brokers'} {', '.join(moved)}"
+    is_single = len(moved) == 1
+    named = f"{'Broker' if is_single else 'Brokers'} {', '.join(moved)}"
     return [
-        f"{named} ran in KRaft mode: {'it' if one else 'they'} must run in ZooKeeper mode now.",
+        f"{named} ran in KRaft mode: {'it' if is_single else 'they'} must run in ZooKeeper mode now.",
         "In ZooKeeper mode a broker deletes this quorum's log when it starts.",
     ]
 
 
-def _headline(found: Status) -> str:
-    return f"{found['state']}: {found['why']}" if found["why"] else str(found["state"])
+def _headline(report: Status) -> str:
+    return f"{report['state']}: {report['why']}" if report["why"] else str(report["state"])
 
 
-def _as_text(found: Status) -> list[str | Table]:
-    headline = f"{_headline(found)} (for {found['for_seconds']} s)"
-    if found.get("problem"):  # the time is that of the state, not of the problem
-        headline = f"{found['state']} (for {found['for_seconds']} s): {found['problem']}"
+def _as_text(report: Status) -> list[str | Table]:
+    headline = f"{_headline(report)} (for {report['for_seconds']} s)"
+    if report.get("problem"):  # the time is that of the state, not of the problem
+        headline = f"{report['state']} (for {report['for_seconds']} s): {report['problem']}"
     parts: list[str | Table] = [headline]
-    parts += [f"  waits for: {line}" for line in found["waiting_for"]]
-    parts.append(f"Next step: {found['what_to_do']}")
-    if found["blockers"]:
+    parts += [f"  waits for: {line}" for line in report["waiting_for"]]
+    parts.append(f"Next step: {report['what_to_do']}")
+    if report["blockers"]:
         rows = [
-            (one["category"], one["path"], one["words"], one["remedy"] or None) for one in found["blockers"]
+            (blocker["category"], blocker["path"], blocker["words"], blocker["remedy"] or None)
+            for blocker in report["blockers"]
         ]
         parts.append(Table(("BLOCKED BY", "ZNODE", "WHAT", "REMEDY"), rows))
-    if kept := found.get("kept"):
+    if kept := report.get("kept"):
         more = f", and {len(kept) - 1:,} more" if len(kept) > 1 else ""
         parts.append(f"Stays in ZooKeeper: {kept[0]['path']}: {kept[0]['words']}{more}")
-    if found["progress"]:
+    if report["progress"]:
         progress = [
-            (name, f"{one['done']}/{one['total']}", one["per_second"], one["seconds_left"])
-            for name, one in found["progress"].items()
+            (name, f"{counts['done']}/{counts['total']}", counts["per_second"], counts["seconds_left"])
+            for name, counts in report["progress"].items()
         ]
         parts.append(Table(("CATEGORY", "DONE", "PER SECOND", "SECONDS LEFT"), progress))
-    if found["copied"] is not None:
-        copied = found["copied"]
+    if report["copied"] is not None:
+        copied = report["copied"]
         parts.append(
             f"Copied: {copied['records']} records in {copied['ms']} ms, up to offset {copied['offset']}."
         )
-    there = found["zookeeper"]
-    if there["written_offset"] >= 0:
+    zookeeper = report["zookeeper"]
+    if zookeeper["written_offset"] >= 0:
         parts.append(
-            f"ZooKeeper has the log up to offset {there['written_offset']}; it lags by {there['lag_records']} records, "
-            f"for {there['lag_ms']} ms."
+            f"ZooKeeper has the log up to offset {zookeeper['written_offset']}; it lags by {zookeeper['lag_records']} records, "
+            f"for {zookeeper['lag_ms']} ms."
         )
-    if found["verified"] is not None:
-        seen = found["verified"]
-        verdict = "equal" if seen["equal"] else f"{plural(seen['differences'], 'difference')}"
-        parts.append(f"Compared at offset {seen['offset']}: {verdict}.")
-    if found["brokers"]:
+    if report["verified"] is not None:
+        verified = report["verified"]
+        verdict = "equal" if verified["equal"] else f"{plural(verified['differences'], 'difference')}"
+        parts.append(f"Compared at offset {verified['offset']}: {verdict}.")
+    if report["brokers"]:
         brokers = [
-            (one["id"], one["mode"], "fenced" if one["fenced"] else "unfenced") for one in found["brokers"]
+            (broker["id"], broker["mode"], "fenced" if broker["fenced"] else "unfenced")
+            for broker in report["brokers"]
         ]
         parts.append(Table(("BROKER", "MODE", "STATE"), brokers))
-    if found["last_error"] is not None:
-        error = found["last_error"]
+    if report["last_error"] is not None:
+        error = report["last_error"]
         parts.append(f"Last error (in {error['state']}, {error['errors']} so far): {error['text']}")
     return parts

@@ -127,7 +127,9 @@ def _compared(
         secrets=both.tree.secrets,
         lenient=lenient,
         facts=Facts(cluster_id=both.cluster_id, brokers_registered=bool(both.image.cluster.brokers)),
-        before=None if before is None else frozenset(one.identity for one in before.differences),
+        before=None
+        if before is None
+        else frozenset(difference.identity for difference in before.differences),
     )
     with both.printer.progress("Comparing"):
         return compare(both.tree.tree, both.image, options)
@@ -163,19 +165,19 @@ def _phase(choice: PhaseChoice, tree: Tree) -> Phase:
     return Phase.DUAL_WRITE if migration.is_copied else Phase.COPIED
 
 
-def _as_text(result: Verification, found: LoadedTree) -> Iterator[str | Table]:
-    yield f"ZooKeeper ({found.source}) and the log at offset {result.offset}, phase {result.phase.value}:"
+def _as_text(result: Verification, tree: LoadedTree) -> Iterator[str | Table]:
+    yield f"ZooKeeper ({tree.source}) and the log at offset {result.offset}, phase {result.phase.value}:"
     rows = [
         (
-            one.category.value,
-            f"{one.zookeeper:,}",
-            f"{one.log:,}",
-            one.different,
-            one.expected,
-            one.digest_log[:16],
+            tally.category.value,
+            f"{tally.zookeeper:,}",
+            f"{tally.log:,}",
+            tally.different,
+            tally.expected,
+            tally.digest_log[:16],
         )
-        for one in result.categories
-        if one.zookeeper or one.log or one.different
+        for tally in result.categories
+        if tally.zookeeper or tally.log or tally.different
     ]
     yield Table(("KIND", "ZOOKEEPER", "LOG", "DIFFERENT", "EXPECTED", "DIGEST"), rows)
     yield f"Total digest: {result.total_zookeeper[:32]} in ZooKeeper, {result.total_log[:32]} in the log"
@@ -186,22 +188,26 @@ def _as_text(result: Verification, found: LoadedTree) -> Iterator[str | Table]:
     for check in result.checks:
         if not check.is_passed:
             yield f"  failed: {check.about}: {check.words}"
-    for one in result.expected[:_SHOWN]:
-        yield f"  expected ({one.expected}): {one.key} {one.field}".rstrip()
+    for difference in result.expected[:_SHOWN]:
+        yield f"  expected ({difference.expected}): {difference.key} {difference.field}".rstrip()
     if result.defaulted:
         yield f"  without a state in ZooKeeper: {', '.join(result.defaulted[:_SHOWN])}"
     yield "ZooKeeper and the log are equal." if result.is_equal else "ZooKeeper and the log differ:"
-    for one in result.differences[:_SHOWN]:
-        yield from _difference(one)
+    for difference in result.differences[:_SHOWN]:
+        yield from _difference(difference)
     if len(result.differences) > _SHOWN:
         yield f"  and {len(result.differences) - _SHOWN:,} more: see --output json or --evidence"
 
 
-def _difference(one: Difference) -> Iterator[str]:
-    place = f" ({one.path}, version {one.version}, mzxid {one.mzxid:#x})" if one.path else ""
-    yield f"  {one.kind.value}: {one.key} {one.field}".rstrip() + place
-    yield f"    ZooKeeper: {_value(one.zookeeper)}"
-    yield f"    log:       {_value(one.log)}"
+def _difference(difference: Difference) -> Iterator[str]:
+    location = (
+        f" ({difference.path}, version {difference.version}, mzxid {difference.mzxid:#x})"
+        if difference.path
+        else ""
+    )
+    yield f"  {difference.kind.value}: {difference.key} {difference.field}".rstrip() + location
+    yield f"    ZooKeeper: {_value(difference.zookeeper)}"
+    yield f"    log:       {_value(difference.log)}"
 
 
 def _value(value: Any) -> str:

@@ -45,7 +45,10 @@ class QuorumAccess:
 
 async def running_controllers(manifest: Manifest) -> list[Controller]:
     """Also those that reject this client."""
-    requests = {one: (Address(one.host, one.port), IDENTITY_REQUEST) for one in manifest.controllers}
+    requests = {
+        controller: (Address(controller.host, controller.port), IDENTITY_REQUEST)
+        for controller in manifest.controllers
+    }
     responses = await call_nodes(requests, RequestOptions(timeout_ms=_PROBE_MS))
     return [
         controller
@@ -60,7 +63,7 @@ async def require_newest(printer: Printer, manifest: Manifest, backup: Backup, a
     Raises:
         Refused: the controllers have changes that the backup lacks.
     """
-    servers = ",".join(one.address for one in await running_controllers(manifest))
+    servers = ",".join(controller.address for controller in await running_controllers(manifest))
     if servers and (image := await _live_image(printer, servers, manifest, access)) is not None:
         _compare(backup, image, servers)
         return
@@ -124,9 +127,9 @@ def _local_images(
         try:
             path = log_dirs.read_settings(config).get("metadata.log.dir") if config.exists() else None
             if path and (directory := pathlib.Path(path)).is_dir():
-                found = salvage(directory)
-                if found.info.meta.cluster_id == manifest.cluster_id:
-                    yield directory, found.built().image()
+                salvaged = salvage(directory)
+                if salvaged.info.meta.cluster_id == manifest.cluster_id:
+                    yield directory, salvaged.built().image()
         except (InvalidSettings, StorageRefused, OSError) as error:
             explained = translate(error)
             what = f"{_NOT_COMPARED} the directory of controller {controller.id}: {explained.what}"

@@ -87,21 +87,23 @@ def prepare(
     if backup is None and (beside := manifest.with_name(BACKUP_FILE)).exists():
         backup = beside
     passwords = functools.partial(_passwords, config, ensemble, decided, backup)
-    done = prepare_broker(
+    preparation = prepare_broker(
         config, decided, choices, passwords=passwords, dry_run=dry_run, progress=printer.progress
     )
     if tree is not None and not dry_run:
         ensemble.ask(
             "The claim still counts this broker as reverted",
-            lambda session: withdraw_report(session, content_digest(decided), done.broker_id),
+            lambda session: withdraw_report(session, content_digest(decided), preparation.broker_id),
         )
-    following = (
+    next_step = (
         "run this command without --dry-run"
         if dry_run
         else f"prepare the other brokers and start the controllers. Then start Kafka {decided.target} here with "
-        f"`kafka-server-start.sh {shlex.quote(str(done.config_path))}`, and run `quorate migrate offline verify`"
+        f"`kafka-server-start.sh {shlex.quote(str(preparation.config_path))}`, and run `quorate migrate offline verify`"
     )
-    printer.show(_document(done, dry_run, following), *_report(done, dry_run), f"Next: {following}.")
+    printer.show(
+        _document(preparation, dry_run, next_step), *_report(preparation, dry_run), f"Next: {next_step}."
+    )
 
 
 def _passwords(
@@ -120,9 +122,9 @@ def _passwords(
     )
 
 
-def _document(done: Preparation, dry_run: bool, following: str) -> Document:
+def _document(preparation: Preparation, dry_run: bool, next_step: str) -> Document:
     return {
-        "broker": done.broker_id,
+        "broker": preparation.broker_id,
         "dry_run": dry_run,
         "directories": [
             {
@@ -132,35 +134,35 @@ def _document(done: Preparation, dry_run: bool, following: str) -> Document:
                 "topic_ids_written": len(work.contents),
                 "strays": list(work.plan.strays),
             }
-            for work in done.directories
+            for work in preparation.directories
         ],
-        "config": str(done.config_path),
-        "config_was_edited": done.keeps_edited_config,
-        "changes": [attrs.asdict(change) for change in done.config.changes],
-        "notices": list(done.config.notices),
-        "next": following,
+        "config": str(preparation.config_path),
+        "config_was_edited": preparation.keeps_edited_config,
+        "changes": [attrs.asdict(change) for change in preparation.config.changes],
+        "notices": list(preparation.config.notices),
+        "next": next_step,
     }
 
 
-def _report(done: Preparation, dry_run: bool) -> Iterator[str | Table]:
-    yield f"Broker {done.broker_id} " + (
+def _report(preparation: Preparation, dry_run: bool) -> Iterator[str | Table]:
+    yield f"Broker {preparation.broker_id} " + (
         "can be prepared; nothing was written." if dry_run else "is prepared."
     )
     rows = [
         (work.directory.path, len(work.directory.replicas), len(work.contents), len(work.plan.strays))
-        for work in done.directories
+        for work in preparation.directories
     ]
     yield Table(("DIRECTORY", "REPLICAS", "NEW TOPIC IDS", "FUTURE STRAYS"), rows)
-    if done.keeps_edited_config:
-        yield f"\n{done.config_path} was edited, and stays as it is. Remove it to have it written again."
+    if preparation.keeps_edited_config:
+        yield f"\n{preparation.config_path} was edited, and stays as it is. Remove it to have it written again."
     else:
-        yield f"\n{'Would write' if dry_run else 'Wrote'} {done.config_path}:"
-        changes = done.config.changes
+        yield f"\n{'Would write' if dry_run else 'Wrote'} {preparation.config_path}:"
+        changes = preparation.config.changes
         rows_of_keys = [
-            (one.action, f"{one.key} to {one.new_key}" if one.new_key else one.key, one.why)
-            for one in changes
+            (change.action, f"{change.key} to {change.new_key}" if change.new_key else change.key, change.why)
+            for change in changes
         ]
         yield Table(("CHANGE", "KEY", "WHY"), rows_of_keys)
     yield "\nWhat clients and operators will notice:"
-    yield from (f"  {notice}" for notice in done.config.notices)
+    yield from (f"  {notice}" for notice in preparation.config.notices)
     yield ""

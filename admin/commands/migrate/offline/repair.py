@@ -78,22 +78,22 @@ def repair(
         sets_aside_new_messages=sets_aside_new_messages,
     )
     done = repair_brokers(order, dry_run=dry_run, progress=printer.progress)
-    following = "run this command without --dry-run" if dry_run else _following(done, order)
+    next_step = "run this command without --dry-run" if dry_run else _following(done, order)
     document = {
         "dry_run": dry_run,
-        "brokers": [_document(one, order) for one in done.brokers],
+        "brokers": [_document(broker, order) for broker in done.brokers],
         "waits_for": list(done.waits_for),
-        "next": following,
+        "next": next_step,
     }
-    lines = [line for one in done.brokers for line in _lines(one, order, dry_run)]
+    lines = [line for broker in done.brokers for line in _lines(broker, order, dry_run)]
     if not done.waits_for:
-        printer.show(document, *lines, f"Next: {following}.")
+        printer.show(document, *lines, f"Next: {next_step}.")
         return
     printer.show(document, *lines)
     raise Unhealthy(
         "The repair is not finished: start no broker.",
         why=f"brokers {', '.join(map(str, done.waits_for))} lack replicas, or have not been looked at",
-        remedy=following,
+        remedy=next_step,
     )
 
 
@@ -111,33 +111,44 @@ def _following(done: Repair, order: RepairOrder) -> str:
     )
 
 
-def _kept_in(done: BrokerRepair, order: RepairOrder) -> list[str]:
-    return [path for one in done.broker.directories if os.path.exists(path := order.aside_of(one.path))]
+def _kept_in(broker_repair: BrokerRepair, order: RepairOrder) -> list[str]:
+    return [
+        path
+        for directory in broker_repair.broker.directories
+        if os.path.exists(path := order.aside_of(directory.path))
+    ]
 
 
-def _document(done: BrokerRepair, order: RepairOrder) -> Document:
+def _document(broker_repair: BrokerRepair, order: RepairOrder) -> Document:
     return {
-        "broker": done.broker.id,
+        "broker": broker_repair.broker.id,
         "replaced": [
-            {"path": one.path, "source": one.source.path, "new_messages": one.new_messages}
-            for one in done.replacements
+            {
+                "path": replacement.path,
+                "source": replacement.source.path,
+                "new_messages": replacement.new_messages,
+            }
+            for replacement in broker_repair.replacements
         ],
-        "lacks": list(done.lacks),
-        "kept_in": _kept_in(done, order),
-        "needs_prepare": done.needs_prepare,
+        "lacks": list(broker_repair.lacks),
+        "kept_in": _kept_in(broker_repair, order),
+        "needs_prepare": broker_repair.needs_prepare,
     }
 
 
-def _lines(done: BrokerRepair, order: RepairOrder, dry_run: bool) -> Iterator[str | Table]:
-    count = plural(len(done.replacements), "replica")
-    yield f"Broker {done.broker.id} {'would get' if dry_run else 'got'} {count} back."
-    if done.replacements:
-        rows = [(one.holding.name, one.source.path, one.new_messages) for one in done.replacements]
+def _lines(broker_repair: BrokerRepair, order: RepairOrder, dry_run: bool) -> Iterator[str | Table]:
+    count = plural(len(broker_repair.replacements), "replica")
+    yield f"Broker {broker_repair.broker.id} {'would get' if dry_run else 'got'} {count} back."
+    if broker_repair.replacements:
+        rows = [
+            (replacement.holding.name, replacement.source.path, replacement.new_messages)
+            for replacement in broker_repair.replacements
+        ]
         yield Table(("REPLICA", "FROM", "NEW MESSAGES SET ASIDE"), rows)
-    if done.lacks:
-        yield f"It still lacks {plural(len(done.lacks), 'replica')}, first {done.lacks[0]}."
-    if kept_in := _kept_in(done, order):
+    if broker_repair.lacks:
+        yield f"It still lacks {plural(len(broker_repair.lacks), 'replica')}, first {broker_repair.lacks[0]}."
+    if kept_in := _kept_in(broker_repair, order):
         yield f"What has left its log directories is in {', '.join(kept_in)}."
-    if done.needs_prepare:
+    if broker_repair.needs_prepare:
         yield "It is not prepared."
     yield ""

@@ -44,70 +44,70 @@ def revert_disks(
     def ask(work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T | None:
         return ensemble.ask(_UNREPORTED, work)
 
-    done = revert_broker(config, release, ask=ask, dry_run=dry_run, progress=printer.progress)
-    following = _following(done, config, dry_run)
+    reversal = revert_broker(config, release, ask=ask, dry_run=dry_run, progress=printer.progress)
+    next_step = _following(reversal, config, dry_run)
     document = {
-        "broker": done.broker_id,
+        "broker": reversal.broker_id,
         "dry_run": dry_run,
-        "directories": list(done.journals),
-        "after_start": done.after_start,
-        "restored_strays": list(done.renames.values()),
-        "kept_config": None if done.kept_config is None else str(done.kept_config),
-        "reported": done.has_reported,
-        "waits_for": [] if done.claim is None else list(done.claim.waits_for),
-        "next": following,
+        "directories": list(reversal.journals),
+        "after_start": reversal.after_start,
+        "restored_strays": list(reversal.renames.values()),
+        "kept_config": None if reversal.kept_config is None else str(reversal.kept_config),
+        "reported": reversal.has_reported,
+        "waits_for": [] if reversal.claim is None else list(reversal.claim.waits_for),
+        "next": next_step,
     }
-    printer.show(document, *_report(done, dry_run), f"Next: {following}.")
+    printer.show(document, *_report(reversal, dry_run), f"Next: {next_step}.")
     printer.warn(
         f"{path} was set aside, and no broker serves it. If a broker was started before `prepare`, it may be the last "
         "copy of its messages: run `quorate migrate offline repair` before any broker starts"
-        for path in done.unannounced_strays
+        for path in reversal.unannounced_strays
     )
 
 
-def _following(done: Reversal, config: pathlib.Path, dry_run: bool) -> str:
+def _following(reversal: Reversal, config: pathlib.Path, dry_run: bool) -> str:
     start = f"start this broker with {shlex.quote(str(config))}"
-    backup = " --backup FILE" if done.after_start else ""
+    backup = " --backup FILE" if reversal.after_start else ""
     other_step = f"`quorate migrate offline revert --zookeeper CONNECT --manifest FILE{backup}`"
     if dry_run:
         return "check the other brokers too, and revert ZooKeeper; then run this command without --dry-run"
-    if not done.has_reported:
+    if not reversal.has_reported:
         return (
             f"revert the other brokers. Run {other_step} if you have not yet. If the claim waits for this broker, run "
             "this command again with --zookeeper and --zookeeper-config, or give that one a new --inventory of it. "
             f"Only then {start}"
         )
-    if done.claim is None:
+    if reversal.claim is None:
         return f"revert the other brokers, if any is left. The claim is released: {start}"
-    if done.claim.wait is not None:
-        return f"revert brokers {', '.join(map(str, done.claim.waits_for))}: the claim waits for them. Then {start}"
+    if reversal.claim.wait is not None:
+        return f"revert brokers {', '.join(map(str, reversal.claim.waits_for))}: the claim waits for them. Then {start}"
     return (
         f"revert the other brokers, and run {other_step}; if that refuses, `prepare` undoes this step. "
         f"Only then {start}"
     )
 
 
-def _report(done: Reversal, dry_run: bool) -> Iterator[str]:
+def _report(reversal: Reversal, dry_run: bool) -> Iterator[str]:
     strays = [
         f"  {name}: a stray with its old name. The broker is not its replica: remove it when it is not needed"
-        for name in done.renames.values()
+        for name in reversal.renames.values()
     ]
-    if not done.journals:
+    if not reversal.journals:
         work = "only its strays change" if strays else "there is nothing to undo"
-        yield f"Broker {done.broker_id} is not prepared: {work}."
+        yield f"Broker {reversal.broker_id} is not prepared: {work}."
         yield from strays
         return
     state = "can return to ZooKeeper mode; nothing was written" if dry_run else "is back in ZooKeeper mode"
-    yield f"Broker {done.broker_id} {state}."
-    directories = plural(len(done.journals), "log directory", "log directories")
-    if done.after_start:
+    yield f"Broker {reversal.broker_id} {state}."
+    directories = plural(len(reversal.journals), "log directory", "log directories")
+    if reversal.after_start:
         yield f"  {directories}: the old meta.properties, no metadata log, and the replicas as KRaft mode left them"
     else:
         yield f"  {directories}: exactly as before `prepare`"
     yield from strays
-    if done.kept_config is None:
-        yield f"  {done.config_path}: removed"
+    if reversal.kept_config is None:
+        yield f"  {reversal.config_path}: removed"
     else:
-        yield f"  {done.config_path}: edited, so it is kept as {done.kept_config.name}. Do not start a broker with it"
-        if done.after_start:
+        yield f"  {reversal.config_path}: edited, so it is kept as {reversal.kept_config.name}. Do not start a broker with it"
+        if reversal.after_start:
             yield "  Copy its edits and values of --set into the old file: a shorter retention deletes messages"

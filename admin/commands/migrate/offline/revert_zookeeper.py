@@ -58,38 +58,41 @@ def revert_zookeeper(
     check_hosts(zookeeper)
     decided = read_manifest(manifest)
     of_files = [] if backup is None else list(_secrets(decided, configs))
-    asked = Return(
+    request = Return(
         manifest=decided,
         disks=_disks(printer, decided, inventories, lost),
         backup=None if backup is None else read_backup(backup),
         release=release,
-        secrets=(*encoder_secrets(zookeeper_config, warn), *(one for _, each in of_files for one in each)),
-        own_secrets={id: each[0] for id, each in of_files if id is not None and each},
+        secrets=(
+            *encoder_secrets(zookeeper_config, warn),
+            *(secret for _, secrets in of_files for secret in secrets),
+        ),
+        own_secrets={id: secrets[0] for id, secrets in of_files if id is not None and secrets},
         entropy=os.urandom,
     )
     access = QuorumAccess(folder=manifest.parent, client_config=controller_config, timeout_s=timeout)
-    way, waits_for = trio.run(
+    rollback, waits_for = trio.run(
         _run,
         printer,
         load_zookeeper_settings(zookeeper, zookeeper_config, timeout, warn=warn),
-        asked,
+        request,
         access,
         dry_run,
     )
     document = {
         "dry_run": dry_run,
-        "cluster_id": asked.manifest.cluster_id,
+        "cluster_id": request.manifest.cluster_id,
         "after_start": backup is not None,
-        "was_done": way.is_done,
-        "writes": dict(Counter(write.category.value for write in way.writes)),
+        "was_done": rollback.is_done,
+        "writes": dict(Counter(write.category.value for write in rollback.writes)),
         "waits_for": list(waits_for),
-        **issues_document(way.issues),
+        **issues_document(rollback.issues),
     }
-    printer.show(document, *_lines(way, waits_for, dry_run))
-    for issue in way.issues:
+    printer.show(document, *_lines(rollback, waits_for, dry_run))
+    for issue in rollback.issues:
         if issue.code == "already-started":  # scripts know its exit code
             raise Refused(f"{issue.words}.", where=issue.path, remedy=issue.remedy)
-    raise_blockers(way.issues)
+    raise_blockers(rollback.issues)
 
 
 def _secrets(
@@ -104,36 +107,39 @@ def _secrets(
 
 def _disks(printer: Printer, manifest: Manifest, paths: Sequence[pathlib.Path], lost: Sequence[int]) -> Disks:
     """The brokers of this host are inspected now. One that runs has no usable inventory."""
-    taken, host = (
-        {one.broker_id: one for one in sorted(map(read_inventory, paths), key=lambda one: one.taken_at_ms)},
+    inventories, host = (
+        {
+            inventory.broker_id: inventory
+            for inventory in sorted(map(read_inventory, paths), key=lambda inventory: inventory.taken_at_ms)
+        },
         socket.gethostname(),
     )
     local = []
     for broker in local_brokers(manifest, host):
-        taken.pop(broker.id, None)
+        inventories.pop(broker.id, None)
         if broker.has_started or not any(log_dirs.running(broker)):
-            found = inspect_broker(broker.config, host=host, now_ms=wall_ms(), progress=printer.progress)
-            taken[broker.id] = found.inventory
+            inspection = inspect_broker(broker.config, host=host, now_ms=wall_ms(), progress=printer.progress)
+            inventories[broker.id] = inspection.inventory
             local.append(broker.id)
-    return Disks(inventories=list(taken.values()), local=local, lost=lost, now_ms=wall_ms())
+    return Disks(inventories=list(inventories.values()), local=local, lost=lost, now_ms=wall_ms())
 
 
 async def _run(
-    printer: Printer, settings: ConnectSettings, asked: Return, access: QuorumAccess, dry_run: bool
+    printer: Printer, settings: ConnectSettings, request: Return, access: QuorumAccess, dry_run: bool
 ) -> tuple[WayBack, Sequence[int]]:
     """With the brokers that the claim waits for."""
     async with connected(settings) as session:
-        tree = await (read_claim(session) if asked.backup is None else read_with_progress(printer, session))
+        tree = await (read_claim(session) if request.backup is None else read_with_progress(printer, session))
         with printer.progress("Comparing"):
-            way = plan_way_back(tree, asked)
-        if asked.backup is None and not way.is_done:
-            await _require_unstarted(asked.manifest)
-        if asked.backup is not None and not way.is_done and not way.is_blocked:
-            await require_newest(printer, asked.manifest, asked.backup, access)
-        if dry_run or way.is_blocked:
-            return way, attrs.evolve(claim_in(tree) or Claim(""), wait=way.wait).waits_for
-        with printer.progress("Writing ZooKeeper", len(way.writes)) as progress:
-            return way, await go_back(session, tree, asked.manifest, way, progress)
+            rollback = plan_way_back(tree, request)
+        if request.backup is None and not rollback.is_done:
+            await _require_unstarted(request.manifest)
+        if request.backup is not None and not rollback.is_done and not rollback.is_blocked:
+            await require_newest(printer, request.manifest, request.backup, access)
+        if dry_run or rollback.is_blocked:
+            return rollback, attrs.evolve(claim_in(tree) or Claim(""), wait=rollback.wait).waits_for
+        with printer.progress("Writing ZooKeeper", len(rollback.writes)) as progress:
+            return rollback, await go_back(session, tree, request.manifest, rollback, progress)
 
 
 async def _require_unstarted(manifest: Manifest) -> None:
@@ -146,29 +152,31 @@ async def _require_unstarted(manifest: Manifest) -> None:
         )
 
 
-def _lines(way: WayBack, waits_for: Sequence[int], dry_run: bool) -> Iterator[str | Table]:
-    if way.issues:
-        yield from issue_lines(way.issues)
-    if way.is_blocked:
+def _lines(rollback: WayBack, waits_for: Sequence[int], dry_run: bool) -> Iterator[str | Table]:
+    if rollback.issues:
+        yield from issue_lines(rollback.issues)
+    if rollback.is_blocked:
         return
-    writes = plural(len(way.writes), "write")
+    writes = plural(len(rollback.writes), "write")
     others = f"the disks of brokers {', '.join(map(str, waits_for))}"
-    if way.is_done:
+    if rollback.is_done:
         yield "The conversion has no claim in ZooKeeper: nothing is left to do there."
     elif dry_run:
-        yield f"Would release /controller{'' if way.fence is None else f' after {writes} to ZooKeeper'}."
+        yield f"Would release /controller{'' if rollback.fence is None else f' after {writes} to ZooKeeper'}."
         yield from [f"It would wait for {others}, which `revert` compares on their hosts."] * bool(waits_for)
         yield "Nothing was changed. Next: run it without --dry-run."
         return
     elif waits_for:
-        state = "is as it was before `convert`" if way.fence is None else f"equals the backup after {writes}"
+        state = (
+            "is as it was before `convert`" if rollback.fence is None else f"equals the backup after {writes}"
+        )
         yield f"ZooKeeper {state}. /controller stays claimed until `revert` has compared {others} on their hosts."
         yield "Run it there also if they were never prepared. If they are gone for good, add --lost-broker ID here."
-    elif way.fence is None:
+    elif rollback.fence is None:
         yield "Released /controller. ZooKeeper is as it was before `convert`."
     else:
         yield f"ZooKeeper equals the backup after {writes}. Released /controller."
-    if not way.is_done:
+    if not rollback.is_done:
         yield "Stop the controllers. Once all disks are reverted, move their directories and `convert`'s files away."
     yield ""
     yield "Next, on each broker host where it has not run: quorate migrate offline revert SERVER_PROPERTIES"

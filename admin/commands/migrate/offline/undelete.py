@@ -36,29 +36,29 @@ def undelete(
     done = undelete_broker(config, read_manifest(manifest), dry_run=dry_run, progress=printer.progress)
     replicas = [
         {
-            "path": one.path,
-            "segments": len(one.bases),
-            "start_offset": one.start_offset,
-            "missing": one.missing,
+            "path": replica.path,
+            "segments": len(replica.bases),
+            "start_offset": replica.start_offset,
+            "missing": replica.missing,
         }
-        for one in done.replicas
+        for replica in done.replicas
     ]
-    following = (
+    next_step = (
         "run this command without --dry-run"
         if dry_run
         else "do the same on the other brokers, and correct the retention. Then start the brokers, and verify"
     )
-    count = plural(sum(len(one.bases) for one in done.replicas), "segment")
+    count = plural(sum(len(replica.bases) for replica in done.replicas), "segment")
     table = Table(
-        ("REPLICA", "SEGMENTS", "START OFFSET", "MISSING"), [tuple(one.values()) for one in replicas]
+        ("REPLICA", "SEGMENTS", "START OFFSET", "MISSING"), [tuple(replica.values()) for replica in replicas]
     )
     printer.show(
-        {"broker": done.broker_id, "dry_run": dry_run, "replicas": replicas, "next": following},
+        {"broker": done.broker_id, "dry_run": dry_run, "replicas": replicas, "next": next_step},
         f"Broker {done.broker_id} {'would get' if dry_run else 'got'} {count} back.",
         *([table] if replicas else []),
-        f"Next: {following}.",
+        f"Next: {next_step}.",
     )
-    if short := [one for one in done.replicas if one.missing]:
+    if short := [replica for replica in done.replicas if replica.missing]:
         raise Unhealthy(
             f"Messages stay missing in {plural(len(short), 'replica')}.",
             where=short[0].path,

@@ -111,18 +111,18 @@ async def verify(
         settings = await observe_settings(session, manifest, placement)
         controllers = await observe_controllers(session, manifest, ways)
     strays = {**_local_strays(manifest), **reported}
-    found = findings(manifest, placement, settings, controllers, strays, accepted or ())
-    held = holding(manifest, settings)
-    failed = [one for one in found if one.differences]
+    checks = findings(manifest, placement, settings, controllers, strays, accepted or ())
+    holding_brokers = holding(manifest, settings)
+    failed = [finding for finding in checks if finding.differences]
     document = {
         "cluster_id": manifest.cluster_id,
         "equal": not failed,
-        "complete": not any(one.unchecked for one in found),
-        "holding": held,
+        "complete": not any(finding.unchecked for finding in checks),
+        "holding": holding_brokers,
         "unseen": _UNSEEN,
-        "checks": [_document(one) for one in found],
+        "checks": [_document(finding) for finding in checks],
     }
-    session.printer.show(document, *_lines(manifest, found, held))
+    session.printer.show(document, *_lines(manifest, checks, holding_brokers))
     if failed:
         steps = []
         if suggests_early_start(manifest, placement, strays):
@@ -149,14 +149,14 @@ async def _started(session: CommandSession, manifest: Manifest, wait_s: int) -> 
     total = sum(len(topic.partitions) for topic in manifest.topics.values())
     with session.printer.progress("Reading end offsets", total) as progress:
         while True:
-            seen = await observe_placement(session, manifest, progress)
-            if is_serving(manifest, seen) or trio.current_time() >= deadline:
-                return seen
+            placement = await observe_placement(session, manifest, progress)
+            if is_serving(manifest, placement) or trio.current_time() >= deadline:
+                return placement
             await trio.sleep(_POLL_S)
 
 
 def _reported_strays(manifest: Manifest, paths: Sequence[pathlib.Path]) -> Strays:
-    found: dict[tuple[int, str], Sequence[str]] = {}
+    strays: dict[tuple[int, str], Sequence[str]] = {}
     for path in paths:
         inventory = read_inventory(path)
         if (
@@ -171,13 +171,19 @@ def _reported_strays(manifest: Manifest, paths: Sequence[pathlib.Path]) -> Stray
                 why="it cannot show what the new broker has set aside",
                 remedy=f"run `quorate migrate offline inspect` on {inventory.host} again, while the broker runs",
             )
-        found |= {(inventory.broker_id, one.path): one.strays for one in inventory.directories}
-    return found
+        strays |= {
+            (inventory.broker_id, directory.path): directory.strays for directory in inventory.directories
+        }
+    return strays
 
 
 def _local_strays(manifest: Manifest) -> Strays:
     brokers = local_brokers(manifest, socket.gethostname())
-    return {(broker.id, one.path): one.strays for broker in brokers for one in broker.directories}
+    return {
+        (broker.id, directory.path): directory.strays
+        for broker in brokers
+        for directory in broker.directories
+    }
 
 
 def _document(finding: Finding) -> dict[str, Any]:
@@ -191,26 +197,28 @@ def _document(finding: Finding) -> dict[str, Any]:
     }
 
 
-def _lines(manifest: Manifest, found: Sequence[Finding], held: Sequence[int]) -> Iterator[str | Table]:
+def _lines(
+    manifest: Manifest, checks: Sequence[Finding], holding_brokers: Sequence[int]
+) -> Iterator[str | Table]:
     yield f"Cluster {manifest.cluster_id}, compared with the manifest"
     yield Table(
         ("CHECK", "COMPARED", "OUTCOME"),
-        [(one.about, f"{one.compared:,}", one.outcome.value) for one in found],
+        [(finding.about, f"{finding.compared:,}", finding.outcome.value) for finding in checks],
     )
     yield ""
-    for one in found:
-        yield from (f"{one.about}: {words}" for words in one.differences[:_IN_TEXT])
-        if len(one.differences) > _IN_TEXT:
-            yield f"{one.about}: … and {len(one.differences) - _IN_TEXT:,} more"
-        if one.unchecked:
-            yield f"{one.about}, not checked: {one.unchecked}"
+    for finding in checks:
+        yield from (f"{finding.about}: {difference}" for difference in finding.differences[:_IN_TEXT])
+        if len(finding.differences) > _IN_TEXT:
+            yield f"{finding.about}: … and {len(finding.differences) - _IN_TEXT:,} more"
+        if finding.unchecked:
+            yield f"{finding.about}, not checked: {finding.unchecked}"
     yield f"Never checked: {_UNSEEN}."
-    outcomes = {one.outcome for one in found}
+    outcomes = {finding.outcome for finding in checks}
     if Outcome.FAILED not in outcomes:
         yield "Nothing differs." if outcomes == {Outcome.PASSED} else "Nothing differs in what was checked."
-        if held:
+        if holding_brokers:
             yield (
-                f"Brokers {', '.join(map(str, held))} delay compaction and the removal of segments. Remove "
+                f"Brokers {', '.join(map(str, holding_brokers))} delay compaction and the removal of segments. Remove "
                 f"{' and '.join(HOLD)} from the end of their files now; their next restart is soon enough."
             )
         yield "Next: start the clients. Keep ZooKeeper's data and the manifest as long as you may want to go back."
