@@ -59,7 +59,7 @@ def controller_choices(security: Protocol | None, pairs: Sequence[str] | None) -
 
 
 def is_java_store(path: str) -> bool | None:
-    """None: the file cannot be read on this host."""
+    """Tells whether the file is a Java key store. Returns None if it cannot be read on this host."""
     with contextlib.suppress(OSError, ValueError, Unreadable):
         if content := read_small(path):
             return store_formats.is_java_store(content)

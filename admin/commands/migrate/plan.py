@@ -147,7 +147,7 @@ def plan(
 
 @attrs.frozen
 class _LiveFiles:
-    """The files that are given for a live migration, by node id."""
+    """The controller and broker configurations that are given for a live migration, by node id."""
 
     controllers: Mapping[int, ComparedSettings]
     brokers: Mapping[int, Texts] = attrs.field(repr=False)
@@ -246,7 +246,7 @@ def _plan_offline(
 
 
 def _with_brokers_zookeeper(issue: Issue, files: Mapping[str, Mapping[str, str]], source: str) -> Issue:
-    """If the tree has no cluster, a broker's file tells where the cluster is."""
+    """If the issue is that the tree has no cluster, suggests a broker's zookeeper.connect as its remedy."""
     if (issue.code, issue.path) == ("no-znode", paths.CLUSTER_ID):
         for path, settings in files.items():
             connect = settings.get("zookeeper.connect", "").replace(" ", "")
@@ -258,7 +258,9 @@ def _with_brokers_zookeeper(issue: Issue, files: Mapping[str, Mapping[str, str]]
 
 
 def _read_file(config: pathlib.Path) -> dict[str, str]:
-    """The file may be a copy from another host, so its log directories are not read."""
+    """Reads and validates a broker's configuration. It may be from another host, so its log directories are not
+    read.
+    """
     settings = log_dirs.read_settings(config)
     log_dirs.require_old_config(config, settings)
     log_dirs.configured_paths(config, settings)
@@ -274,7 +276,7 @@ def _foreseen(
     of: ControllersOf,
     choices: ControllerChoices,
 ) -> list[Issue]:
-    """What `convert` and `prepare` will say."""
+    """Predicts the issues that `convert` and `prepare` will report."""
     olds = {path: surveyed.old_config(log_dirs.configured_id(file), file) for path, file in files.items()}
     issues = IssueCollector(frozenset(), forecast(surveyed, olds))
     check_absent(surveyed.reading, lost, issues)

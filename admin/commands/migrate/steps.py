@@ -192,7 +192,11 @@ async def _steer(
     accepted: str = "",
     wait_for_leader: bool = False,
 ) -> dict[str, Any]:
-    """Steps can be repeated: every leader knows the requests. `wait_for_leader`: retries without one too."""
+    """Sends a migration step to the active controller, and returns the status.
+
+    Retries are safe, because every leader knows earlier requests. With `wait_for_leader`, it also retries while
+    there is no leader.
+    """
     request = SteerMigrationRequest(
         step=step, forced=forced, validate_only=dry_run, attempt=attempt, accepted=accepted
     )
@@ -224,7 +228,9 @@ async def _steer(
 
 
 def _migration_api_missing(session: CommandSession) -> Refused:
-    """Brokers in ZooKeeper mode, and controllers without the flag, do not support this request."""
+    """Returns the error for nodes without the migration API: ZooKeeper-mode brokers, and controllers without the
+    flag.
+    """
     return Refused(
         "These nodes are not configured for a migration.",
         where=", ".join(map(str, session.servers)),
@@ -234,7 +240,9 @@ def _migration_api_missing(session: CommandSession) -> Refused:
 
 
 async def _status_with_estimate(session: CommandSession, step: str, accepted: str = "") -> dict[str, Any]:
-    """The status before a request, once it has the estimate of how long writes are blocked; prints that."""
+    """Returns the status before a step. It first waits for the estimate of how long writes are blocked, and prints
+    it.
+    """
     report = await _steer(session, step, dry_run=True, accepted=accepted)
     if "standstill" not in report:
         return report  # the leader is an earlier release
@@ -297,7 +305,7 @@ def _is_blocked(report: Status) -> bool:
 
 
 def _next_steps(moved: list[str]) -> list[str]:
-    """After a rollback; `moved`: the brokers that ran in KRaft mode last, as far as the quorum knows."""
+    """Returns advice for after a rollback. `moved` has the brokers that the quorum last saw in KRaft mode."""
     if not moved:
         return ["No broker has to be restarted. Remove the migration keys from their configurations later."]
     is_single = len(moved) == 1

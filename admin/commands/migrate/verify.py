@@ -52,7 +52,7 @@ class PhaseChoice(enum.StrEnum):
 
 @attrs.frozen(kw_only=True)
 class BothSides:
-    """The two sides to compare, and the printer."""
+    """The ZooKeeper tree and the metadata image to compare, and the printer for the result."""
 
     printer: Printer
     tree: LoadedTree
@@ -121,7 +121,7 @@ def verify(
 def _compared(
     both: BothSides, phase: PhaseChoice, lenient: frozenset[Category], before: Verification | None
 ) -> Verification:
-    """`before`: the previous result. Differences that it has too are persistent; the others are writes in progress."""
+    """Compares both sides once. Differences that the previous result `before` lacks count as writes in progress."""
     options = VerifyOptions(
         phase=_phase(phase, both.tree.tree),
         secrets=both.tree.secrets,
@@ -147,12 +147,12 @@ async def _read_log(printer: Printer, common: dict[str, Any]) -> tuple[MetadataI
 
 
 def _cluster_of(directory: pathlib.Path) -> str | None:
-    """None: only one file was given."""
+    """Returns the directory's cluster id, or None if the path is a single file."""
     return read_meta(RealFiles(), directory).cluster_id if directory.is_dir() else None
 
 
 def _phase(choice: PhaseChoice, tree: Tree) -> Phase:
-    """The default: a ZooKeeper that a quorum has written to is in dual-write mode."""
+    """Resolves --phase. By default, a ZooKeeper that a quorum has written to is in dual-write mode."""
     if choice is not PhaseChoice.AUTO:
         return Phase.COPIED if choice is PhaseChoice.COPIED else Phase.DUAL_WRITE
     node = tree.get(paths.MIGRATION)

@@ -1,4 +1,4 @@
-"""`quorate partitions`."""
+"""`quorate partitions`: the commands that reassign partitions and elect leaders."""
 
 from quorate.admin.commands.partitions.group import app
 

@@ -35,16 +35,16 @@ _NOT_COMPARED: Final = "The backup was not compared with"
 
 @attrs.frozen(kw_only=True)
 class QuorumAccess:
-    """How to find the controllers."""
+    """What `revert` needs to find the controllers and connect to them."""
 
     folder: pathlib.Path
-    """That of the manifest. The controllers' files in it name their directories."""
+    """The manifest's folder. The controller configurations in it name their metadata directories."""
     client_config: pathlib.Path | None
     timeout_s: float | None
 
 
 async def running_controllers(manifest: Manifest) -> list[Controller]:
-    """Also those that reject this client."""
+    """Returns the manifest's controllers that are running, including those that reject this client."""
     requests = {
         controller: (Address(controller.host, controller.port), IDENTITY_REQUEST)
         for controller in manifest.controllers
@@ -58,7 +58,9 @@ async def running_controllers(manifest: Manifest) -> list[Controller]:
 
 
 async def require_newest(printer: Printer, manifest: Manifest, backup: Backup, access: QuorumAccess) -> None:
-    """The way back must stay open when the controllers are broken, so one that cannot be read is only a warning.
+    """Checks that the backup has all changes that the controllers have.
+
+    A controller that cannot be read causes only a warning, because a rollback must work with broken controllers.
 
     Raises:
         Refused: the controllers have changes that the backup lacks.
@@ -72,7 +74,10 @@ async def require_newest(printer: Printer, manifest: Manifest, backup: Backup, a
 
 
 def _compare(backup: Backup, image: MetadataImage, where: str) -> None:
-    """Offsets alone do not tell: elections and idle controllers append records too."""
+    """Raises `Refused` if the image has changes that the backup lacks.
+
+    A higher offset alone does not show that, because elections and idle controllers append records too.
+    """
     is_of_other_attempt = image.recoveries[:1] != backup.image.recoveries[:1]
     if is_of_other_attempt or image.offset <= backup.image.offset:
         return
@@ -88,7 +93,7 @@ def _compare(backup: Backup, image: MetadataImage, where: str) -> None:
 
 
 def _parts(image: MetadataImage) -> dict[str, object]:
-    """What ZooKeeper gets, or what closes the way back."""
+    """Returns the parts of the image that are written to ZooKeeper, or that can prevent a rollback."""
     return {
         "topics": image.topics,
         "configs": image.configs,

@@ -1,4 +1,4 @@
-"""`quorate migrate offline prepare`."""
+"""`quorate migrate offline prepare`: prepares a broker's log directories and configuration for KRaft."""
 
 import functools
 import os

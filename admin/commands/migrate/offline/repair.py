@@ -1,4 +1,4 @@
-"""`quorate migrate offline repair`."""
+"""`quorate migrate offline repair`: restores replicas after a broker was started before `prepare`."""
 
 import os
 import pathlib

@@ -1,4 +1,4 @@
-"""`quorate migrate offline revert`: the options of its two forms."""
+"""`quorate migrate offline revert`: parses the options, and reverts either a broker's disks or ZooKeeper."""
 
 import os
 import pathlib

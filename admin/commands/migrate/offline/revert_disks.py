@@ -1,4 +1,4 @@
-"""`quorate migrate offline revert SERVER_PROPERTIES`: the form for a broker's host."""
+"""`quorate migrate offline revert SERVER_PROPERTIES`: returns one broker's disks to ZooKeeper mode."""
 
 import pathlib
 import shlex

@@ -1,4 +1,4 @@
-"""`quorate migrate offline revert --zookeeper`: the metadata's side of the way back."""
+"""`quorate migrate offline revert --zookeeper`: rolls the cluster's metadata back to ZooKeeper."""
 
 import os
 import pathlib
@@ -54,7 +54,7 @@ def revert_zookeeper(
     dry_run: bool,
     timeout: float | None,
 ) -> None:
-    """Runs the command with these options."""
+    """Plans the rollback, performs it unless this is a dry run, and prints the result."""
     check_hosts(zookeeper)
     decided = read_manifest(manifest)
     of_files = [] if backup is None else list(_secrets(decided, configs))
@@ -98,7 +98,7 @@ def revert_zookeeper(
 def _secrets(
     manifest: Manifest, configs: Sequence[pathlib.Path]
 ) -> Iterator[tuple[int | None, tuple[str, ...]]]:
-    """Of the given files and of those on this host, with the broker's id."""
+    """Yields the broker id and password encoder secrets of each given configuration, and of each on this host."""
     for config in configs:
         yield log_dirs.configured_id(log_dirs.read_settings(config)), secrets_of(config, warn)
     for broker in local_brokers(manifest, socket.gethostname()):
@@ -106,7 +106,7 @@ def _secrets(
 
 
 def _disks(printer: Printer, manifest: Manifest, paths: Sequence[pathlib.Path], lost: Sequence[int]) -> Disks:
-    """The brokers of this host are inspected now. One that runs has no usable inventory."""
+    """Reads the given inventories, and inspects this host's brokers now. A running broker has no usable inventory."""
     inventories, host = (
         {
             inventory.broker_id: inventory
@@ -127,7 +127,7 @@ def _disks(printer: Printer, manifest: Manifest, paths: Sequence[pathlib.Path], 
 async def _run(
     printer: Printer, settings: ConnectSettings, request: Return, access: QuorumAccess, dry_run: bool
 ) -> tuple[WayBack, Sequence[int]]:
-    """With the brokers that the claim waits for."""
+    """Runs the rollback in ZooKeeper. Returns its plan, and the brokers that the claim still waits for."""
     async with connected(settings) as session:
         tree = await (read_claim(session) if request.backup is None else read_with_progress(printer, session))
         with printer.progress("Comparing"):
@@ -143,7 +143,7 @@ async def _run(
 
 
 async def _require_unstarted(manifest: Manifest) -> None:
-    """A running controller would let a broker start after its disks were read."""
+    """Raises `Refused` if a controller is running, because a broker could then start after its disks were read."""
     for controller in await running_controllers(manifest):
         raise Refused(
             f"Controller {controller.id} is running, so ZooKeeper's metadata may be outdated.",

@@ -1,4 +1,4 @@
-"""`quorate migrate offline undelete`."""
+"""`quorate migrate offline undelete`: restores segments that retention removed after the first KRaft start."""
 
 import os
 import pathlib
