@@ -90,7 +90,7 @@ async def describe_quotas(session: CommandSession, named: _EntityOptions) -> Non
 
 
 async def _show(session: CommandSession, named: Sequence[_Parts]) -> None:
-    found: dict[_Parts, DescribedEntry] = {}
+    entries: dict[_Parts, DescribedEntry] = {}
     for parts in named or [()]:
         components = tuple(
             ComponentData(entity_type=kind, match_type=_DEFAULT_MATCH if name is None else _EXACT, match=name)
@@ -98,8 +98,8 @@ async def _show(session: CommandSession, named: Sequence[_Parts]) -> None:
         )
         response = await session.read(DescribeClientQuotasRequest(components=components, strict=bool(parts)))
         check_response("Could not describe the quotas.", response.error_code, response.error_message)
-        found.update((_parts(entry.entity), entry) for entry in response.entries or ())
-    shown = sorted(found.items(), key=repr)
+        entries.update((_parts(entry.entity), entry) for entry in response.entries or ())
+    shown = sorted(entries.items(), key=repr)
     if not shown:
         session.printer.warn(_warnings(named))
     session.printer.show(
@@ -247,8 +247,8 @@ def _entity(parts: _Parts) -> tuple[EntityData, ...]:
 
 def _parts(entity: Sequence[EntityData]) -> _Parts:
     """In the order of the options: the user before its client."""
-    found = sorted(entity, key=lambda one: one.entity_type, reverse=True)
-    return tuple((one.entity_type, one.entity_name) for one in found)
+    ordered = sorted(entity, key=lambda part: part.entity_type, reverse=True)
+    return tuple((part.entity_type, part.entity_name) for part in ordered)
 
 
 def _document(parts: _Parts) -> list[dict[str, Any]]:

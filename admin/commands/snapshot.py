@@ -112,23 +112,23 @@ def rotate(
         written = state.write(path)
     printer.warn(_warnings(state))
     rotation.write_metrics(written)
-    done = rotation.remove_old(written, keep)
-    if done.spared:
+    cleanup = rotation.remove_old(written, keep)
+    if cleanup.spared:
         spared = (
-            f"kept {plural(len(done.spared), 'more file')} that the new backup does not supersede, up to "
-            f"{done.spared[0]}: of another cluster id, with a longer log, over twice its size, "
+            f"kept {plural(len(cleanup.spared), 'more file')} that the new backup does not supersede, up to "
+            f"{cleanup.spared[0]}: of another cluster id, with a longer log, over twice its size, "
             "confirmed unlike it, or unreadable"
         )
         printer.warn([spared])
     printer.show(
         {
             **_document(rotation.path, written),
-            "removed": [str(path) for path in done.removed],
-            "spared": [str(path) for path in done.spared],
+            "removed": [str(path) for path in cleanup.removed],
+            "spared": [str(path) for path in cleanup.spared],
         },
         f"Saved         {rotation.path}",
         *written.lines(),
-        *(f"Removed       {path}" for path in done.removed),
+        *(f"Removed       {path}" for path in cleanup.removed),
     )
 
 
@@ -191,5 +191,5 @@ def verify(printer: Printer, path: FileArgument) -> None:
     """Verifies a backup. Exit code 1 if it is damaged."""
     with printer.progress("Reading"):
         file = read_backup_file(path)
-        found = replay_tree_backup(path, file)[0] if file.is_of_ensemble else replay_backup(path, file)
-    printer.show(_document(path, found), f"Verified      {path}", *found.lines())
+        backup = replay_tree_backup(path, file)[0] if file.is_of_ensemble else replay_backup(path, file)
+    printer.show(_document(path, backup), f"Verified      {path}", *backup.lines())

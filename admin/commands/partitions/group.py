@@ -109,26 +109,30 @@ async def generate(
     ] = False,
 ) -> None:
     """Proposes an assignment, and shows the current one. Changes nothing."""
-    wanted = parsing.broker_ids("--broker-list", [broker_list])
-    if not wanted:
+    brokers = parsing.broker_ids("--broker-list", [broker_list])
+    if not brokers:
         raise WrongUsage(
             "Invalid --broker-list.", why="it is empty", remedy="give broker ids, such as 101,102"
         )
     topics = set(read_topics(topics_to_move_json_file))
     await require_topics(session, topics)
-    reading = await read_cluster(session, may_miss_moves=True, expected_brokers=wanted)
+    reading = await read_cluster(session, may_miss_moves=True, expected_brokers=brokers)
     session.printer.warn(reading.doubts)
-    places = [(topic, index) for topic, index in reading.view.assignments if topic in topics]
-    moving = sorted(reading.replicas.ongoing.keys() & places)
+    topic_partitions = [(topic, index) for topic, index in reading.view.assignments if topic in topics]
+    moving = sorted(reading.replicas.ongoing.keys() & topic_partitions)
     if moving:
         session.printer.warn(
             [f"the proposal starts from the targets of the moves in progress: {partition_names(moving)}"]
         )
     if not disable_rack_aware:
-        require_racks(reading.view, wanted)
-    moves = plan_onto(reading.view, topics, wanted, rack_aware=not disable_rack_aware)
-    current = {place: reading.replicas.origin(place) for place in places}
-    proposed = {place: reading.replicas.target(place) for place in places}
+        require_racks(reading.view, brokers)
+    moves = plan_onto(reading.view, topics, brokers, rack_aware=not disable_rack_aware)
+    current = {
+        topic_partition: reading.replicas.origin(topic_partition) for topic_partition in topic_partitions
+    }
+    proposed = {
+        topic_partition: reading.replicas.target(topic_partition) for topic_partition in topic_partitions
+    }
     proposed |= {move.place: move.after for move in moves}
     now, then = assignments_document(current), assignments_document(proposed)
     session.printer.show(
@@ -170,15 +174,24 @@ async def execute(
     await require_topics(session, topics)
     await _require_directories(session, plan, reassignment_json_file)
     reading = await read_cluster(session, topics, expected_brokers=chain.from_iterable(wanted.values()))
-    found, ongoing = reading.replicas.partitions, reading.replicas.ongoing
+    partitions, ongoing = reading.replicas.partitions, reading.replicas.ongoing
     if ongoing and not additional:
         raise Refused(
             "Nothing was changed.",
             why=f"{plural(len(ongoing), 'partition is', 'partitions are')} already being reassigned",
             remedy="wait for `quorate partitions reassign list` to be empty, or add --additional",
         )
-    current = {place: reading.replicas.origin(place) for place in wanted if place in found}
-    receivers = {id for place in current for id in wanted[place] if id not in current[place]}
+    current = {
+        topic_partition: reading.replicas.origin(topic_partition)
+        for topic_partition in wanted
+        if topic_partition in partitions
+    }
+    receivers = {
+        id
+        for topic_partition in current
+        for id in wanted[topic_partition]
+        if id not in current[topic_partition]
+    }
     await require_applied_configs(session, receivers, only_warns=allow_rejected_configs)
     await _start(
         session, reading, wanted, current, may_resize=not disallow_replication_factor_change, dry_run=dry_run
@@ -198,7 +211,11 @@ async def _start(
     if rejections := _predict_rejections(reading, wanted, may_resize=may_resize):
         if not dry_run:
             skipped = (ErrorCode.operation_not_attempted, "another partition of the plan is invalid")
-            _show_started(session, current, {place: rejections.get(place, skipped) for place in wanted})
+            _show_started(
+                session,
+                current,
+                {topic_partition: rejections.get(topic_partition, skipped) for topic_partition in wanted},
+            )
         check_items("accepted", _failed(rejections), len(wanted), "correct the plan. Nothing was changed")
     moves = _moves(reading, wanted)
     warnings = await _move_warnings(session, reading, wanted)
@@ -260,16 +277,17 @@ def _predict_rejections(reading: Reading, wanted: Assignments, *, may_resize: bo
         elif status is BrokerStatus.UNKNOWN and not may_be_fenced:
             unusable[id] = "not listed: check its id, and that it runs with the listener of --bootstrap"
     rejections: dict[Place, tuple[ErrorCode, str | None]] = {}
-    for place, replicas in wanted.items():
-        if place not in view.assignments:
-            rejections[place] = (ErrorCode.unknown_topic_or_partition, "the topic has no such partition")
-        elif reasons := [f"broker {id} is {unusable[id]}" for id in replicas if id in unusable]:
-            rejections[place] = (ErrorCode.invalid_replica_assignment, "; ".join(reasons))
-        elif not may_resize and len(replicas) != len(view.assignments[place]):
-            change = (
-                f"the replication factor would change from {len(view.assignments[place])} to {len(replicas)}"
+    for topic_partition, replicas in wanted.items():
+        if topic_partition not in view.assignments:
+            rejections[topic_partition] = (
+                ErrorCode.unknown_topic_or_partition,
+                "the topic has no such partition",
             )
-            rejections[place] = (ErrorCode.invalid_replication_factor, change)
+        elif reasons := [f"broker {id} is {unusable[id]}" for id in replicas if id in unusable]:
+            rejections[topic_partition] = (ErrorCode.invalid_replica_assignment, "; ".join(reasons))
+        elif not may_resize and len(replicas) != len(view.assignments[topic_partition]):
+            change = f"the replication factor would change from {len(view.assignments[topic_partition])} to {len(replicas)}"
+            rejections[topic_partition] = (ErrorCode.invalid_replication_factor, change)
     return rejections
 
 
@@ -316,37 +334,44 @@ async def verify(
     topics = {topic for topic, _ in wanted}
     read = await read_replicas(session, topics)
     ongoing = read.ongoing
-    current = {place: partition.replica_nodes for place, partition in read.partitions.items()}
+    current = {
+        topic_partition: partition.replica_nodes for topic_partition, partition in read.partitions.items()
+    }
     misplaced = (await check_directories(session, plan)).conflicts
     session.printer.warn(grouped_reasons(misplaced).splitlines())
     documents, rows = [], []
     for (topic, partition), replicas in sorted(wanted.items()):
-        found = current.get((topic, partition))
+        actual = current.get((topic, partition))
         if (topic, partition) in ongoing:
             state = "in progress"
-        elif found is not None and (topic, partition) in misplaced:
+        elif actual is not None and (topic, partition) in misplaced:
             state = "different"
         else:
-            state = "absent" if found is None else "complete" if found == replicas else "different"
+            state = "absent" if actual is None else "complete" if actual == replicas else "different"
         documents.append({
             "topic": topic,
             "partition": partition,
             "state": state,
-            "replicas": None if found is None else list(found),
+            "replicas": None if actual is None else list(actual),
         })  # fmt: skip
-        rows.append((f"{topic}-{partition}", state, None if found is None else _ids(found)))
+        rows.append((f"{topic}-{partition}", state, None if actual is None else _ids(actual)))
     throttles = await _throttles(session, topics)
     removed = await remove_leftovers(session, throttles) if remove_throttles and not ongoing else []
     session.printer.show(
-        {"partitions": documents, "throttles": [_throttle_document(one, removed) for one in throttles]},
+        {
+            "partitions": documents,
+            "throttles": [_throttle_document(throttle, removed) for throttle in throttles],
+        },
         Table(("PARTITION", "STATE", "REPLICAS"), rows),
         *(f"Removed {throttle.key} of {throttle.owner}." for throttle in removed),
     )
     if ongoing.keys().isdisjoint(wanted):
-        session.printer.warn(_throttle_warnings([one for one in throttles if one not in removed]))
-    left = sum(one["state"] != "complete" for one in documents)
-    if left:
-        raise Unhealthy(f"{left} of {len(wanted)} partitions are not reassigned yet.")
+        session.printer.warn(
+            _throttle_warnings([throttle for throttle in throttles if throttle not in removed])
+        )
+    incomplete = sum(document["state"] != "complete" for document in documents)
+    if incomplete:
+        raise Unhealthy(f"{incomplete} of {len(wanted)} partitions are not reassigned yet.")
 
 
 async def _throttles(session: CommandSession, topics: Collection[str]) -> list[Leftover]:
@@ -370,9 +395,9 @@ def _throttle_document(throttle: Leftover, removed: Collection[Leftover]) -> dic
 def _throttle_warnings(remaining: Sequence[Leftover]) -> list[str]:
     owners = [*dict.fromkeys(throttle.owner for throttle in remaining if throttle.name)]
     warnings = [
-        f"all brokers keep a default rate: `quorate configs alter --broker-defaults --delete-config {one.key}`"
-        for one in remaining
-        if not one.name
+        f"all brokers keep a default rate: `quorate configs alter --broker-defaults --delete-config {throttle.key}`"
+        for throttle in remaining
+        if not throttle.name
     ]
     if owners:
         warnings.append(
@@ -388,7 +413,7 @@ async def cancel(session: CommandSession, reassignment_json_file: ReassignmentFi
     """Cancels reassignments and restores the original replicas."""
     wanted = read_plan(reassignment_json_file).assignments
     ongoing = await requests.read_reassignments(session)
-    moving = {one: None for one in wanted if one in ongoing}
+    moving = {partition: None for partition in wanted if partition in ongoing}
     errors = await _alter(session, moving) if moving else {}
     stopped = plural(len(moving) - len(_failed(errors)), "reassignment")
     session.printer.show({"partitions": _documents(errors)}, f"Cancelled {stopped}.")
@@ -405,15 +430,15 @@ async def list_reassignments(session: CommandSession) -> None:
         {
             "topic": topic,
             "partition": partition,
-            "replicas": list(one.replicas),
-            "adding": list(one.adding_replicas),
-            "removing": list(one.removing_replicas),
+            "replicas": list(move.replicas),
+            "adding": list(move.adding_replicas),
+            "removing": list(move.removing_replicas),
         }
-        for (topic, partition), one in ongoing
+        for (topic, partition), move in ongoing
     ]
     rows = [
-        (f"{t}-{p}", _ids(one.replicas), _ids(one.adding_replicas), _ids(one.removing_replicas))
-        for (t, p), one in ongoing
+        (f"{t}-{p}", _ids(move.replicas), _ids(move.adding_replicas), _ids(move.removing_replicas))
+        for (t, p), move in ongoing
     ]
     session.printer.show(
         {"partitions": documents},
@@ -473,39 +498,50 @@ async def elect_leaders(
             "No partitions given.",
             remedy="add --all-topic-partitions, --topic with --partition, or --path-to-json-file",
         )
-    places = None if path_to_json_file is None else read_places(path_to_json_file)
+    topic_partitions = None if path_to_json_file is None else read_places(path_to_json_file)
     if topic is not None and partition is not None:
-        places = [(topic, partition)]
+        topic_partitions = [(topic, partition)]
     if longest_log:
-        await elect_longest_logs(session, places, allows_uncertain=allow_uncertain, dry_run=dry_run)
+        await elect_longest_logs(session, topic_partitions, allows_uncertain=allow_uncertain, dry_run=dry_run)
     else:
-        await _elect(session, election_type, places, dry_run=dry_run)
+        await _elect(session, election_type, topic_partitions, dry_run=dry_run)
 
 
 async def _elect(
-    session: CommandSession, election_type: ElectionType, places: Sequence[Place] | None, *, dry_run: bool
+    session: CommandSession,
+    election_type: ElectionType,
+    topic_partitions: Sequence[Place] | None,
+    *,
+    dry_run: bool,
 ) -> None:
     number = _NUMBERS[election_type]
     is_unclean = number == elections.UNCLEAN
     if is_unclean or dry_run:
         await show_reach(
-            session, partial(reach.of_election, session, places, is_unclean=is_unclean), dry_run=dry_run
+            session,
+            partial(reach.of_election, session, topic_partitions, is_unclean=is_unclean),
+            dry_run=dry_run,
         )
     if dry_run:
         return
-    if places is None:
+    if topic_partitions is None:
         results = await elections.elect_all(session, number)
     else:
-        results = await elections.elect(session, number, places)
-    not_needed = {one for one, (code, _) in results.items() if code is ErrorCode.election_not_needed}
-    outcomes = {one: (ErrorCode.none, None) if one in not_needed else results[one] for one in results}
+        results = await elections.elect(session, number, topic_partitions)
+    not_needed = {
+        partition for partition, (code, _) in results.items() if code is ErrorCode.election_not_needed
+    }
+    outcomes = {
+        partition: (ErrorCode.none, None) if partition in not_needed else results[partition]
+        for partition in results
+    }
     errors = _failed(outcomes)
     elected = plural(len(outcomes) - len(not_needed) - len(errors), "leader")
     session.printer.show(
         {
             "partitions": [
-                {"needed": (one["topic"], one["partition"]) not in not_needed, **one}
-                for one in _documents(outcomes)
+                {"needed": (document["topic"], document["partition"]) not in not_needed, **document}
+                for document in _documents(outcomes)
             ]
         },
         f"Elected {elected}; {len(not_needed)} needed no election.",
@@ -517,8 +553,10 @@ async def _alter(
     session: CommandSession, wanted: Mapping[Place, tuple[int, ...] | None], *, may_resize: bool = True
 ) -> _Outcomes:
     errors = await requests.reassign(session, wanted, may_resize=may_resize)
-    rejected = {place: (error.code, error.message) for place, error in errors.items()}
-    return {place: rejected.get(place, (ErrorCode.none, None)) for place in wanted}
+    rejected = {topic_partition: (error.code, error.message) for topic_partition, error in errors.items()}
+    return {
+        topic_partition: rejected.get(topic_partition, (ErrorCode.none, None)) for topic_partition in wanted
+    }
 
 
 def offline_replica_warnings(
@@ -541,10 +579,10 @@ def offline_replica_warnings(
 def dropped_replica_warnings(moving: Assignments, current: Assignments) -> list[str]:
     """A warning for each way in which the replication factor falls."""
     lowered: dict[tuple[int, int], list[str]] = defaultdict(list)
-    for one, replicas in sorted(moving.items()):
-        before = len(current.get(one, ()))
+    for partition, replicas in sorted(moving.items()):
+        before = len(current.get(partition, ()))
         if len(replicas) < before:
-            lowered[before, len(replicas)].append(f"{one[0]}-{one[1]}")
+            lowered[before, len(replicas)].append(f"{partition[0]}-{partition[1]}")
     return [
         f"this drops replicas of {_shortened(names)}: {after} of {before} will remain, and the others are deleted. To "
         "get them back, execute the previous assignment; --disallow-replication-factor-change rejects such a plan."

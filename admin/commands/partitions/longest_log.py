@@ -24,23 +24,25 @@ async def elect_longest_logs(
     partitions = await read_partitions(session, None if places is None else (topic for topic, _ in places))
     warnings = []
     if places is None:
-        places = [place for place, partition in partitions.items() if not has_leader(partition)]
+        places = [
+            topic_partition for topic_partition, partition in partitions.items() if not has_leader(partition)
+        ]
         warnings += await reach.hidden_topic_warnings(session)
     outcomes: elections.Outcomes = {}
     leaders, leaderless = {}, {}
-    for place in sorted(places):
-        partition = partitions.get(place)
+    for topic_partition in sorted(places):
+        partition = partitions.get(topic_partition)
         if partition is None:
-            outcomes[place] = (
+            outcomes[topic_partition] = (
                 ErrorCode.unknown_topic_or_partition,
                 "it does not exist: see `quorate topics describe`",
             )
         elif not has_leader(partition):
-            leaderless[place] = partition.replica_nodes
+            leaderless[topic_partition] = partition.replica_nodes
         else:
-            outcomes[place] = (ErrorCode.election_not_needed, None)
+            outcomes[topic_partition] = (ErrorCode.election_not_needed, None)
             if not has_unlisted_leader(partition):
-                leaders[place] = partition.leader_id
+                leaders[topic_partition] = partition.leader_id
     comparisons = await compare_logs(session, leaderless)
     warnings += election_warnings(comparisons, allows_uncertain=allows_uncertain)
     session.printer.warn(warnings)
@@ -67,7 +69,10 @@ def show_result(
     dry_run: bool,
 ) -> None:
     """Prints the logs and the leaders, and fails if a partition stays offline."""
-    documents = [_document(place, result, comparisons.get(place)) for place in sorted(result.outcomes)]
+    documents = [
+        _document(topic_partition, result, comparisons.get(topic_partition))
+        for topic_partition in sorted(result.outcomes)
+    ]
     printer.show(
         {"dry_run": dry_run, "warnings": warnings, "partitions": documents},
         comparison_table(comparisons, result.leaders, "would lead" if dry_run else "leads"),
@@ -92,18 +97,20 @@ def election_warnings(comparisons: Mapping[Place, LogComparison], *, allows_unce
     unanswered = {log.broker for comparison in comparisons.values() for log in comparison.logs if log.problem}
     if unanswered:
         yield f"there is no answer from broker {broker_names(unanswered)}, whose logs may be longer or complete"
-    uncertain = [place for place, comparison in comparisons.items() if comparison.doubts]
+    uncertain = [topic_partition for topic_partition, comparison in comparisons.items() if comparison.doubts]
     if uncertain and allows_uncertain:
         yield f"another replica may have newer messages in {reach.partition_names(uncertain)}"
 
 
-def _document(place: Place, result: ElectionResult, comparison: LogComparison | None) -> dict[str, Any]:
-    code, message = result.outcomes[place]
+def _document(
+    topic_partition: Place, result: ElectionResult, comparison: LogComparison | None
+) -> dict[str, Any]:
+    code, message = result.outcomes[topic_partition]
     return {
         "needed": code is not ErrorCode.election_not_needed,
-        "topic": place[0],
-        "partition": place[1],
-        "leader": result.leaders.get(place),
+        "topic": topic_partition[0],
+        "partition": topic_partition[1],
+        "leader": result.leaders.get(topic_partition),
         "replicas": [
             {"broker": log.broker, "end_offset": log.end_offset, "epoch": log.epoch, "problem": log.problem}
             for log in (comparison.logs if comparison else ())

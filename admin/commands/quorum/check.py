@@ -104,8 +104,8 @@ def check_controller(
     """
     with option_value("--address", remedy="use the form HOST:PORT"):
         addresses = tuple(map(parse_server, address or ()))
-    place = Place(node_id=node_id, addresses=addresses, directory=directory)
-    if source is None and place != Place():
+    location = Place(node_id=node_id, addresses=addresses, directory=directory)
+    if source is None and location != Place():
         raise WrongUsage(
             "--node-id, --address and --metadata-log-dir need --write-from.", remedy="edit CONFIG instead"
         )
@@ -117,7 +117,7 @@ def check_controller(
     written = None
     if source is not None:
         kafka_files.append(read_kafka_file(source))
-        written = _write(printer, common, kafka_files[-1], config, place, accept or ())
+        written = _write(printer, common, kafka_files[-1], config, location, accept or ())
         if write_only:
             printer.show({"written": written.document()}, *_written_lines(config, written))
             return
@@ -131,28 +131,28 @@ def _write(
     common: dict[str, Any],
     kafka: KafkaFile,
     config: pathlib.Path,
-    place: Place,
+    location: Place,
     accepted: Sequence[str],
 ) -> WrittenFile:
     """Writes the file twice if only the quorum knows the voter's address: the login to ask it is in the file."""
-    written = write_from(kafka, config, place, accepted)
+    written = write_from(kafka, config, location, accepted)
     is_derived = written.lacks_host or "advertised.listeners" in written.changed
     file = load_file(config) if is_derived else None
     if isinstance(file, ControllerFile):
         logged = trio.run(_logged_endpoints, printer, common, file)
         config.unlink()
-        written = write_from(kafka, config, attrs.evolve(place, logged=logged), accepted)
-    printer.warn(_guesses(kafka, written, place))
+        written = write_from(kafka, config, attrs.evolve(location, logged=logged), accepted)
+    printer.warn(_guesses(kafka, written, location))
     return written
 
 
-def _guesses(kafka: KafkaFile, written: WrittenFile, place: Place) -> Iterator[str]:
+def _guesses(kafka: KafkaFile, written: WrittenFile, location: Place) -> Iterator[str]:
     if written.lacks_host:
         yield (
             f"neither Kafka's file nor the quorum told the host of controller {kafka.node_id}, so it would advertise "
             "this machine's name. Set advertised.listeners to the address that the other nodes use"
         )
-    if place.directory is None and not os.path.isdir(kafka.metadata_directory):
+    if location.directory is None and not os.path.isdir(kafka.metadata_directory):
         yield (
             f"Kafka's directory {kafka.metadata_directory} is not on this machine, so its volume is unknown. "
             f"Make sure that {written.directory} is on a durable volume, or change metadata.log.dir"

@@ -29,7 +29,7 @@ async def describe(
         if node.listeners
     }
     listeners = {
-        node.node_id: [f"{one.name}://{one.host}:{one.port}" for one in node.listeners]
+        node.node_id: [f"{listener.name}://{listener.host}:{listener.port}" for listener in node.listeners]
         for node in response.nodes
     }
     replicas = replicas_of(partition, addresses, {})
@@ -41,7 +41,8 @@ async def describe(
         "leader_epoch": partition.leader_epoch,
         "high_watermark": partition.high_watermark,
         "replicas": [
-            {**_without_error(one), "endpoints": listeners.get(one.id or 0, [])} for one in replicas
+            {**_without_error(replica), "endpoints": listeners.get(replica.id or 0, [])}
+            for replica in replicas
         ],
     }
     if replication:
@@ -50,8 +51,8 @@ async def describe(
     session.printer.show(document, *_status_lines(document, replicas, listeners))
 
 
-def _without_error(one: Replica) -> dict[str, Any]:
-    document = one.document()
+def _without_error(replica: Replica) -> dict[str, Any]:
+    document = replica.document()
     for key in ("error", "kind", "not_asked", "state", "flush_median_ms"):
         del document[key]
     return document
@@ -61,15 +62,15 @@ def _replication_table(replicas: tuple[Replica, ...]) -> Table:
     titles = ("NODE", "DIRECTORY ID", "LOG END", "LAG", "LAST FETCH", "LAST CAUGHT UP", "STATUS")
     rows = [
         (
-            one.id,
-            _directory(one),
-            one.log_end_offset,
-            one.lag,
-            _ago(one.fetched_ms_ago),
-            _ago(one.caught_up_ms_ago),
-            "leader" if one.leads else "follower" if one.role == "voter" else "observer",
+            replica.id,
+            _directory(replica),
+            replica.log_end_offset,
+            replica.lag,
+            _ago(replica.fetched_ms_ago),
+            _ago(replica.caught_up_ms_ago),
+            "leader" if replica.leads else "follower" if replica.role == "voter" else "observer",
         )
-        for one in replicas
+        for replica in replicas
     ]
     return Table(titles, rows)
 
@@ -78,16 +79,16 @@ def _ago(ms: int | None) -> str | None:
     return None if ms is None else f"{ms} ms ago"
 
 
-def _directory(one: Replica) -> str:
-    return uuid_to_text(one.directory_id or ZERO_UUID)
+def _directory(replica: Replica) -> str:
+    return uuid_to_text(replica.directory_id or ZERO_UUID)
 
 
 def _status_lines(
     document: dict[str, Any], replicas: tuple[Replica, ...], listeners: dict[int, list[str]]
 ) -> list[str]:
-    followers = [one for one in replicas if one.role == "voter" and not one.leads]
-    lags = [one.lag for one in followers if one.lag is not None]
-    times = [one.caught_up_ms_ago for one in followers if one.caught_up_ms_ago is not None]
+    followers = [replica for replica in replicas if replica.role == "voter" and not replica.leads]
+    lags = [replica.lag for replica in followers if replica.lag is not None]
+    times = [replica.caught_up_ms_ago for replica in followers if replica.caught_up_ms_ago is not None]
     lines = [
         f"ClusterId:              {document['cluster_id']}",
         *(() if document["recovery_id"] is None else (f"RecoveryId:             {document['recovery_id']}",)),
@@ -98,10 +99,10 @@ def _status_lines(
         f"MaxFollowerLagTimeMs:   {max(times, default=0)}",
     ]
     for title, role in (("CurrentVoters", "voter"), ("CurrentObservers", "observer")):
-        members = [one for one in replicas if one.role == role]
+        members = [replica for replica in replicas if replica.role == role]
         lines.append(f"{title}:".ljust(24) + ("none" if not members else ""))
         lines += [
-            f"  {one.id} {_directory(one)} {' '.join(listeners.get(one.id or 0, []))}".rstrip()
-            for one in members
+            f"  {replica.id} {_directory(replica)} {' '.join(listeners.get(replica.id or 0, []))}".rstrip()
+            for replica in members
         ]
     return lines

@@ -26,7 +26,7 @@ async def status(session: CommandSession) -> None:
     """Shows the quorum's status. Exit code 10 if it is unhealthy, 3 if no node responds."""
     view = await with_broker_findings(session, await quorum_view(session))
     lines: list[str | Table] = [headline(view), _table(view)]
-    not_asked = [str(one.id) for one in view.replicas if one.not_asked]
+    not_asked = [str(replica.id) for replica in view.replicas if replica.not_asked]
     if not_asked:
         lines.append(
             f"These nodes rejected this client, so their status is the leader's report: "
@@ -58,25 +58,25 @@ def _table(view: QuorumView) -> Table:
     return Table((*_TITLES, "KIND"), [(*_row(replica), replica.kind) for replica in view.replicas])
 
 
-def _row(one: Replica) -> tuple[object, ...]:
+def _row(replica: Replica) -> tuple[object, ...]:
     return (
-        one.id,
-        "leader" if one.leads else SHOWN_WORDS.get(one.role, one.role),
-        SHOWN_WORDS.get(one.state, one.state),
-        one.address,
-        one.log_end_offset,
-        one.lag,
-        None if one.caught_up_ms_ago is None else f"{one.caught_up_ms_ago / 1000:.1f} s ago",
+        replica.id,
+        "leader" if replica.leads else SHOWN_WORDS.get(replica.role, replica.role),
+        SHOWN_WORDS.get(replica.state, replica.state),
+        replica.address,
+        replica.log_end_offset,
+        replica.lag,
+        None if replica.caught_up_ms_ago is None else f"{replica.caught_up_ms_ago / 1000:.1f} s ago",
     )
 
 
 def check_reachable(view: QuorumView) -> None:
     """Raises: TimedOut: no node has responded."""
     if not view.is_reachable:
-        reasons = dict.fromkeys(one.error for one in view.replicas if one.error)
+        reasons = dict.fromkeys(replica.error for replica in view.replicas if replica.error)
         raise TimedOut(
             "No node responded.",
-            where=", ".join(one.address or "?" for one in view.replicas),
+            where=", ".join(replica.address or "?" for replica in view.replicas),
             why="\n".join(reasons) or None,
             remedy="check that the nodes are running and that --bootstrap names them",
         )
@@ -142,9 +142,9 @@ def _watch_line(session: CommandSession, view: QuorumView) -> ExplainedError | N
     """Prints one line. Returns the error to exit with if it is the last line."""
     problems = view.problems()
     lags = " ".join(
-        f"{one.id}{'*' if one.leads else ''}:{'?' if one.lag is None or one.error else -one.lag}"
-        for one in view.replicas
-        if one.id is not None
+        f"{replica.id}{'*' if replica.leads else ''}:{'?' if replica.lag is None or replica.error else -replica.lag}"
+        for replica in view.replicas
+        if replica.id is not None
     )
     leader = "none" if view.leader_id is None else f"{view.leader_id} epoch {view.leader_epoch}"
     verdict = "healthy" if not problems else "; ".join(problems)

@@ -91,12 +91,14 @@ def read_running(
             remedy="leave out the inventories, and name each stopped broker with --absent-broker",
         )
     logs = [
-        one.info for one in choice.shown if one.info is not None and one.may_be_chosen and one.is_complete
+        candidate.info
+        for candidate in choice.shown
+        if candidate.info is not None and candidate.may_be_chosen and candidate.is_complete
     ]
-    logs.sort(key=lambda one: (one.log.end.epoch, one.log.end.offset))
+    logs.sort(key=lambda info: (info.log.end.epoch, info.log.end.offset))
     return Running(
         chosen_start=choice.info.log.start,
-        log_ends={one.meta.node_id: one.log.end for one in logs},
+        log_ends={info.meta.node_id: info.log.end for info in logs},
         absent_brokers=frozenset(absent_brokers or ()),
         lost_brokers=frozenset(lost_brokers or ()),
     )
