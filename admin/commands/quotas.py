@@ -214,7 +214,10 @@ def _check_ops(ops: Sequence[OpData]) -> None:
 
 
 def _entities(named: _EntityOptions) -> list[_Parts]:
-    """Each user with each client id if both are given. Names are taken literally: they may contain commas."""
+    """Returns the quota entities that the options name, pairing each user with each client id.
+
+    Names are taken literally, because they may contain commas.
+    """
     named_users = _named("--user", named.user, named.user_defaults)
     named_clients = _named("--client", named.client, named.client_defaults)
     named_ips = _named("--ip", named.ip, named.ip_defaults)
@@ -246,7 +249,7 @@ def _entity(parts: _Parts) -> tuple[EntityData, ...]:
 
 
 def _parts(entity: Sequence[EntityData]) -> _Parts:
-    """In the order of the options: the user before its client."""
+    """Returns an entity's (type, name) pairs in the order of the options: the user before the client id."""
     ordered = sorted(entity, key=lambda part: part.entity_type, reverse=True)
     return tuple((part.entity_type, part.entity_name) for part in ordered)
 

@@ -39,7 +39,7 @@ _DirectoryOption = Annotated[
 
 
 def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
-    """The function opens a session only if it needs one."""
+    """Makes a command that gets the cluster options, so that it opens a session only if it needs one."""
 
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
         function((printer, common), **own)

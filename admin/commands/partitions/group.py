@@ -207,7 +207,9 @@ async def _start(
     may_resize: bool,
     dry_run: bool,
 ) -> None:
-    """Checks the whole plan first, because the controller would start the valid part of an invalid one."""
+    """Validates the whole plan and then starts it, because the controller would start the valid part of an invalid
+    one.
+    """
     if rejections := _predict_rejections(reading, wanted, may_resize=may_resize):
         if not dry_run:
             skipped = (ErrorCode.operation_not_attempted, "another partition of the plan is invalid")
@@ -375,7 +377,9 @@ async def verify(
 
 
 async def _throttles(session: CommandSession, topics: Collection[str]) -> list[Leftover]:
-    """A login that may not read the throttles still gets the command's result."""
+    """Returns the remaining throttles. If the principal may not read them, it only warns, so the command still
+    works.
+    """
     try:
         return await read_leftovers(session, topics)
     except (Refused, RequestRejected, NoResponse) as error:

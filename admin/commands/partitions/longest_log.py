@@ -1,4 +1,4 @@
-"""`quorate partitions elect-leaders --longest-log`."""
+"""`quorate partitions elect-leaders --longest-log`: elects the replica with the longest log, uncleanly."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -20,7 +20,7 @@ from quorate.metadata.errors import ErrorCode
 async def elect_longest_logs(
     session: CommandSession, places: Sequence[Place] | None, *, allows_uncertain: bool, dry_run: bool
 ) -> None:
-    """Compares the logs, elects, and prints both. Without `places`, it covers all leaderless partitions."""
+    """Compares the logs, elects, and prints both. If no partitions are given, it covers all leaderless ones."""
     partitions = await read_partitions(session, None if places is None else (topic for topic, _ in places))
     warnings = []
     if places is None:

@@ -1,4 +1,4 @@
-"""`quorate partitions rebalance`."""
+"""`quorate partitions rebalance`: spreads replicas evenly over the brokers."""
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_options import MoveOptions, PlanOnly

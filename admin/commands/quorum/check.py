@@ -1,4 +1,4 @@
-"""`quorate quorum check-controller`: what Quorate does not support in a quorum of Kafka's controllers."""
+"""`quorate quorum check-controller`: checks whether a Quorate controller can join a quorum of Kafka controllers."""
 
 import contextlib
 import os
@@ -73,7 +73,7 @@ WriteOnlyOption = Annotated[
 
 
 def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
-    """The function gets the common options and no session, since the controller's file has their defaults."""
+    """Makes a command that gets the cluster options instead of a session, because CONFIG supplies their defaults."""
 
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
         function(printer, common, **own)
@@ -134,7 +134,11 @@ def _write(
     location: Place,
     accepted: Sequence[str],
 ) -> WrittenFile:
-    """Writes the file twice if only the quorum knows the voter's address: the login to ask it is in the file."""
+    """Writes the Quorate controller's configuration from that of a Kafka controller.
+
+    It writes twice if only the quorum knows the voter's address, because the credentials to ask it are in that
+    file.
+    """
     written = write_from(kafka, config, location, accepted)
     is_derived = written.lacks_host or "advertised.listeners" in written.changed
     file = load_file(config) if is_derived else None

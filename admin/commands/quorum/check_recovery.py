@@ -1,4 +1,4 @@
-"""`quorate quorum check-recovery`."""
+"""`quorate quorum check-recovery`: checks that a recovery or restore is finished, or waits until it is."""
 
 import functools
 import math
@@ -161,7 +161,10 @@ async def last_result(
 
 
 async def _result_or_timeout(check: Callable[[], Awaitable[_Result]]) -> _Result | ExplainedError:
-    """A controller that does not respond may be starting. Other errors, such as a wrong password, end the wait."""
+    """Runs the check, and returns a timeout instead of raising it, because the controller may be starting.
+
+    Other errors, such as a wrong password, end the wait.
+    """
     try:
         return await check()
     except ExplainedError as error:

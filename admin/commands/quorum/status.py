@@ -52,7 +52,7 @@ def headline(view: QuorumView) -> str:
 
 
 def _table(view: QuorumView) -> Table:
-    """The kinds are shown only if there is a node of Kafka."""
+    """Returns the table of nodes. It has a KIND column only if there is a Kafka node."""
     if all(replica.kind is not Kind.KAFKA for replica in view.replicas):
         return Table(_TITLES, [_row(replica) for replica in view.replicas])
     return Table((*_TITLES, "KIND"), [(*_row(replica), replica.kind) for replica in view.replicas])
@@ -71,7 +71,7 @@ def _row(replica: Replica) -> tuple[object, ...]:
 
 
 def check_reachable(view: QuorumView) -> None:
-    """Raises: TimedOut: no node has responded."""
+    """Raises `TimedOut` if no node has responded."""
     if not view.is_reachable:
         reasons = dict.fromkeys(replica.error for replica in view.replicas if replica.error)
         raise TimedOut(

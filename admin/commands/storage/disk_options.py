@@ -1,4 +1,4 @@
-"""The options by which `storage recover` and `storage restore` learn of the disks of Kafka's brokers."""
+"""The options of `storage recover` and `storage restore` that describe the Kafka brokers' disks."""
 
 import pathlib
 from collections.abc import Sequence
@@ -52,7 +52,7 @@ def read_disks(
     topic_ids: Sequence[str] | None,
     absent_brokers: Sequence[int] | None = None,
 ) -> Disks | None:
-    """Returns None if no inventory was given."""
+    """Reads and checks the brokers' inventories. Returns None if none was given."""
     if not paths:
         if absent_brokers:
             raise WrongUsage(
@@ -105,7 +105,7 @@ def read_running(
 
 
 def refuse_for_ensemble(**options: object) -> None:
-    """Raises: WrongUsage: one of these options, which only controllers have, was given."""
+    """Raises `WrongUsage` if one of these options was given, because they do not apply to a ZooKeeper ensemble."""
     if given := [f"--{name.replace('_', '-')}" for name, value in options.items() if value]:
         raise WrongUsage(f"{given[0]} does not apply to a ZooKeeper ensemble.", remedy="leave it out")
 
