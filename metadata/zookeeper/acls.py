@@ -97,21 +97,21 @@ def expanded(
     """
     if acl is OPEN:
         return OPEN
-    found: list[Acl] = []
+    entries: list[Acl] = []
     for entry in dict.fromkeys(acl):
         if entry.scheme == "auth":
             authenticated = [identity for identity in identities if identity.scheme not in ("ip", "super")]
             if not authenticated:
                 return None
-            found += [Acl(entry.permissions, one.scheme, one.id) for one in authenticated]
+            entries += [Acl(entry.permissions, identity.scheme, identity.id) for identity in authenticated]
         elif _is_valid(entry, schemes):
-            found.append(entry)
+            entries.append(entry)
         else:
             return None
-    result = tuple(found)
-    if result == OPEN:
+    stored = tuple(entries)
+    if stored == OPEN:
         return OPEN
-    return result if 0 < len(result) <= MAX_ACL_ENTRIES and acl_bytes(result) <= MAX_ACL_BYTES else None
+    return stored if 0 < len(stored) <= MAX_ACL_ENTRIES and acl_bytes(stored) <= MAX_ACL_BYTES else None
 
 
 def acl_bytes(acl: tuple[Acl, ...]) -> int:

@@ -132,17 +132,17 @@ def _flag(texts: Mapping[str, str], key: str, report: ReportProblem) -> bool:
 
 
 def _sasl(texts: Mapping[str, str], report: ReportProblem) -> Mapping[str, str] | None:
-    found = {name: texts[_SASL_PREFIX + name] for name in _SASL if _SASL_PREFIX + name in texts}
-    if not found:
+    options = {name: texts[_SASL_PREFIX + name] for name in _SASL if _SASL_PREFIX + name in texts}
+    if not options:
         return None
-    if found.get("mechanism") == KERBEROS:
-        if found.get("keytab") and not found.get("principal"):
+    if options.get("mechanism") == KERBEROS:
+        if options.get("keytab") and not options.get("principal"):
             report(_SASL_PREFIX + "principal", "a login with a keytab requires it")
-        return {name: found[name] for name in ("mechanism", *_OF_KERBEROS) if found.get(name)}
-    if not found.keys().isdisjoint(_OF_KERBEROS):
+        return {name: options[name] for name in ("mechanism", *_OF_KERBEROS) if options.get(name)}
+    if not options.keys().isdisjoint(_OF_KERBEROS):
         report(_SASL_PREFIX + "mechanism", f"it must be {KERBEROS} for a keytab or a principal")
         return None
     for name in _OF_PASSWORDS:
-        if name not in found:
+        if name not in options:
             report(_SASL_PREFIX + name, "SASL authentication requires it")
-    return {"mechanism": "DIGEST-MD5", "service": "zookeeper", **found}
+    return {"mechanism": "DIGEST-MD5", "service": "zookeeper", **options}

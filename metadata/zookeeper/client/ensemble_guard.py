@@ -153,28 +153,35 @@ class EnsembleGuard:
         return finding
 
     def _is_own_gone(self, stranger: Finding) -> bool:
-        findings = [self._visits[one].finding if one in self._visits else None for one in self._servers]
+        findings = [
+            self._visits[server].finding if server in self._visits else None for server in self._servers
+        ]
         return is_own_gone(stranger, [*findings, *[Finding.NO_SERVER] * self._unresolved], self._waited_s())
 
     def _meet_stranger(self, server: Server, finding: Finding, seen: Marks, *, is_new: bool) -> None:
         """Raises ConnectionDropped unless the client moves there."""
         name, _, port = server
-        what = f"ZooKeeper server {Address(name, port)} {finding.value}"
+        description = f"ZooKeeper server {Address(name, port)} {finding.value}"
         if not self._is_own_gone(finding):
             if is_new:
-                _log.warning("The %s. The client looks for its ensemble at its other addresses.", what)
-            raise ConnectionDropped(what)
+                _log.warning("The %s. The client looks for its ensemble at its other addresses.", description)
+            raise ConnectionDropped(description)
         if finding is Finding.OTHER_MEMBERS:
-            _log.warning("The %s. The client takes it for a recovery, and opens a new session there.", what)
-        elif finding is Finding.LOWER_ZXID:
-            what += f" ({seen.zxid} after {self._zxid}), so it has lost data or belongs to another ensemble"
-            if self.on_lower_zxid is OnLowerZxid.FAIL:
-                self.failure = f"the {what}"
-                _log.error("The %s. Tokens would go back, so the client gives up.", what)
-                self._client._stopped.set()
-                raise ConnectionDropped(what)
             _log.warning(
-                "The %s. A new session begins there: tokens go back, and a lock may have two holders.", what
+                "The %s. The client takes it for a recovery, and opens a new session there.", description
+            )
+        elif finding is Finding.LOWER_ZXID:
+            description += (
+                f" ({seen.zxid} after {self._zxid}), so it has lost data or belongs to another ensemble"
+            )
+            if self.on_lower_zxid is OnLowerZxid.FAIL:
+                self.failure = f"the {description}"
+                _log.error("The %s. Tokens would go back, so the client gives up.", description)
+                self._client._stopped.set()
+                raise ConnectionDropped(description)
+            _log.warning(
+                "The %s. A new session begins there: tokens go back, and a lock may have two holders.",
+                description,
             )
 
     def _examine(self, server: Server, connect: _Connect) -> Marks:
@@ -203,7 +210,7 @@ class EnsembleGuard:
     @contextlib.contextmanager
     def _other_session(self) -> Iterator[None]:
         client = self._client
-        kept = client._session_id, client._session_passwd, client.last_zxid
+        saved = client._session_id, client._session_passwd, client.last_zxid
         self._close_socket()
         client._reset_session()
         client.last_zxid = 0
@@ -212,7 +219,7 @@ class EnsembleGuard:
             yield
         finally:
             self.is_examining = False
-            client._session_id, client._session_passwd, client.last_zxid = kept
+            client._session_id, client._session_passwd, client.last_zxid = saved
             self._close_socket()
 
     def _close_socket(self) -> None:

@@ -291,7 +291,9 @@ class Client(KazooClient):  # type: ignore[misc]
         self._own_handler.address_count = len(addresses)
         self._own_handler.rounds += 1
         self.guard.begin_round(addresses, unresolved=len(self.servers.problems))
-        self.tls_refusals = {at: why for at, why in self.tls_refusals.items() if at in addresses}
+        self.tls_refusals = {
+            address: why for address, why in self.tls_refusals.items() if address in addresses
+        }
         return sorted(addresses, key=lambda address: address == self._latest)  # it has just failed
 
     def _run_connection(self, run: Callable[..., Any], *arguments: Any) -> Any:

@@ -144,14 +144,14 @@ class BufferedSocket:
 
 def connect(address: tuple[str, int], wake_up: WakeUp, timeout_s: float) -> socket.socket:
     """Connects to an IP address. Raises OSError."""
-    family, kind, _, _, where = socket.getaddrinfo(*address, type=socket.SOCK_STREAM)[0]
+    family, kind, _, _, socket_address = socket.getaddrinfo(*address, type=socket.SOCK_STREAM)[0]
     with contextlib.ExitStack() as on_failure:
         peer = on_failure.enter_context(socket.socket(family, kind))
         peer.setblocking(False)
         peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         configure_keepalive(peer)
         with contextlib.suppress(BlockingIOError):
-            peer.connect(where)
+            peer.connect(socket_address)
         if not wake_up.wait(peer, selectors.EVENT_WRITE, system.elapsed_s() + timeout_s):
             raise TimeoutError(errno.ETIMEDOUT, "no response to the attempt to connect")
         if code := peer.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):

@@ -36,9 +36,13 @@ class ServerAddresses:
         self.problems = [
             f"{name.host}: {answer.problem}" for name, answer in answers.items() if not answer.found
         ]
-        found = [(name.host, one.host, one.port) for name, answer in answers.items() for one in answer.found]
-        random.shuffle(found)
-        return found
+        resolved = [
+            (name.host, address.host, address.port)
+            for name, answer in answers.items()
+            for address in answer.found
+        ]
+        random.shuffle(resolved)
+        return resolved
 
 
 def why_invalid_hosts(hosts: str) -> str | None:
