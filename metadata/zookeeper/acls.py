@@ -1,8 +1,8 @@
-"""ZooKeeper's ACLs: permissions, schemes, identities (pure).
+"""ZooKeeper's ACLs: permissions, schemes and identities (pure).
 
-A client has identities: `ip` from its address, `digest` from a name and password that it sent, `sasl` from a login,
-`x509` from its certificate. A znode's ACL grants permissions to identities, and is not inherited from the parent.
-(ZooKeeper Programmer's Guide, "ZooKeeper access control using ACLs".)
+A client has identities: `ip` from its address, `digest` from a name and password that it sent, `sasl` from SASL
+authentication, and `x509` from its certificate. A znode's ACL grants permissions to identities, and is not
+inherited from the parent. (ZooKeeper Programmer's Guide, "ZooKeeper access control using ACLs".)
 """
 
 import base64
@@ -18,7 +18,7 @@ from quorate.metadata.zookeeper.java_text import decoded
 
 
 class Permission(enum.IntFlag):
-    """ZooKeeper's numbers (ZooDefs.Perms)."""
+    """The permission bits of an ACL entry, with ZooKeeper's values (ZooDefs.Perms)."""
 
     READ = 1
     WRITE = 2
@@ -42,16 +42,16 @@ class Acl:
 
 
 SUPER: Final = Identity("super", "")
-"""It has all permissions on every znode."""
+"""The super user's identity, which has all permissions on every znode."""
 OPEN: Final = (Acl(Permission.ALL, "world", "anyone"),)
 READ_ONLY: Final = (Acl(Permission.READ, "world", "anyone"),)
 
 MAX_ACL_ENTRIES: Final = 128
 MAX_ACL_BYTES: Final = 16 * 1024
-"""Of a new ACL, after `auth` is expanded. Every access to the znode goes through its entries."""
+"""The size limit of a new ACL, after `auth` is expanded. Every access to the znode scans its entries."""
 
 SCHEMES: Final = frozenset({"digest", "ip", "sasl", "x509"})
-"""Those of identities."""
+"""The authentication schemes that give a client an identity."""
 
 _ANY_SASL_USER: Final = "super"
 """ZooKeeper lets this user match every entry of the scheme `sasl`."""
@@ -91,9 +91,9 @@ def without_aliases(identities: Iterable[Identity]) -> list[Identity]:
 def expanded(
     acl: Iterable[Acl], identities: Iterable[Identity], schemes: Collection[str]
 ) -> tuple[Acl, ...] | None:
-    """The stored form: each given entry once, `auth` replaced by the identities; None: empty, invalid, too large.
+    """Returns the ACL as it is stored: without repeated entries, and with `auth` replaced by the identities.
 
-    `schemes`: those that the server offers.
+    Returns None if it is empty, invalid or too large. `schemes` are those that the server offers.
     """
     if acl is OPEN:
         return OPEN
@@ -115,12 +115,12 @@ def expanded(
 
 
 def acl_bytes(acl: tuple[Acl, ...]) -> int:
-    """Its size in a message or a file."""
+    """Returns the encoded size of an ACL in a message or a file."""
     return sum(_ENTRY_OVERHEAD + len(entry.scheme) + len(entry.id.encode()) for entry in acl)
 
 
 def without_passwords(acl: tuple[Acl, ...]) -> tuple[Acl, ...]:
-    """For clients that may read the ACL, but not change it."""
+    """Redacts the password hashes in an ACL, for clients that may read it but not change it."""
     return tuple(
         attrs.evolve(entry, id=entry.id.partition(":")[0] + ":x") if entry.scheme == "digest" else entry
         for entry in acl
@@ -136,7 +136,7 @@ def digest_identity(credential: bytes) -> Identity:
 
 
 def shown_name(identity: Identity) -> str:
-    """As in the response to WhoAmI: no hash of a password, and Java's spelling of an address."""
+    """Formats an identity for a WhoAmI response: without a password hash, and with addresses as Java writes them."""
     if identity.scheme == "digest":
         return identity.id.partition(":")[0]
     return acl_ids.java_spelling(identity.id) if identity.scheme == "ip" else identity.id

@@ -38,11 +38,11 @@ IGNORED: Final = frozenset({
     "zookeeper.ssl.keystore.type",
     "zookeeper.ssl.truststore.type",
 })  # fmt: skip
-"""No effect here: the type of a file is detected."""
+"""Keys that are accepted but have no effect here. A store's type is detected from its file."""
 SECRET: Final = frozenset(key for key in KEYS if key == DIGEST or key.endswith(".password"))
 
 ReportProblem = Callable[[str, str], None]
-"""(key, why its value is invalid)"""
+"""A callback that takes a key and the reason why its value is invalid."""
 
 
 def connect_settings(
@@ -109,7 +109,7 @@ def _warn_of_unused_password(texts: Mapping[str, str], warn: ReportProblem) -> N
 
 
 def authenticates(settings: ConnectSettings) -> bool:
-    """Tells whether the client has a login or a certificate."""
+    """Whether the client has credentials or a certificate."""
     by_certificate = settings.tls and settings.cert_file is not None
     return by_certificate or settings.digest is not None or settings.sasl is not None
 

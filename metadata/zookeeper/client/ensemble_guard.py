@@ -1,7 +1,7 @@
-"""Keeps kazoo with its ensemble, by the rules of `own_ensemble.py`. It runs in kazoo's thread (shell).
+"""Keeps kazoo from moving to another ensemble, by the rules of `own_ensemble.py` (shell; runs in kazoo's thread).
 
-kazoo believes any server that calls its session expired, forgets its zxid, and opens a new session anywhere. Here such
-a server is first examined, in a short session of its own. Resuming a session costs nothing more.
+kazoo trusts any server that reports its session as expired, forgets its zxid, and opens a new session anywhere.
+Here such a server is first examined in a short, separate session. Resuming a session has no extra cost.
 """
 
 import contextlib
@@ -30,7 +30,9 @@ from quorate.metadata.zookeeper.paths import CONFIG
 from quorate.metadata.zookeeper.znodes import ErrorCode
 
 _EXAMINE_EVERY_S: Final = 5.0
-"""A server that ends the handshake is first examined after this long, too: usually it only waits for an election."""
+"""The interval between examinations of a server. One that closes the handshake is first examined after this long
+too, because it is usually just waiting for an election.
+"""
 
 _log: Final = logging.getLogger("quorate")
 
@@ -44,34 +46,34 @@ class _Visit(NamedTuple):
 
 
 class EnsembleGuard:
-    """It surrounds each handshake of one kazoo client."""
+    """Wraps each handshake of a kazoo client, and verifies a server's ensemble before the session is replaced."""
 
     def __init__(self, client: Any) -> None:
         self._client: Final = client
         self.on_lower_zxid = OnLowerZxid.WAIT
         self.failure: str | None = None
-        """Why it has stopped the client."""
+        """Why the guard has stopped the client, if it has."""
         self.is_examining = False
-        """Meanwhile, kazoo's changes of state are not those of the client's session."""
+        """Whether a server is being examined. kazoo's state changes then do not concern the client's session."""
         self.admitted: Server | None = None
-        """It has just ended the session, and may open the next one."""
+        """The verified server that has just ended the session, and may open the next one."""
         self._zxid = 0
         self._members = frozenset[bytes]()
         self._connected_to: Server | None = None
         self._servers: Sequence[Server] = ()
         self._unresolved = 0
         self._visits: dict[Server, _Visit] = {}
-        """Those of this outage."""
+        """The result of the latest attempt at each server during this outage."""
         self._outage_began_s: float | None = None
 
     @property
     def problems(self) -> list[str]:
-        """What this outage has found at each address. Any thread may read it."""
+        """Describes what was found at each address during this outage. Any thread may read it."""
         visits = self._visits.copy().items()
         return sorted({f"{Address(name, port)} {visit.finding.value}" for (name, _, port), visit in visits})
 
     def note_config(self, config: bytes | None) -> None:
-        """Takes the data of /zookeeper/config, as the first session has read it."""
+        """Records the ensemble's members from /zookeeper/config, as the first session read it."""
         if self._connected_to is not None:
             self._members = members_in(config, self._connected_to)
 
@@ -80,7 +82,7 @@ class EnsembleGuard:
         self._visits = {server: visit for server, visit in self._visits.items() if server in servers}
 
     def note_zxid(self) -> None:
-        """Call it before kazoo forgets its own."""
+        """Records the highest zxid that the client has seen. Call it before kazoo resets its own."""
         self._zxid = max(self._zxid, self._client.last_zxid)
 
     def connect(self, shake: Callable[..., Any], host: str, hostip: str, port: int) -> tuple[float, float]:
@@ -115,7 +117,10 @@ class EnsembleGuard:
         raise SessionExpiredError
 
     def _may_be_refusal_of_zxid(self, error: Exception) -> bool:
-        """A server that is behind its client ends the connection, just as one without a quorum does."""
+        """Whether the server may have closed the connection because its zxid is behind the client's.
+
+        A server without a quorum closes it in the same way.
+        """
         if self.on_lower_zxid is OnLowerZxid.WAIT or self._client.connected:
             return False
         was_ended = isinstance(error, ConnectionDropped) and self._client._connection._socket is not None
@@ -129,7 +134,7 @@ class EnsembleGuard:
         self._visits[server] = _Visit(finding, system.elapsed_s())
 
     def _admit(self, server: Server, connect: _Connect) -> Finding:
-        """Takes the server's ensemble for the client's own from now on, or raises ConnectionDropped."""
+        """Examines a server and adopts its ensemble as the client's own, or raises ConnectionDropped."""
         last = self._visits.get(server)
         if last is not None and last.finding in STRANGERS:
             is_recent = system.elapsed_s() - last.at_s < _EXAMINE_EVERY_S
@@ -159,7 +164,7 @@ class EnsembleGuard:
         return is_own_gone(stranger, [*findings, *[Finding.NO_SERVER] * self._unresolved], self._waited_s())
 
     def _meet_stranger(self, server: Server, finding: Finding, seen: Marks, *, is_new: bool) -> None:
-        """Raises ConnectionDropped unless the client moves there."""
+        """Handles a server of another ensemble. Raises ConnectionDropped unless the client moves to it."""
         name, _, port = server
         description = f"ZooKeeper server {Address(name, port)} {finding.value}"
         if not self._is_own_gone(finding):
@@ -185,7 +190,11 @@ class EnsembleGuard:
             )
 
     def _examine(self, server: Server, connect: _Connect) -> Marks:
-        """A member that only lags catches up at the sync. Opening one of Apache's local sessions is no write."""
+        """Reads a server's zxid and members in a separate session.
+
+        It syncs first, so that a member that merely lags catches up. Opening the session is not enough, because a
+        local session in Apache ZooKeeper is not a write.
+        """
         connection = self._client._connection
         with self._other_session():
             _, timeout_ms = connect()

@@ -33,12 +33,12 @@ class Response:
         self._call_back()
 
     def rawlink(self, callback: Callable[["Response"], object]) -> None:
-        """`callback` is called once, in either thread, when there is an outcome."""
+        """Registers a callback that is called once, in either thread, when there is an outcome."""
         self._callbacks.append(callback)
         self._call_back()
 
     def get(self) -> Any:
-        """It never waits."""
+        """Returns the result or raises the error, without waiting. Raises KazooTimeoutError if there is neither."""
         if not self._outcomes:
             raise KazooTimeoutError
         value, error = self._outcomes[0]
@@ -56,7 +56,7 @@ class Response:
 
 
 class LoopCalls:
-    """Runs callbacks in the loop that has created it, in their order. A burst of them wakes the loop once."""
+    """Runs callbacks from any thread, in order, in the event loop that created it. A burst wakes the loop once."""
 
     def __init__(self) -> None:
         self._token: Final = trio.lowlevel.current_trio_token()
@@ -64,7 +64,7 @@ class LoopCalls:
         self._is_scheduled = False
 
     def put(self, callback: Callable[[], None], *_: object) -> None:
-        """Any thread may call it."""
+        """Queues a callback for the event loop. Any thread may call it."""
         self._queued.append(callback)
         if not self._is_scheduled:
             self._is_scheduled = True
@@ -78,7 +78,7 @@ class LoopCalls:
 
 
 def run_callback(callback: Callable[[], None]) -> None:
-    """An error that escapes here ends the event loop."""
+    """Runs a callback and passes its errors to `survive`, because an error that escapes stops the event loop."""
     try:
         callback()
     except Exception as error:  # noqa: BLE001  `survive` decides

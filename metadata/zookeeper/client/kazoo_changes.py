@@ -1,4 +1,4 @@
-"""What is changed in kazoo: its threads, its attempts to connect, and its transactions (shell)."""
+"""Subclasses of kazoo that change its threading, connection attempts and transactions (shell)."""
 
 import contextlib
 import logging
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 _SHORTEST_ATTEMPT_S: Final = 0.5
 _MAX_DOUBLINGS: Final = 16
 _MAX_LOGIN_STEPS: Final = 16
-"""A server without SASL responds to each step with nothing, and kazoo would go on for ever."""
+"""The most SASL round trips. A server without SASL sends empty responses, and kazoo would continue forever."""
 _MISSED_PING_SHARE: Final = 0.35
 """An idle client pings within a third of its session timeout, unless its process is paused."""
 
@@ -56,7 +56,7 @@ _logger.addHandler(logging.NullHandler())  # silent unless logging is configured
 
 
 class _LoggerWithoutPayloads(logging.LoggerAdapter[logging.Logger]):
-    """kazoo logs whole requests and responses, with logins, the session's password and the data of znodes."""
+    """Redacts kazoo's log lines, which have whole messages with credentials, the session password and znode data."""
 
     def log(self, level: int, msg: object, *args: object, **options: Any) -> None:
         if self.isEnabledFor(level):
@@ -64,7 +64,7 @@ class _LoggerWithoutPayloads(logging.LoggerAdapter[logging.Logger]):
 
 
 def _without_payload(argument: object) -> object:
-    """Of a request, a response or bytes, only the type and the path remain, without the id of a token."""
+    """Reduces a request, a response or bytes to its type and path, without any delegation token id."""
     if isinstance(argument, str | int | float | BaseException | None):
         return argument
     path = str(getattr(argument, "path", "…"))
@@ -73,27 +73,30 @@ def _without_payload(argument: object) -> object:
 
 
 class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not typed
-    """It has no worker threads: with kazoo's two, a response can overtake an earlier event."""
+    """A kazoo handler that uses Quorate's sockets and has no worker threads.
+
+    With kazoo's two workers, a response can overtake an earlier watch event.
+    """
 
     wake_up: WakeUp
-    """`Client.start_thread` sets it."""
+    """Wakes kazoo's thread. `Client.start_thread` sets it."""
 
     def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None") -> None:
         super().__init__()
         self._settings = settings
         self._tls = tls
         self._own_tls: TlsContexts | None = None
-        """Without a node's certificates, these keep the latest stores that were usable."""
+        """The contexts to use if no node supplies them. They keep the latest usable stores."""
         self._connect_s = min(settings.session_timeout_ms, settings.connect_timeout_ms) / 1000
         self.address_count = 1
-        """Of all servers' names together."""
+        """The number of addresses that all server names resolve to."""
         self.longest_attempt_s = math.inf
-        """It doubles with each further round through the addresses, since all servers may be slow."""
+        """The time limit of a connection attempt. It doubles with each round, since all servers may be slow."""
         self.rounds = 0
-        """Begun since the last connection."""
+        """The number of rounds through the addresses since the last connection."""
 
     def limit_attempt(self, timeout_s: float) -> float:
-        """kazoo tries the addresses in turn, and would give a silent one the time of all."""
+        """Shortens the timeout of one connection attempt, so that an unresponsive server cannot use all the time."""
         if self.address_count < 2:
             return timeout_s
         longest_s = self.longest_attempt_s * 2.0 ** min(max(self.rounds - 1, 0), _MAX_DOUBLINGS)
@@ -101,7 +104,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
         return min(timeout_s, max(_SHORTEST_ATTEMPT_S, share_s))
 
     def tls_context(self) -> ssl.SSLContext | None:
-        """For the next connection; None: it is not encrypted. Raises TlsConfigError."""
+        """Returns the TLS context for the next connection, or None without TLS. Raises TlsConfigError."""
         if self._tls is not None:
             return self._tls.client_in_use()
         if self._own_tls is not None:
@@ -146,7 +149,7 @@ class Handler(SequentialThreadingHandler):  # type: ignore[misc]  # kazoo is not
         return BufferedSocket(secured, self.wake_up)
 
     def select(self, *args: Any, **options: Any) -> Any:
-        """kazoo waits either to write to its socket, or to read from it and perhaps from `wake_up`."""
+        """Waits until kazoo can write to its socket, or can read from it or from `wake_up`."""
         to_read, to_write, _, timeout_s = args
         if to_write:
             return [], to_write if to_write[0].wait_for_room(timeout_s) else [], []
@@ -176,7 +179,7 @@ class Transaction(TransactionRequest):  # type: ignore[misc]
 
 
 class Client(KazooClient):  # type: ignore[misc]
-    """Replaces some methods of kazoo's connection, which has no hooks. They run in its thread."""
+    """A kazoo client that wraps methods of its connection, which has no hooks. The wrappers run in kazoo's thread."""
 
     def __init__(self, handler: Handler, on_tls_refusal: Callable[[], None], **options: Any) -> None:
         super().__init__(handler=handler, logger=_LoggerWithoutPayloads(_logger), **options)
@@ -185,28 +188,28 @@ class Client(KazooClient):  # type: ignore[misc]
         self.servers = ServerAddresses()
         self._on_tls_refusal = on_tls_refusal
         self.tls_problem: str | None = None
-        """Why the latest TLS handshake that has failed did so."""
+        """The reason for the latest failed TLS handshake."""
         self.tls_refusals: dict[tuple[str, str, int], str] = {}
         """The reason for each address at which either side has refused TLS. It is replaced, and never changed."""
         self.granted_timeout_ms = 0
-        """kazoo does not keep it, but derives its read timeout from it."""
+        """The negotiated session timeout. kazoo keeps only the read timeout that it derives from it."""
         self._latest: tuple[str, str, int] | None = None
         """The address of the latest attempt."""
         self.generation = 0
-        """It rises with each change of state, so each connection has its own."""
+        """A counter of state changes, so that each connection has its own generation."""
         self.known_generation = 0
-        """The latest one that the event loop has been told of."""
+        """The latest generation that the event loop has been told of."""
         self._last_xid = 0
         self._has_logged_in = False
         self._was_login_cut = False
         self._login_steps = 0
         self.waits_for_kdc = False
-        """Whether even the first login is repeated while the KDC is unreachable."""
+        """Whether even the first authentication is retried while the KDC is unreachable."""
         self.is_logging_in = False
-        """A server has answered, and the login by SASL is under way."""
+        """Whether a server has responded and SASL authentication is in progress."""
         self.kerberos_key: Final = client_key(options.get("sasl_options"))
         self.kerberos_problem: KerberosError | None = None
-        """Why the latest login by Kerberos has failed on this side."""
+        """Why the latest Kerberos authentication failed on the client's side."""
         self._last_sent_s = math.inf
         self.silence_ended_s = -math.inf
         connection: Any = self._connection
@@ -222,7 +225,7 @@ class Client(KazooClient):  # type: ignore[misc]
         connection._submit = partial(self._limit_login, connection._submit)
 
     def start_thread(self, on_end: Callable[[], None]) -> None:
-        """Takes the place of kazoo's `start`. The thread calls `on_end` last."""
+        """Starts the connection thread, in place of kazoo's `start`. The thread calls `on_end` last."""
         wake_up = self._own_handler.wake_up = WakeUp(lambda: bool(self._queue))
         connection: Any = self._connection
         connection._read_sock = connection._write_sock = wake_up
@@ -243,7 +246,7 @@ class Client(KazooClient):  # type: ignore[misc]
         return self._session_id is not None
 
     def close_session(self) -> None:
-        """The thread sends the request on the current connection, or on the one that it is opening, and then ends."""
+        """Makes the thread close the session, on the current connection or the one being opened, and then exit."""
         self._stopped.set()
         self.call_async(CloseInstance)
 
@@ -253,11 +256,11 @@ class Client(KazooClient):  # type: ignore[misc]
         self._own_handler.wake_up.abort()
 
     def fail_requests(self) -> None:
-        """For a thread that does not end, because it waits for a KDC."""
+        """Fails all pending requests. It is needed if the thread cannot exit because it waits for a KDC."""
         self._notify_pending(KeeperState.CLOSED)
 
     def _call(self, request: Any, async_object: Any) -> Any:
-        """A request is meant for the connection that its caller knows.
+        """Queues a request, tied to the connection that its caller knows of.
 
         If that has just ended, kazoo would lose the request, or keep it and send it later, even in another session.
         """
@@ -297,7 +300,7 @@ class Client(KazooClient):  # type: ignore[misc]
         return sorted(addresses, key=lambda address: address == self._latest)  # it has just failed
 
     def _run_connection(self, run: Callable[..., Any], *arguments: Any) -> Any:
-        """An unexpected error costs the connection. kazoo would end its thread, and never connect again."""
+        """Runs one connection, and reconnects after an unexpected error, on which kazoo's thread would exit."""
         try:
             status = run(*arguments)
             if self.guard.admitted is not None and not self._stopped.is_set():
@@ -330,7 +333,9 @@ class Client(KazooClient):  # type: ignore[misc]
         return read_ms, connect_ms
 
     def _note_tls_failure(self, host: str, hostip: str, port: int, error: ssl.SSLError) -> None:
-        """A connection that only ends is no refusal: a server that is full or has no quorum ends it too."""
+        """Records a failed TLS handshake. A mere disconnect is no refusal: a full or leaderless server does that
+        too.
+        """
         self.tls_problem = f"{Address(host, port)}: {explain_handshake(error)}"
         if is_tls_refusal(error):
             self.tls_refusals = self.tls_refusals | {(host, hostip, port): self.tls_problem}
@@ -343,7 +348,7 @@ class Client(KazooClient):  # type: ignore[misc]
 
     @property
     def is_tls_refused_by_half(self) -> bool:
-        """Fewer refusals are the fault of single servers: the others are a majority, and may be back soon."""
+        """Whether at least half of the servers refuse TLS. If fewer do, the others are a majority and may return."""
         refusing = {(host, port) for host, _, port in self.tls_refusals}
         return 2 * len(refusing) >= len(set(self.hosts or ()))
 
@@ -354,10 +359,11 @@ class Client(KazooClient):  # type: ignore[misc]
         return invoke(self._own_handler.limit_attempt(timeout) if is_handshake else timeout, request, xid)
 
     def _log_in(self, log_in: Callable[..., None], *arguments: Any) -> None:
-        """Some servers refuse a login by closing the connection. But so does a network, and kazoo gives up for good.
+        """Runs SASL authentication, and decides whether a failure is retried.
 
-        A login that has never worked counts as refused when it is cut for the second time.
-        A login that has worked before is also tried again if there is no ticket: the KDC may be back soon.
+        Some servers reject credentials by closing the connection, but a network failure looks the same, and kazoo
+        would give up permanently. Credentials that have never worked count as rejected at the second disconnect.
+        Those that have worked are retried even if there is no Kerberos ticket, because the KDC may be back soon.
         """
         self.kerberos_problem = None
         self.is_logging_in = True

@@ -30,7 +30,8 @@ def reading() -> Iterator[None]:
 
 
 def raise_first_error(ops: Sequence[Op], results: list[Any]) -> list[Any]:
-    """kazoo returns errors as results.
+    """Raises the first error among a multi's results, where kazoo puts errors. Returns the results if there is
+    none.
 
     Raises:
         MultiFailed

@@ -1,4 +1,4 @@
-"""The sockets of kazoo's thread, and its waits for them (shell).
+"""Buffered, interruptible sockets for kazoo's connection thread (shell).
 
 With kazoo's own, a caller blocks once a few hundred requests are queued, and nothing ends an attempt to connect.
 They also take about twenty system calls for each request. After each one, the thread waits for the interpreter's lock,
@@ -19,13 +19,15 @@ from quorate.metadata.network.keepalive import configure_keepalive
 
 _SEND_AT_BYTES: Final = 16 * 1024
 _RECEIVE_BYTES: Final = 64 * 1024
-"""It exceeds a TLS record, so no decrypted bytes stay behind where `poll` cannot see them."""
+"""The size of one read. It exceeds a TLS record, so no decrypted bytes remain where `poll` cannot see them."""
 _WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 _NO_SIGPIPE: Final[int] = getattr(socket, "MSG_NOSIGNAL", 0)
 
 
 class WakeUp:
-    """Stands for both ends of kazoo's socket pair. The event loop owns the sending end, and never blocks on it."""
+    """Wakes kazoo's thread, in place of its socket pair. The event loop owns the sending end and never blocks on
+    it.
+    """
 
     def __init__(self, has_requests: Callable[[], bool]) -> None:
         self.has_requests: Final = has_requests
@@ -35,14 +37,14 @@ class WakeUp:
         self._is_aborted = False
 
     def send(self, byte: bytes) -> None:
-        """kazoo calls it after it has queued a request."""
+        """Wakes the thread if it is waiting. kazoo calls this after it has queued a request."""
         if self._is_waiting:
             self._is_waiting = False
             with contextlib.suppress(OSError):  # the thread has been woken already, or has ended
                 self._sending.send(byte, _NO_SIGPIPE)
 
     def recv(self, _size: int) -> None:
-        """kazoo calls it for each request. `wait` has taken the bytes."""
+        """Does nothing, because `wait` has consumed the bytes. kazoo calls this for each request."""
 
     def abort(self) -> None:
         """Makes the current wait of kazoo's thread fail, and all later ones."""
@@ -51,7 +53,7 @@ class WakeUp:
         self._sending.close()
 
     def close(self) -> None:
-        """kazoo's thread calls it when it ends."""
+        """Closes the receiving end. kazoo's thread calls this when it exits."""
         self._receiving.close()
 
     def wait(self, peer: socket.socket, events: int, deadline_s: float, *, or_request: bool = False) -> bool:
@@ -73,7 +75,7 @@ class WakeUp:
 
 
 class BufferedSocket:
-    """What kazoo takes for its socket. `send` and `recv` use only the buffers, and the waits move the bytes."""
+    """The socket object that kazoo uses. `send` and `recv` touch only buffers, and the wait methods do the I/O."""
 
     def __init__(self, peer: socket.socket, wake_up: WakeUp) -> None:
         self._peer: Final = peer
@@ -88,7 +90,7 @@ class BufferedSocket:
         self._peer.close()
 
     def drop(self) -> None:
-        """kazoo's thread then reads the end of the stream. `SSLSocket.shutdown` would take its TLS state away."""
+        """Shuts down the connection, so kazoo's thread reads EOF. `SSLSocket.shutdown` would discard its TLS state."""
         with contextlib.suppress(OSError):
             socket.socket.shutdown(self._peer, socket.SHUT_RDWR)
 
@@ -105,7 +107,7 @@ class BufferedSocket:
         return data
 
     def wait_for_room(self, timeout_s: float) -> bool:
-        """Returns False if no byte has moved for that long."""
+        """Waits until the send buffer has room. Returns False if no byte has moved within the timeout."""
         while len(self._unsent) >= _SEND_AT_BYTES:
             if not self._exchange(system.elapsed_s() + timeout_s, or_request=False):
                 return False
@@ -124,7 +126,10 @@ class BufferedSocket:
             is_over = not self._exchange(system.elapsed_s() + timeout_s, or_request=or_request)
 
     def _exchange(self, deadline_s: float, *, or_request: bool) -> bool:
-        """It reads while it writes, because a server stops reading from a client that takes no responses."""
+        """Waits for the socket, then receives and sends what it can. Returns False if it did not become ready.
+
+        It reads while it writes, because a server stops reading from a client that does not read its responses.
+        """
         events = selectors.EVENT_READ | (selectors.EVENT_WRITE if self._unsent else 0)
         if not self._wake_up.wait(self._peer, events, deadline_s, or_request=or_request):
             return False
@@ -161,7 +166,7 @@ def connect(address: tuple[str, int], wake_up: WakeUp, timeout_s: float) -> sock
 
 
 def shake_hands(peer: ssl.SSLSocket, wake_up: WakeUp, timeout_s: float) -> None:
-    """Raises OSError, and has closed the socket then."""
+    """Performs the TLS handshake. On failure it closes the socket and raises OSError."""
     deadline_s = system.elapsed_s() + timeout_s
     with contextlib.ExitStack() as on_failure:
         on_failure.enter_context(peer)

@@ -1,6 +1,6 @@
-"""A login by Kerberos on kazoo's connection, in its thread (shell).
+"""Kerberos authentication on kazoo's connection, in kazoo's thread (shell).
 
-kazoo's own needs the package pykerberos, which can neither use a keytab nor name the server's principal.
+kazoo's implementation needs the package pykerberos, which can neither use a keytab nor name the server's principal.
 """
 
 import itertools
@@ -27,14 +27,14 @@ def client_key(options: Mapping[str, str] | None) -> ClientKey | None:
 
 
 class KerberosLogins:
-    """The logins of one kazoo client."""
+    """Authenticates each connection of one kazoo client with Kerberos."""
 
     def __init__(self, key: ClientKey, connection: Any) -> None:
         self._key = key
         self._connection = connection
         self._patience_s = LONG_WAIT_S
         self._retries = 0
-        """How many more refusals are taken for a server's new key, which a new ticket mends."""
+        """How many more rejections are retried. The server may have a new key, which a new ticket fixes."""
 
     def log_in(self, host: str, timeout_s: float) -> None:
         """Takes the place of kazoo's `_authenticate_with_sasl`.

@@ -1,4 +1,4 @@
-"""Many reads in one request, which kazoo lacks.
+"""ZooKeeper's multi-read request, which sends many reads at once and which kazoo lacks.
 
 Apache's server builds a response of any size in its heap, and runs out of memory if it is asked for too much. So the
 client bounds both its requests and their responses.
@@ -27,7 +27,7 @@ RESPONSE_BYTES: Final = 2 * 1024 * 1024
 _CHILD_BYTES: Final = 256
 """The assumed size of a child's name: a stat has only the number of children."""
 _FEW_READS: Final = 4
-"""The server's limit of a znode's size is bound enough for so few reads."""
+"""Up to this many reads need no size check: the server's znode size limit bounds their response."""
 _KAFKA_PARTITION: Final = re.compile(r"/brokers/topics/[^/]+/partitions/\d+(/state)?$")
 """These znodes are tiny, and make up most of Kafka's tree. Measuring them would prolong a controller's failover."""
 
@@ -48,7 +48,7 @@ class MultiRead(NamedTuple):
         return b"".join(parts) + bytes(MultiHeader(-1, True, -1).serialize())
 
     def deserialize(self, data: bytes, offset: int) -> list[Any]:
-        """kazoo's result for each, or an error code."""
+        """Decodes the response into a result in kazoo's format, or an error code, for each path."""
         results: list[Any] = []
         header, offset = MultiHeader.deserialize(data, offset)
         while not header.done:
@@ -67,7 +67,7 @@ class MultiRead(NamedTuple):
 
 
 def batches(paths: Sequence[str]) -> Iterator[list[str]]:
-    """The paths for each request: few and short enough for a server's limit."""
+    """Splits paths into batches that stay within a server's request limit."""
     batch: list[str] = []
     size = 0
     for path in paths:

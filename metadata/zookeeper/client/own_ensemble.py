@@ -1,4 +1,4 @@
-"""Tells a client's own ensemble from another one at its addresses, and says when to give the own one up (pure).
+"""Distinguishes a client's ensemble from another one at its addresses, and decides when to switch (pure).
 
 ZooKeeper's protocol has no cluster id. A server is taken for a stranger if its zxid is below one that the client has
 seen, or if it shares no member with the client's ensemble. A recovery may replace all members too, but its zxids rise.
@@ -19,10 +19,10 @@ RECOVERY_WAIT_S: Final = 15.0
 RESTART_WAIT_S: Final = 60.0
 _MEMBER: Final = re.compile(rb"^server\.\d+=((?:\[.*?\]|[^:\n]*):\d+)", re.MULTILINE)
 _WILDCARD: Final = re.compile(rb"(0\.0\.0\.0|\[[0:]+\]):")
-"""A member often lists itself so, in any ensemble."""
+"""A wildcard address, which identifies no ensemble: any member may list itself that way."""
 
 Server = tuple[str, str, int]
-"""Its name, its IP address and its port."""
+"""A server's host name, IP address and port."""
 
 
 class OnLowerZxid(enum.Enum):
@@ -34,7 +34,7 @@ class OnLowerZxid(enum.Enum):
 
 
 class Finding(enum.Enum):
-    """What is at an address."""
+    """What a connection attempt found at a server's address."""
 
     OWN = "belongs to the ensemble"
     NO_SERVER = "accepts no connection"
@@ -48,15 +48,15 @@ STRANGERS: Final = frozenset({Finding.OTHER_MEMBERS, Finding.OTHER_LOGINS, Findi
 
 
 class Marks(NamedTuple):
-    """What an ensemble is known by."""
+    """The evidence that identifies an ensemble: its zxid and its members."""
 
     zxid: int
     members: frozenset[bytes]
-    """It is empty if they are unknown."""
+    """The members' addresses; empty if they are unknown."""
 
 
 def members_in(config: bytes | None, server: Server) -> frozenset[bytes]:
-    """Reads /zookeeper/config. A standalone server lists nobody, so its name and port stand for it."""
+    """Parses the members in /zookeeper/config. A standalone server lists none, so its name and port are used."""
     name, _, port = server
     members = _MEMBER.findall(config or b"")
     if len(members) != 2:  # of two members, each may name only the other
@@ -65,7 +65,11 @@ def members_in(config: bytes | None, server: Server) -> frozenset[bytes]:
 
 
 def compare(own: Marks, seen: Marks, before: Finding | None) -> Finding:
-    """`before` is the last finding at that address. A stranger whose zxid has caught up is still no recovery."""
+    """Decides whether a server belongs to the client's ensemble.
+
+    `before` is the last finding at that address. A foreign ensemble whose zxid has since caught up still does not
+    count as a recovery.
+    """
     if seen.zxid < own.zxid:
         return Finding.LOWER_ZXID
     if own.members and seen.members and own.members.isdisjoint(seen.members):
@@ -74,7 +78,10 @@ def compare(own: Marks, seen: Marks, before: Finding | None) -> Finding:
 
 
 def is_own_gone(stranger: Finding, findings: Collection[Finding | None], waited_s: float) -> bool:
-    """`findings` has one entry for each address, which is None if it has not been tried in this outage."""
+    """Whether the client should give up its ensemble, by the table in the module docstring.
+
+    `findings` has one entry for each address, which is None if it has not been tried in this outage.
+    """
     strangers = sum(finding in STRANGERS for finding in findings)
     if strangers == len(findings):
         return True

@@ -1,4 +1,4 @@
-"""The client of locks and elections: their ACLs, containers, and an end for good (shell)."""
+"""The ZooKeeper client for locks and elections, with their ACLs, container znodes and permanent failures (shell)."""
 
 import logging
 from typing import Final
@@ -21,7 +21,7 @@ from quorate.metadata.zookeeper.znodes import Create, ErrorCode, SessionState, Z
 _CONTAINER_FLAG: Final = 4
 _RETRY_S: Final = 0.5
 _OPEN_FOR_S: Final = 1.0
-"""For so long an open path is taken to stay open, which saves a busy lock one request in four."""
+"""How long a path's open ACL is cached, which saves a busy lock one request in four."""
 
 _log: Final = logging.getLogger("quorate")
 
@@ -31,7 +31,7 @@ class _CreateContainer(Create2):  # type: ignore[misc]  # kazoo is not typed
 
 
 class QueueClient(KazooZooKeeper):
-    """Its new znodes follow `queue_acls`, and not the rule for Kafka's tree. Open it with `session.started`."""
+    """A client whose new znodes get the ACLs of `queue_acls` instead of Kafka's. Open it with `session.started`."""
 
     def __init__(
         self, settings: ConnectSettings, *, is_for_one_lock: bool = False, waits: bool = True
@@ -56,11 +56,11 @@ class QueueClient(KazooZooKeeper):
         self._is_starting = self._client.waits_for_kdc = not waits
 
     async def start(self) -> None:
-        """Raises CannotConnect. If it does not wait, then only for unusable settings."""
+        """Starts connecting. Raises CannotConnect; with `waits=False`, only for unusable settings."""
         await (self._begin_connecting() if self._is_starting else super().start())
 
     async def finish_start(self) -> None:
-        """Waits for the first session as through an outage, in which only a refused login is final."""
+        """Waits for the first session, retrying as in an outage. Only rejected credentials are final."""
         while self._is_starting:
             try:
                 await self._authenticated()
@@ -77,12 +77,12 @@ class QueueClient(KazooZooKeeper):
 
     @property
     def state(self) -> SessionState:
-        """It counts as connected only once it knows what the server supports."""
+        """The session's state. It is not CONNECTED until the client knows what the server supports."""
         return SessionState.LOST if self._is_starting else self._state
 
     @property
     def granted_timeout_ms(self) -> int:
-        """Before the first session it is the requested one."""
+        """The negotiated session timeout, or the requested one before the first session."""
         return self._client.granted_timeout_ms or self._settings.session_timeout_ms
 
     @property
@@ -91,7 +91,9 @@ class QueueClient(KazooZooKeeper):
         return self._client.guard.failure
 
     async def create_container(self, path: str) -> None:
-        """The server deletes it once it has had children, and has none. ZooKeeper 3.4 gets a plain znode."""
+        """Creates a container znode, which the server deletes after its last child. ZooKeeper 3.4 gets a plain
+        znode.
+        """
         if not self._has_containers:
             await self.create(path)
             return
@@ -113,7 +115,7 @@ class QueueClient(KazooZooKeeper):
         return acl
 
     async def _acl_of_contender(self, prefix: str) -> tuple[Acl, ...]:
-        """Raises NO_AUTH if the znode could never be deleted, and so would keep the lock taken."""
+        """Returns a contender's ACL. Raises NO_AUTH if its znode could not be deleted to release the lock."""
         acl = await self._acl_of_queue(parent_of(prefix))
         if not self._is_for_one_lock and not lets_creators_delete(acl):
             with unless_missing():  # a server checks the permission before it looks for the znode
@@ -134,11 +136,13 @@ class QueueClient(KazooZooKeeper):
         return acl
 
     def _acl_of_missing_parent(self, path: str) -> tuple[Acl, ...]:
-        """A container may be back at once, and protected. Its child must not be open then."""
+        """Raises NO_NODE. The container may reappear at once with an ACL, and its child must not be open then."""
         raise ZooKeeperError(ErrorCode.NO_NODE, path)
 
     def _on_thread_end(self, ended: trio.Event) -> None:
-        """Those who wait for a connection must learn that none will come, even if the session was lost before."""
+        """Tells the listeners of a permanent failure, even if the session was already lost, so that they stop
+        waiting.
+        """
         super()._on_thread_end(ended)
         if self.has_failed_login or self.why_set_back is not None:
             self._tell_listeners(SessionState.LOST)

@@ -17,11 +17,11 @@ _DEFAULT_PORT: Final = 2181
 _PATIENCE_MS: Final = 500
 """A name that takes longer is left to kazoo's next round through the servers."""
 _LOOKUPS: Final = trio.lowlevel.RunVar[BlockingLookups]("lookups of ZooKeeper's servers")
-"""The clients of a loop share them, so a new client knows the addresses while DNS is down."""
+"""The DNS lookups that an event loop's clients share, so a new client knows the addresses while DNS is down."""
 
 
 class ServerAddresses:
-    """It is created in the event loop, and kazoo's thread calls `expand`, which never waits for that loop."""
+    """Resolves server names for kazoo. Create it in the event loop; `expand` runs in kazoo's thread, independently."""
 
     def __init__(self) -> None:
         self._lookups = _LOOKUPS.get(BlockingLookups())
@@ -46,7 +46,7 @@ class ServerAddresses:
 
 
 def why_invalid_hosts(hosts: str) -> str | None:
-    """Returns None if the text has the form HOST:PORT,…/CHROOT."""
+    """Returns why a connect string is invalid, or None if it has the form HOST:PORT,…/CHROOT."""
     servers, slash, chroot = hosts.partition("/")
     for text in servers.split(","):
         try:
