@@ -165,7 +165,7 @@ class EmbeddedZooKeeper:
             return []
 
         def execute() -> list[Result]:
-            return [_result(one) for one in self._server.multi(self._session, ops).results]
+            return [_result(applied) for applied in self._server.multi(self._session, ops).results]
 
         return await self._call("multi", tuple(op.path for op in ops), execute, sum(map(op_bytes, ops)))
 
@@ -185,15 +185,15 @@ class EmbeddedZooKeeper:
 
     async def _each(self, name: str, paths: Sequence[str], read: Callable[[str], T]) -> list[T | None]:
         """One call per path; None: no such znode. Yields to other tasks every `READS_PER_REQUEST` calls."""
-        found: list[T | None] = []
+        contents: list[T | None] = []
         for first in range(0, len(paths), READS_PER_REQUEST):
             await self._pause()
-            found += [
+            contents += [
                 self._attempt(name, (path,), partial(_or_none, read, path))
                 for path in paths[first : first + READS_PER_REQUEST]
             ]
         await self._pause()
-        return found
+        return contents
 
     async def _write(self, name: str, op: Op) -> Result:
         def execute() -> Result:

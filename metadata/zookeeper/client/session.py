@@ -421,10 +421,10 @@ class KazooZooKeeper:
         return names
 
     async def get_many(self, paths: Sequence[str]) -> list[Znode | None]:
-        found = await self._many(GetData.type, self._client.get_async, paths)
+        responses = await self._many(GetData.type, self._client.get_async, paths)
         return [
-            None if got is None else Znode(path, got[0], Stat(*got[1]))
-            for path, got in zip(paths, found, strict=True)
+            None if response is None else Znode(path, response[0], Stat(*response[1]))
+            for path, response in zip(paths, responses, strict=True)
         ]
 
     async def children_many(self, paths: Sequence[str]) -> list[list[str] | None]:
@@ -479,11 +479,11 @@ class KazooZooKeeper:
 
     async def acls_many(self, paths: Sequence[str]) -> list[tuple[Acl, ...] | None]:
         """None: no such znode."""
-        found: list[Any] = []
+        responses: list[Any] = []
         with reading():
             for batch in batches(paths):
-                found += await self._pipelined(self._client.get_acls_async, batch)
-        return [None if one is None else _our_acl(one[0]) for one in found]
+                responses += await self._pipelined(self._client.get_acls_async, batch)
+        return [None if response is None else _our_acl(response[0]) for response in responses]
 
     async def set_acls(self, acls: Mapping[str, tuple[Acl, ...]]) -> None:
         """Not atomic. Missing znodes are skipped."""
@@ -498,16 +498,16 @@ class KazooZooKeeper:
         rule = self._settings.acl
         ruled = [op.path for op in ops if isinstance(op, Create) and op.acl is OPEN and rule is not None]
         parents = sorted({parent_of(path) for path in ruled}.difference(ruled))
-        found = await self.acls_many(parents)
-        known = {
-            path: self._acl_of_missing_parent(path) if one is None else one
-            for path, one in zip(parents, found, strict=True)
+        parent_acls = await self.acls_many(parents)
+        acl_by_path = {
+            path: self._acl_of_missing_parent(path) if parent_acl is None else parent_acl
+            for path, parent_acl in zip(parents, parent_acls, strict=True)
         }
         acls: list[tuple[Acl, ...]] = []
         for op in ops:
             acl = op.acl if isinstance(op, Create) else ()
             if acl is OPEN and rule is not None:
-                acl = known[op.path] = rule(op.path, known.get(parent_of(op.path), OPEN))
+                acl = acl_by_path[op.path] = rule(op.path, acl_by_path.get(parent_of(op.path), OPEN))
             acls.append(acl)
         return acls
 
@@ -548,13 +548,13 @@ class KazooZooKeeper:
 
     async def _many(self, kind: int, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
         """In order; None: no such znode. The sizes are asked for first, to bound what the server holds at once."""
-        found: list[Any] = []
+        responses: list[Any] = []
         with reading():
             for batch in batches(paths):
                 stats = await self._stats(paths_to_measure(batch))
                 for part in split_by_response_size(kind, batch, stats):
-                    found += await self._read_at_once(kind, start, part)
-        return found
+                    responses += await self._read_at_once(kind, start, part)
+        return responses
 
     async def _stats(self, paths: Sequence[str]) -> dict[str, Stat]:
         """Missing znodes are left out. A multi-read cannot ask for a stat without the data."""
@@ -562,8 +562,8 @@ class KazooZooKeeper:
         def start(path: str) -> Any:
             return self._client.call_async(Exists(self._client.prefixed(path), None))
 
-        found = await self._pipelined(start, paths) if paths else []
-        return {path: Stat(*stat) for path, stat in zip(paths, found, strict=True) if stat is not None}
+        responses = await self._pipelined(start, paths) if paths else []
+        return {path: Stat(*stat) for path, stat in zip(paths, responses, strict=True) if stat is not None}
 
     async def _read_at_once(self, kind: int, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
         """Uses a multi-read if the ensemble supports them (since 3.6), otherwise pipelined single reads."""
@@ -578,13 +578,13 @@ class KazooZooKeeper:
 
     async def _multi_read(self, kind: int, paths: Sequence[str]) -> list[Any]:
         request = MultiRead(kind, [self._client.prefixed(path) for path in paths])
-        found: list[Any] = []
+        contents: list[Any] = []
         results = await self._call(paths[0], self._client.call_async, request)
         for path, result in zip(paths, results, strict=True):
             if isinstance(result, int) and result != ErrorCode.NO_NODE:
                 raise ZooKeeperError(known_code(result), path)
-            found.append(None if isinstance(result, int) else result)
-        return found
+            contents.append(None if isinstance(result, int) else result)
+        return contents
 
     async def _pipelined(self, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
         if self._state is not SessionState.CONNECTED:
@@ -598,16 +598,16 @@ class KazooZooKeeper:
         pending[-1].rawlink(partial(self._run_in_loop, ended.set))
         await ended.wait()
         self._note_response()
-        found: list[Any] = []
-        for path, one in zip(paths, pending, strict=True):
+        contents: list[Any] = []
+        for path, response in zip(paths, pending, strict=True):
             try:
                 with translated(path):
-                    found.append(one.get())
+                    contents.append(response.get())
             except ZooKeeperError as e:
                 if e.code is not ErrorCode.NO_NODE:
                     raise
-                found.append(None)
-        return found
+                contents.append(None)
+        return contents
 
     def _watcher(self, watch: Watcher | None) -> "_Watch | None":
         return None if watch is None else _Watch(watch, self._run_in_loop)
@@ -650,7 +650,7 @@ def kazoo_acl(acl: tuple[Acl, ...]) -> list[ACL]:
 
 
 def _our_acl(acl: list[ACL]) -> tuple[Acl, ...]:
-    return tuple(Acl(one.perms, one.id.scheme, one.id.id) for one in acl)
+    return tuple(Acl(entry.perms, entry.id.scheme, entry.id.id) for entry in acl)
 
 
 async def _wait_shielded(event: trio.Event, timeout_s: float) -> None:

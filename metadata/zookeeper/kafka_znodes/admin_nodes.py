@@ -30,7 +30,8 @@ def decode_reassignment(data: bytes | None) -> dict[TopicPartition, tuple[int, .
     members = decoded(data)
     version_of(members, 1, 1)
     return {
-        _partition(one): brokers(one.get("replicas"), "replicas") for one in objects(members, "partitions")
+        _partition(entry): brokers(entry.get("replicas"), "replicas")
+        for entry in objects(members, "partitions")
     }
 
 
@@ -42,7 +43,7 @@ def decode_partitions(data: bytes | None) -> tuple[TopicPartition, ...]:
     """
     members = decoded(data)
     version_of(members, 1, 1)
-    return tuple(_partition(one) for one in objects(members, "partitions"))
+    return tuple(_partition(entry) for entry in objects(members, "partitions"))
 
 
 def _partition(members: Mapping[str, Any]) -> TopicPartition:

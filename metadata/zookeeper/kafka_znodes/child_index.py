@@ -36,10 +36,10 @@ class ChildIndex:
 
     def below(self, path: str) -> list[str]:
         """The paths of the znode, if it exists, and its descendants; children before their parents."""
-        found: list[str] = []
+        visited: list[str] = []
         waiting = [path]
         while waiting:
-            at = waiting.pop()
-            found.append(at)
-            waiting += [f"{at}/{name}" for name in self.children(at)]
-        return [one for one in reversed(found) if one in self.tree]
+            current = waiting.pop()
+            visited.append(current)
+            waiting += [f"{current}/{name}" for name in self.children(current)]
+        return [znode_path for znode_path in reversed(visited) if znode_path in self.tree]

@@ -45,7 +45,7 @@ class Kept:
 
     def holds(self, path: str) -> bool:
         """Whether the znode, or one below it, must stay."""
-        return any(one == path or one.startswith(f"{path}/") for one in self.znodes)
+        return any(znode_path == path or znode_path.startswith(f"{path}/") for znode_path in self.znodes)
 
     def merged(self, path: str, settings: Mapping[str, str]) -> dict[str, str]:
         """The full data of the znode: `settings` from the log, and the kept ones."""
@@ -74,33 +74,37 @@ class Clients:
 
 def find_clients(child_index: ChildIndex) -> Clients:
     """Uses only the names of the znodes."""
-    found = Clients()
-    users = list(_named(child_index, paths.USERS, found))
+    clients = Clients()
+    users = list(_named(child_index, paths.USERS, clients))
     for node, user in users:
-        found.entities.append(Entity(f"{paths.USERS}/{node}", (("user", user),)))
-    for node, client in _named(child_index, paths.CLIENTS, found):
-        found.entities.append(Entity(f"{paths.CLIENTS}/{node}", (("client-id", client),)))
-    for above, user in users:
-        folder = f"{paths.USERS}/{above}/clients"
-        for node, client in _named(child_index, folder, found):
-            found.entities.append(Entity(f"{folder}/{node}", (("user", user), ("client-id", client))))
-    for node, ip in _named(child_index, paths.IPS, found):
-        found.entities.append(Entity(f"{paths.IPS}/{node}", (("ip", ip),)))
-    return found
+        clients.entities.append(Entity(f"{paths.USERS}/{node}", (("user", user),)))
+    for node, client in _named(child_index, paths.CLIENTS, clients):
+        clients.entities.append(Entity(f"{paths.CLIENTS}/{node}", (("client-id", client),)))
+    for user_node, user in users:
+        folder = f"{paths.USERS}/{user_node}/clients"
+        for node, client in _named(child_index, folder, clients):
+            clients.entities.append(Entity(f"{folder}/{node}", (("user", user), ("client-id", client))))
+    for node, ip in _named(child_index, paths.IPS, clients):
+        clients.entities.append(Entity(f"{paths.IPS}/{node}", (("ip", ip),)))
+    return clients
 
 
-def _named(child_index: ChildIndex, folder: str, found: Clients) -> Iterator[tuple[str, str | None]]:
+def _named(child_index: ChildIndex, folder: str, clients: Clients) -> Iterator[tuple[str, str | None]]:
     """(node, name) of all valid names. Of duplicates only one: in Kafka's spelling, if it exists."""
     nodes: dict[str | None, list[str]] = {}
     for node in child_index.children(folder):
         try:
             nodes.setdefault(paths.entity_name(node), []).append(node)
         except ZnodeFormatError as error:
-            found.malformed.append((f"{folder}/{node}", error))
-    for name, same in nodes.items():
-        effective = paths.entity_node(name) if paths.entity_node(name) in same else same[0]
-        found.duplicates.update(
-            {f"{folder}/{one}": f"{folder}/{effective}" for one in same if one != effective}
+            clients.malformed.append((f"{folder}/{node}", error))
+    for name, spellings in nodes.items():
+        effective = paths.entity_node(name) if paths.entity_node(name) in spellings else spellings[0]
+        clients.duplicates.update(
+            {
+                f"{folder}/{spelling}": f"{folder}/{effective}"
+                for spelling in spellings
+                if spelling != effective
+            }
         )
         yield effective, name
 
@@ -110,10 +114,10 @@ def kept_in(child_index: ChildIndex, clients: Clients) -> Kept:
     settings: dict[str, Mapping[str, str]] = {}
     for entity in clients.entities:
         try:
-            there = decode_config(child_index.data(entity.path))
+            stored = decode_config(child_index.data(entity.path))
         except ZnodeFormatError:
             continue
-        ignored = client_config(there, entity.quota_type, is_named_user=entity.is_named_user).ignored
+        ignored = client_config(stored, entity.quota_type, is_named_user=entity.is_named_user).ignored
         if ignored:
-            settings[entity.path] = {key: there[key] for key in ignored}
+            settings[entity.path] = {key: stored[key] for key in ignored}
     return Kept(settings, frozenset({*settings, *clients.duplicates, *clients.duplicates.values()}))

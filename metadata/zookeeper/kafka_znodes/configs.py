@@ -183,7 +183,7 @@ def decode_credential(value: str) -> ScramCredential:
     Raises:
         ZnodeFormatError: anything else; the text does not show the value.
     """
-    parts = {name: part for name, _, part in (one.partition("=") for one in value.split(","))}
+    parts = {name: part for name, _, part in (pair.partition("=") for pair in value.split(","))}
     if parts.keys() != {"salt", "stored_key", "server_key", "iterations"} or value.count(",") != 3:
         raise ZnodeFormatError(
             "bad-credential", "a credential must have salt, stored_key, server_key and iterations"

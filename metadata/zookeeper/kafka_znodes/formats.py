@@ -67,8 +67,8 @@ def version_of(members: Mapping[str, Any], lowest: int, highest: int) -> int:
     """
     version = integer(members, "version")
     if not lowest <= version <= highest:
-        known = f"{lowest}" if lowest == highest else f"{lowest} to {highest}"
-        raise ZnodeFormatError("unknown-version", f"its version is {version}; supported: {known}")
+        supported = f"{lowest}" if lowest == highest else f"{lowest} to {highest}"
+        raise ZnodeFormatError("unknown-version", f"its version is {version}; supported: {supported}")
     return version
 
 
@@ -169,14 +169,14 @@ def decimal(value: str, where: str, high: int = INT64_MAX) -> int:
     return int(value)
 
 
-def raise_wrong_member(name: str, members: Mapping[str, Any], wanted: str) -> NoReturn:
+def raise_wrong_member(name: str, members: Mapping[str, Any], expected: str) -> NoReturn:
     """
     Raises:
         ZnodeFormatError: always.
     """
     if name not in members:
-        raise ZnodeFormatError("missing-member", f"it lacks the member {name!r}, which must be {wanted}")
-    raise ZnodeFormatError("wrong-type", f"its member {name!r} is not {wanted}: {_outline(members[name])}")
+        raise ZnodeFormatError("missing-member", f"it lacks the member {name!r}, which must be {expected}")
+    raise ZnodeFormatError("wrong-type", f"its member {name!r} is not {expected}: {_outline(members[name])}")
 
 
 def _outline(value: object) -> str:

@@ -124,16 +124,18 @@ class IssueCollector:
     def block(self, category: Category, path: str, code: str, words: str, remedy: str) -> None:
         self._add(Severity.BLOCKER, category, path, code, words, remedy)
 
-    def warn(self, category: Category, path: str, code: str, words: str, remedy: str) -> None:
-        self._add(Severity.WARNING, category, path, code, words, remedy)
+    def warn(self, category: Category, path: str, code: str, message: str, remedy: str) -> None:
+        self._add(Severity.WARNING, category, path, code, message, remedy)
 
-    def note(self, category: Category, path: str, code: str, words: str, remedy: str = "") -> None:
-        self._add(Severity.NOTE, category, path, code, words, remedy)
+    def note(self, category: Category, path: str, code: str, message: str, remedy: str = "") -> None:
+        self._add(Severity.NOTE, category, path, code, message, remedy)
 
     def _add(
-        self, severity: Severity, category: Category, path: str, code: str, words: str, remedy: str
+        self, severity: Severity, category: Category, path: str, code: str, message: str, remedy: str
     ) -> None:
-        issue = Issue(category=category, severity=severity, code=code, path=path, words=words, remedy=remedy)
+        issue = Issue(
+            category=category, severity=severity, code=code, path=path, words=message, remedy=remedy
+        )
         self.found.append(issue)
 
     def sorted(self) -> tuple[Issue, ...]:

@@ -38,10 +38,12 @@ class KafkaAcls:
         if not self.set_acl and world == Permission.ALL:
             return OPEN
         hidden = Permission.READ if path.startswith(SECRET_ROOTS) else 0
-        if self.set_acl or any(one.scheme == "digest" and one.id.endswith(_HIDDEN) for one in parent_acl):
+        if self.set_acl or any(
+            entry.scheme == "digest" and entry.id.endswith(_HIDDEN) for entry in parent_acl
+        ):
             return (_CREATOR, _READERS) if world & ~hidden & Permission.READ else (_CREATOR,)
-        kept = (
-            attrs.evolve(one, permissions=one.permissions & ~hidden) if one.scheme == "world" else one
-            for one in parent_acl
+        inherited = (
+            attrs.evolve(entry, permissions=entry.permissions & ~hidden) if entry.scheme == "world" else entry
+            for entry in parent_acl
         )
-        return tuple(one for one in kept if one.permissions)
+        return tuple(entry for entry in inherited if entry.permissions)

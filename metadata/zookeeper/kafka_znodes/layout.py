@@ -145,9 +145,9 @@ def client_settings(image: MetadataImage, entity: QuotaKey) -> dict[str, str]:
 
 def client_entities(image: MetadataImage) -> list[QuotaKey]:
     """All entities with quotas or credentials, sorted."""
-    found = {entity for entity, _ in image.quotas.entities()}
-    found.update((("user", user),) for user, _ in image.credentials.by_user)
-    return sorted(found, key=_any_name)
+    entities = {entity for entity, _ in image.quotas.entities()}
+    entities.update((("user", user),) for user, _ in image.credentials.by_user)
+    return sorted(entities, key=_any_name)
 
 
 def _any_name(entity: QuotaKey) -> tuple[tuple[str, bool, str], ...]:
@@ -167,14 +167,14 @@ def producer_id_block(next_producer_id: int) -> ProducerIdBlock | None:
 
 def acls_by_node(acls: Iterable[Acl]) -> dict[AclNode, list[Acl]]:
     """Sorted; without ACLs that ZooKeeper cannot store."""
-    found: dict[AclNode, list[Acl]] = {}
+    by_node: dict[AclNode, list[Acl]] = {}
     for acl in acls:
-        found.setdefault(acl_node(acl), []).append(acl)
+        by_node.setdefault(acl_node(acl), []).append(acl)
     return {
         node: sorted(
-            found[node], key=lambda acl: (acl.principal, acl.host, acl.operation, acl.permission_type)
+            by_node[node], key=lambda acl: (acl.principal, acl.host, acl.operation, acl.permission_type)
         )
-        for node in sorted(found)
+        for node in sorted(by_node)
         if why_no_acl_node(node) is None
     }
 
