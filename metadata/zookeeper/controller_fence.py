@@ -1,4 +1,4 @@
-"""The claim on `/controller` and the fence behind it, for a broker in ZooKeeper mode and for a quorum (shell).
+"""Claims `/controller` and fences earlier controllers, for a broker in ZooKeeper mode and for a quorum (shell).
 
 The multi that takes `/controller` also raises `/controller_epoch`. Every later write checks the version of that znode,
 so it fails once another controller has made a claim. That also holds once the epoch has stopped at its maximum:

@@ -45,10 +45,12 @@ class Watch:
 
 
 class EmbeddedServer:
-    """The ensemble."""
+    """The server side of the in-process ZooKeeper: one tree, with its sessions and watches."""
 
     def __init__(self, tree: Tree | None = None, *, tick_ms: int = TICK_MS) -> None:
-        """`tree`: from a dump; keeps its stats, and its ephemerals, whose sessions do not exist."""
+        """`tree` has the initial znodes, from a dump. Stats and ephemerals are kept, but their sessions do not
+        exist.
+        """
         inner = None if tree is None else tree_of(tree)
         self.state: Final[ServerState[Watch]] = ServerState(
             inner, last_zxid=0 if inner is None else newest_zxid(inner)
@@ -63,7 +65,7 @@ class EmbeddedServer:
         return _START_MS + self.now_ms
 
     def connect(self, timeout_ms: int = 18_000) -> "EmbeddedZooKeeper":
-        """A client with a session."""
+        """Returns a new client with its own session."""
         return EmbeddedZooKeeper(self, timeout_ms)
 
     def znodes(self) -> Tree:
@@ -100,7 +102,7 @@ class EmbeddedServer:
 
 
 class EmbeddedZooKeeper:
-    """An `interface.ZooKeeper`."""
+    """A client session on an `EmbeddedServer`. Implements `interface.ZooKeeper`."""
 
     def __init__(self, server: EmbeddedServer, timeout_ms: int) -> None:
         self._server: Final = server
@@ -209,7 +211,7 @@ class EmbeddedZooKeeper:
         return self._execute(name, paths, execute)
 
     def _execute(self, name: str, paths: tuple[str, ...], execute: Callable[[], T]) -> T:
-        """`name`: of the method. Errors name the requested path, without a sequence number."""
+        """Executes a call of the method `name`. Errors report the requested path, without a sequence number."""
         try:
             return execute()
         except MultiFailed as e:

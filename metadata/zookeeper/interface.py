@@ -20,12 +20,12 @@ Watcher = Callable[[WatchEvent], None]
 """Called once, in the event loop's thread, when the watched znode changes; not called when the session is lost."""
 
 AclRule = Callable[[str, tuple[Acl, ...]], tuple[Acl, ...]]
-"""(path of a new znode, ACL of its parent) -> its ACL."""
+"""Takes the path of a new znode and its parent's ACL, and returns the new znode's ACL."""
 
 
 @attrs.frozen(kw_only=True)
 class ConnectSettings:
-    """Addresses of the ensemble, timeouts, credentials, TLS."""
+    """The settings of a connection to an ensemble: addresses, timeouts, credentials and TLS."""
 
     hosts: str
     """`HOST:PORT,HOST:PORT/chroot`."""
@@ -49,13 +49,13 @@ class ConnectSettings:
     verify_host: bool = True
     """Whether the server's certificate must match its host name."""
     acl: AclRule | None = None
-    """For new znodes; None: all permissions for all clients."""
+    """The ACL rule for new znodes. None gives all permissions to all clients."""
     requires_rising_zxids: bool = False
-    """Whether a client of locks gives up, and does not only warn, when its ensemble has begun afresh."""
+    """Whether a lock client fails, instead of only warning, when its ensemble's zxid has gone backwards."""
 
 
 class ZooKeeper(Protocol):
-    """A session."""
+    """A ZooKeeper session, with its read and write operations."""
 
     @property
     def session_id(self) -> int:
@@ -70,29 +70,29 @@ class ZooKeeper(Protocol):
         ...
 
     async def get(self, path: str, watch: Watcher | None = None) -> Znode:
-        """Raises NO_NODE, and then sets no watch."""
+        """Returns a znode's data and stat. Raises NO_NODE, and then sets no watch."""
         ...
 
     async def exists(self, path: str, watch: Watcher | None = None) -> Stat | None:
-        """The watch is set even if the znode is missing."""
+        """Returns a znode's stat, or None if it is missing. The watch is set in either case."""
         ...
 
     async def children(self, path: str, watch: Watcher | None = None) -> list[str]:
-        """Names, in no order. Raises NO_NODE."""
+        """Returns the names of a znode's children, in no particular order. Raises NO_NODE."""
         ...
 
     async def get_many(self, paths: Sequence[str]) -> list[Znode | None]:
-        """Pipelined reads; None: no such znode."""
+        """Reads many znodes with pipelined requests. A missing znode gives None."""
         ...
 
     async def children_many(self, paths: Sequence[str]) -> list[list[str] | None]:
-        """Pipelined reads of children; None: no such znode."""
+        """Lists the children of many znodes with pipelined requests. A missing znode gives None."""
         ...
 
     async def create(
         self, path: str, data: bytes | None = None, *, ephemeral: bool = False, sequential: bool = False
     ) -> str:
-        """Returns the path, with its sequence number if `sequential`."""
+        """Creates a znode and returns its path, with its sequence number if `sequential`."""
         ...
 
     async def join_queue(self, prefix: str, data: bytes | None) -> Znode | None:
@@ -104,7 +104,7 @@ class ZooKeeper(Protocol):
     async def delete(self, path: str, version: int = ANY_VERSION) -> None: ...
 
     async def multi(self, ops: Sequence[Op]) -> list[Result]:
-        """Atomic.
+        """Applies the operations atomically, and returns the result of each.
 
         Raises:
             MultiFailed: nothing was applied.
@@ -112,5 +112,7 @@ class ZooKeeper(Protocol):
         ...
 
     async def sync(self, path: str = "/") -> None:
-        """Later reads of this session see at least the state at the time of the call."""
+        """Syncs with the leader, so that later reads of this session see at least the state at the time of the
+        call.
+        """
         ...

@@ -20,7 +20,7 @@ _OPEN_ACL: Final = _INT.pack(1) + _INT.pack(31) + _INT.pack(5) + b"world" + _INT
 
 
 class Reader:
-    """Over one message.
+    """Decodes the fields of one jute message in sequence.
 
     Raises:
         RemoteProtocolError: the message is too short, or a string is invalid UTF-8.
@@ -53,7 +53,7 @@ class Reader:
         return self.fields(_LONG)[0]
 
     def fields(self, layout: struct.Struct) -> tuple[int, ...]:
-        """Several numbers at once."""
+        """Reads several fixed-size numbers at once."""
         try:
             numbers = layout.unpack_from(self._data, self.position)
         except struct.error:
@@ -73,7 +73,7 @@ class Reader:
         return self._data[start:end]
 
     def text(self) -> str:
-        """Null is read as the empty string: kazoo sends null for it."""
+        """Reads a string. Null is read as the empty string, for which kazoo sends null."""
         data = self.buffer()
         try:
             return "" if data is None else data.decode()
@@ -84,7 +84,7 @@ class Reader:
         return [self.text() for _ in range(self.count())]
 
     def acl(self, max_entries: int | None = None) -> tuple[Acl, ...]:
-        """Raises INVALID_ACL if it has more entries."""
+        """Reads an ACL. Raises INVALID_ACL if it has more than `max_entries` entries."""
         if self._data.startswith(_OPEN_ACL, self.position):
             self.position += len(_OPEN_ACL)
             return OPEN
@@ -105,7 +105,7 @@ class Reader:
 
 
 class RequestReader(Reader):
-    """Over a client's request. As in ZooKeeper, a string need not be valid UTF-8."""
+    """Decodes a client's request. As in ZooKeeper, a string need not be valid UTF-8."""
 
     __slots__ = ()
 
@@ -113,7 +113,7 @@ class RequestReader(Reader):
         return decoded(self.buffer() or b"")
 
     def path(self) -> str:
-        """It must not be null."""
+        """Reads a path, which must not be null."""
         data = self.buffer()
         if data is None:
             raise RemoteProtocolError("a path is null")
@@ -121,7 +121,7 @@ class RequestReader(Reader):
 
 
 class Writer:
-    """Collects one message."""
+    """Encodes the fields of one jute message in sequence."""
 
     __slots__ = ("_parts",)
 

@@ -78,7 +78,7 @@ _Session = TypeVar("_Session", bound="KazooZooKeeper")
 
 
 class CannotConnect(ExplainedError):
-    """No session was established. Its kind tells silence from a refusal, and from unusable settings."""
+    """No session was established. `kind` distinguishes a timeout, a rejection and unusable settings."""
 
 
 @contextlib.asynccontextmanager
@@ -98,7 +98,7 @@ async def connected(
 
 @contextlib.asynccontextmanager
 async def started(session: _Session) -> AsyncIterator[_Session]:
-    """As `connected`, for a client that the caller has made."""
+    """Starts a client that the caller has created, and closes it when the block ends."""
     try:
         await session.start()
         yield session
@@ -108,7 +108,10 @@ async def started(session: _Session) -> AsyncIterator[_Session]:
 
 @attrs.frozen
 class _Watch:
-    """Those of one watcher object are equal, so kazoo keeps one for a path, however often it is set."""
+    """Passes kazoo's watch events to a watcher in the event loop.
+
+    Instances for the same watcher are equal, so kazoo keeps one per path, however often the watch is set.
+    """
 
     watcher: Watcher = attrs.field(eq=id)  # it need not be hashable
     run_in_loop: Callable[[Callable[[], None]], None]
@@ -120,14 +123,14 @@ class _Watch:
 
 
 class KazooZooKeeper:
-    """An `interface.ZooKeeper`; created by `connected`."""
+    """A session with a real ensemble, which implements `interface.ZooKeeper` on kazoo. `connected` creates it."""
 
     def __init__(self, settings: ConnectSettings, tls: "TlsContexts | None" = None) -> None:
         self._settings = settings
         self._tls = tls
         self._run_in_loop = LoopCalls().put
         self._thread_ended: trio.Event | None = None
-        """It is None until kazoo's thread is started."""
+        """Set when kazoo's thread exits. It is None until that thread is started."""
         self._keeps_session = False
         self._listeners: list[Callable[[SessionState], None]] = []
         self._state = SessionState.LOST
@@ -136,9 +139,9 @@ class KazooZooKeeper:
         """Whether authentication failed. kazoo does not retry then."""
         self._has_containers = False
         self._multi_reads = False
-        """Whether the ensemble supports them, and has rejected none."""
+        """Whether the ensemble supports multi-reads, and has rejected none."""
         self._patience: dict[trio.CancelScope, float] = {}
-        """It has the blocks of `leaving_silent_server`."""
+        """The timeout of each active `leaving_silent_server` block."""
         self._handler = Handler(settings, tls)
         self._client = Client(
             hosts=settings.hosts,
@@ -155,7 +158,7 @@ class KazooZooKeeper:
         self._client.add_listener(self._on_kazoo_state)
 
     async def start(self) -> None:
-        """Raises CannotConnect; call `close` even then."""
+        """Connects and authenticates. Raises CannotConnect; call `close` even then."""
         await self._begin_connecting()
         timeout_s = self._settings.connect_timeout_ms / 1000
         with trio.move_on_after(timeout_s):
@@ -177,7 +180,7 @@ class KazooZooKeeper:
 
     @property
     def connection_problems(self) -> list[str]:
-        """What is known of why there is no connection."""
+        """The known reasons why there is no connection."""
         problems = [*self._client.servers.problems, *self._client.guard.problems]
         if self._client.tls_refusals:
             problems += sorted(set(self._client.tls_refusals.values()))
@@ -188,7 +191,7 @@ class KazooZooKeeper:
         return problems
 
     async def _begin_connecting(self) -> None:
-        """Raises CannotConnect for unusable settings."""
+        """Checks the settings and starts kazoo's thread. Raises CannotConnect if they are unusable."""
         if self._client.kerberos_key is not None:
             await self._check_kerberos(self._client.kerberos_key)
         elif self._settings.sasl is not None and not PURESASL_AVAILABLE:
@@ -290,7 +293,8 @@ class KazooZooKeeper:
             await changed.wait()
 
     async def _detect_multi_reads(self) -> None:
-        """Tries one before anyone relies on the connection: ZooKeeper 3.5 closes it after an unknown request.
+        """Probes for multi-reads before the connection is used, since ZooKeeper 3.5 closes it on an unknown
+        request.
 
         ZooKeeper 3.4, which has no /zookeeper/config, is not asked: its early releases never respond.
         """
@@ -393,12 +397,12 @@ class KazooZooKeeper:
 
     @property
     def granted_timeout_ms(self) -> int:
-        """The server may grant less than was requested. It is known after the first response."""
+        """The negotiated session timeout, known after the first response. It may be less than the requested one."""
         return self._client.granted_timeout_ms
 
     @property
     def has_failed_login(self) -> bool:
-        """Whether a server has refused the login. The client then connects no more."""
+        """Whether a server has rejected the credentials. The client then stops connecting."""
         return self._auth_failed
 
     @property
@@ -478,7 +482,7 @@ class KazooZooKeeper:
         await self._read(path, self._client.sync_async, path)
 
     async def acls_many(self, paths: Sequence[str]) -> list[tuple[Acl, ...] | None]:
-        """None: no such znode."""
+        """Returns the ACL of each path, or None where the znode is missing."""
         responses: list[Any] = []
         with reading():
             for batch in batches(paths):
@@ -486,7 +490,7 @@ class KazooZooKeeper:
         return [None if response is None else _our_acl(response[0]) for response in responses]
 
     async def set_acls(self, acls: Mapping[str, tuple[Acl, ...]]) -> None:
-        """Not atomic. Missing znodes are skipped."""
+        """Sets the ACL of each path, not atomically. Missing znodes are skipped."""
         for batch in batches(list(acls)):
             await self._pipelined(
                 lambda path: self._client.set_acls_async(path, kazoo_acl(acls[path])), batch
@@ -516,16 +520,13 @@ class KazooZooKeeper:
         return acl
 
     def _acl_of_missing_parent(self, path: str) -> tuple[Acl, ...]:
-        """The server reports that it is missing, with the index of the op."""
+        """Returns the ACL to assume for a missing parent. The server then reports the error, with the op's index."""
         return OPEN
 
     # -- from kazoo's thread to the event loop
 
     async def _call(self, path: str, start: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
-        """
-        Raises:
-            ZooKeeperError
-        """
+        """Starts a kazoo call and waits for its result. Raises ZooKeeperError."""
         if self._state is not SessionState.CONNECTED:
             await trio.lowlevel.checkpoint()
             raise ZooKeeperError(ErrorCode.CONNECTION_LOSS, path)
@@ -547,7 +548,9 @@ class KazooZooKeeper:
             return await self._call(path, start, *args)
 
     async def _many(self, kind: int, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
-        """In order; None: no such znode. The sizes are asked for first, to bound what the server holds at once."""
+        """Reads many znodes, in order, with None for missing ones. It gets their sizes first, to bound each
+        response.
+        """
         responses: list[Any] = []
         with reading():
             for batch in batches(paths):
@@ -557,7 +560,7 @@ class KazooZooKeeper:
         return responses
 
     async def _stats(self, paths: Sequence[str]) -> dict[str, Stat]:
-        """Missing znodes are left out. A multi-read cannot ask for a stat without the data."""
+        """Returns the stats of the existing znodes. A multi-read cannot ask for a stat without the data."""
 
         def start(path: str) -> Any:
             return self._client.call_async(Exists(self._client.prefixed(path), None))
@@ -613,7 +616,7 @@ class KazooZooKeeper:
         return None if watch is None else _Watch(watch, self._run_in_loop)
 
     def _on_kazoo_state(self, state: Any) -> None:
-        """Runs in kazoo's connection thread; uses the same queue as responses."""
+        """Passes a state change from kazoo's thread to the event loop, through the same queue as responses."""
         if self._client.client_state == KeeperState.AUTH_FAILED:  # kazoo resets this state at once
             self._auth_failed = True
         self._run_in_loop(partial(self._enter_generation, self._client.generation, _STATES[state]))

@@ -8,7 +8,7 @@ from quorate.metadata.zookeeper.interface import ConnectSettings
 
 
 def tls_settings(settings: ConnectSettings) -> TlsSettings | None:
-    """None: the client does not use TLS."""
+    """Returns the TLS part of the connection settings, or None if the client does not use TLS."""
     if not settings.tls:
         return None
     tls = TlsSettings(
@@ -22,7 +22,7 @@ def tls_settings(settings: ConnectSettings) -> TlsSettings | None:
 
 
 def _source(store: str, file: str | None, password: str | None) -> StoreSource | None:
-    """ZooKeeper has one password for a store and its key. It is empty by default."""
+    """Describes a store file, if one is set. ZooKeeper has one password for a store and its key, empty by default."""
     if not file:
         return None
     key = f"zookeeper.ssl.{store}.password"

@@ -1,4 +1,4 @@
-"""Requests and notifications that old tools and brokers write for the controller."""
+"""Decodes the znodes in which old tools and brokers leave requests and notifications for the controller."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -22,7 +22,7 @@ class TopicPartition:
 
 
 def decode_reassignment(data: bytes | None) -> dict[TopicPartition, tuple[int, ...]]:
-    """`/admin/reassign_partitions`: partition -> its target replicas.
+    """Decodes `/admin/reassign_partitions` into the target replicas of each partition.
 
     Raises:
         ZnodeFormatError
@@ -36,7 +36,7 @@ def decode_reassignment(data: bytes | None) -> dict[TopicPartition, tuple[int, .
 
 
 def decode_partitions(data: bytes | None) -> tuple[TopicPartition, ...]:
-    """`/admin/preferred_replica_election`, and children of `/isr_change_notification`.
+    """Decodes the partitions in `/admin/preferred_replica_election`, or in a child of `/isr_change_notification`.
 
     Raises:
         ZnodeFormatError

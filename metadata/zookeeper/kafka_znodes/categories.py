@@ -1,4 +1,4 @@
-"""Maps paths to kinds of metadata."""
+"""Maps the paths of Kafka's znodes to categories of metadata."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""An index of the children in a tree."""
+"""An index that lists the children of each znode in a tree."""
 
 from collections.abc import Mapping, Sequence
 
@@ -30,7 +30,7 @@ class ChildIndex:
         return self.tree.get(path)
 
     def data(self, path: str) -> bytes | None:
-        """None: null data, or no such znode."""
+        """Returns a znode's data, or None if the data is null or the znode is missing."""
         node = self.tree.get(path)
         return None if node is None else node.data
 

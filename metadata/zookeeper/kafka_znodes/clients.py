@@ -62,7 +62,7 @@ NOTHING_KEPT: Final = Kept()
 
 @attrs.define
 class Clients:
-    """Every entity that has a znode."""
+    """The quota entities that have a znode, and the znodes with invalid or duplicate names."""
 
     entities: list[Entity] = attrs.Factory(list)
     """Users, clients, (user, client) pairs, IPs: in the order of Kafka's migration, each sorted."""
@@ -73,7 +73,7 @@ class Clients:
 
 
 def find_clients(child_index: ChildIndex) -> Clients:
-    """Uses only the names of the znodes."""
+    """Finds the quota entities below `/config`, from the names of their znodes alone."""
     clients = Clients()
     users = list(_named(child_index, paths.USERS, clients))
     for node, user in users:
@@ -90,7 +90,7 @@ def find_clients(child_index: ChildIndex) -> Clients:
 
 
 def _named(child_index: ChildIndex, folder: str, clients: Clients) -> Iterator[tuple[str, str | None]]:
-    """(node, name) of all valid names. Of duplicates only one: in Kafka's spelling, if it exists."""
+    """Yields (znode name, entity name) for each valid child. Of duplicates it prefers the one in Kafka's spelling."""
     nodes: dict[str | None, list[str]] = {}
     for node in child_index.children(folder):
         try:

@@ -71,7 +71,7 @@ def encode_config(settings: Mapping[str, str]) -> bytes:
 
 
 def encode_config_change(entity_path: str) -> bytes:
-    """`entity_path`: below `/config`, with sanitized names."""
+    """Encodes a config change notification. `entity_path` is relative to `/config`, with sanitized names."""
     return encoded({"version": 2, "entity_path": entity_path})
 
 
@@ -86,7 +86,7 @@ class BadValue:
 
 @attrs.frozen
 class ClientConfig:
-    """The znode of a user, client, (user, client) pair, or IP."""
+    """The parsed quotas and credentials in the znode of a user, client, (user, client) pair, or IP."""
 
     quotas: Mapping[str, float]
     credentials: Mapping[int, ScramCredential]
@@ -97,7 +97,7 @@ class ClientConfig:
 
 
 def client_config(settings: Mapping[str, str], quota_type: str, *, is_named_user: bool) -> ClientConfig:
-    """`quota_type`: of the entity, a key of `QUOTA_KEYS`.
+    """Parses an entity's settings into quotas and credentials. `quota_type` is its key in `QUOTA_KEYS`.
 
     `is_named_user`: the entity is a user; a credential elsewhere is an error (and stops Kafka's migration).
     """
@@ -124,8 +124,10 @@ def client_config(settings: Mapping[str, str], quota_type: str, *, is_named_user
 
 
 def _why_ignored(quota_type: str, key: str, value: str) -> str | None:
-    """None: brokers apply the quota. They read known keys only, and parse rates of bytes and connections by
-    `Long.parseLong` and `Integer.parseInt`, which reject `10.5`.
+    """Returns why brokers ignore a quota, or None if they apply it.
+
+    They read known keys only, and parse byte and connection rates with `Long.parseLong` and `Integer.parseInt`,
+    which reject `10.5`.
 
     Raises:
         ZnodeFormatError: it is not a number, or not a quota.
@@ -178,7 +180,7 @@ def quota_text(entity_type: str, key: str, value: float) -> str:
 
 
 def decode_credential(value: str) -> ScramCredential:
-    """`salt=…,stored_key=…,server_key=…,iterations=…`, binary parts in base64 (ScramCredentialUtils).
+    """Parses `salt=…,stored_key=…,server_key=…,iterations=…`, with binary parts in base64 (ScramCredentialUtils).
 
     Raises:
         ZnodeFormatError: anything else; the text does not show the value.

@@ -1,4 +1,4 @@
-"""Common to all znode formats: JSON objects with typed members, and their errors."""
+"""Helpers for all znode formats: they read and write JSON objects, and check the types of their members."""
 
 import json
 import re
@@ -47,7 +47,7 @@ def decoded(data: bytes | None) -> Mapping[str, Any]:
 
 
 def _has_lone_surrogate(value: Any) -> bool:
-    """JSON can escape one; neither a record nor a znode can hold it."""
+    """Whether a string in the value has a lone surrogate. JSON can escape one, but no record or znode can hold it."""
     try:
         json.dumps(value, ensure_ascii=False).encode()
     except UnicodeEncodeError:
@@ -61,10 +61,7 @@ def encoded(members: Mapping[str, Any]) -> bytes:
 
 
 def version_of(members: Mapping[str, Any], lowest: int, highest: int) -> int:
-    """
-    Raises:
-        ZnodeFormatError: no version, or one outside the range.
-    """
+    """Returns the member `version`. Raises ZnodeFormatError if it is missing or outside the range."""
     version = integer(members, "version")
     if not lowest <= version <= highest:
         supported = f"{lowest}" if lowest == highest else f"{lowest} to {highest}"
@@ -170,10 +167,7 @@ def decimal(value: str, where: str, high: int = INT64_MAX) -> int:
 
 
 def raise_wrong_member(name: str, members: Mapping[str, Any], expected: str) -> NoReturn:
-    """
-    Raises:
-        ZnodeFormatError: always.
-    """
+    """Raises the ZnodeFormatError for a member that is missing or has the wrong type."""
     if name not in members:
         raise ZnodeFormatError("missing-member", f"it lacks the member {name!r}, which must be {expected}")
     raise ZnodeFormatError("wrong-type", f"its member {name!r} is not {expected}: {_outline(members[name])}")

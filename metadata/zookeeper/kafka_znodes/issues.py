@@ -1,4 +1,4 @@
-"""Issues of a tree: the reader collects all of them, instead of failing at the first."""
+"""The problems found in Kafka's znodes. The reader collects all of them, instead of failing at the first."""
 
 import enum
 from collections.abc import Iterable, Mapping
@@ -26,7 +26,7 @@ class Category(enum.StrEnum):
 
 
 class Severity(enum.StrEnum):
-    """Effect on a migration."""
+    """How an issue affects a migration."""
 
     BLOCKER = "blocker"
     """Must be fixed, or skipped explicitly (lenient), before the migration."""
@@ -100,13 +100,13 @@ _KNOWN: Final[Mapping[tuple[Category, str], str]] = {
 
 
 def remedy_for(category: Category, code: str) -> str:
-    """`code`: of the `ZnodeFormatError`."""
+    """Returns the remedy for an undecodable znode, by the code of its `ZnodeFormatError`."""
     return _NEWER if code == "unknown-version" else _KNOWN.get((category, code), DAMAGED[category])
 
 
 @attrs.define
 class IssueCollector:
-    """`lenient`: categories whose undecodable parts are skipped with a warning."""
+    """Collects the issues of a tree. In the `lenient` categories, undecodable parts are skipped with a warning."""
 
     lenient: frozenset[Category]
     found: list[Issue] = attrs.Factory(list)
@@ -139,12 +139,12 @@ class IssueCollector:
         self.found.append(issue)
 
     def sorted(self) -> tuple[Issue, ...]:
-        """See `in_order`."""
+        """Returns the issues with blockers first, then by category and path."""
         return in_order(self.found)
 
 
 def in_order(issues: Iterable[Issue]) -> tuple[Issue, ...]:
-    """Blockers first, then by category and path."""
+    """Sorts issues with blockers first, then by category and path."""
     severities, categories = list(Severity), list(Category)
 
     def place(issue: Issue) -> tuple[int, int, str, str]:

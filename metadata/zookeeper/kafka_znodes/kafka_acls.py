@@ -23,7 +23,7 @@ _HIDDEN: Final = ":x"
 
 @attrs.frozen
 class KafkaAcls:
-    """An `interface.AclRule`."""
+    """Chooses the ACL of a new znode in Kafka's tree. Implements `interface.AclRule`."""
 
     set_acl: bool = False
     """`zookeeper.set.acl`."""

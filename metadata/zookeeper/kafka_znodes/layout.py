@@ -111,7 +111,7 @@ def client_path(entity: QuotaKey) -> str:
 
 
 def is_storable(entity: QuotaKey) -> bool:
-    """Whether ZooKeeper can store its quotas."""
+    """Whether ZooKeeper can store the entity's quotas."""
     try:
         client_path(entity)
     except ZnodeFormatError:
@@ -166,7 +166,7 @@ def producer_id_block(next_producer_id: int) -> ProducerIdBlock | None:
 
 
 def acls_by_node(acls: Iterable[Acl]) -> dict[AclNode, list[Acl]]:
-    """Sorted; without ACLs that ZooKeeper cannot store."""
+    """Groups ACLs by their znode, sorted, leaving out those that ZooKeeper cannot store."""
     by_node: dict[AclNode, list[Acl]] = {}
     for acl in acls:
         by_node.setdefault(acl_node(acl), []).append(acl)
@@ -189,7 +189,7 @@ class Unwritable:
 
 
 def unwritable(image: MetadataImage, *, with_secret: bool) -> tuple[Unwritable, ...]:
-    """`with_secret`: brokers' passwords can be encrypted."""
+    """Lists the parts of the image that ZooKeeper cannot store. `with_secret`: broker passwords can be encrypted."""
     return (
         *_unwritable_topics(image),
         *_unwritable_configs(image, with_secret=with_secret),
