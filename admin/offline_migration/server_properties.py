@@ -149,7 +149,7 @@ def rewrite(
     body = "".join([*_lines(draft, statements, notices), *_hold_lines(hold)])
     return NewConfig(
         content=with_checksum(body.encode("utf-8", "surrogateescape"), "prepare"),
-        changes=tuple((draft.changes | {one.key: one for one in hold}).values()),
+        changes=tuple((draft.changes | {change.key: change for change in hold}).values()),
         notices=notices,
         blockers=tuple(draft.blockers),
         from_dynamic=from_dynamic,
@@ -179,15 +179,15 @@ def forecast(path: str, old: OldConfig, target: Target) -> Iterator[Issue]:
     for key in _OF_IDENTITY:
         draft.values.pop(key, None)
     _convert(draft)
-    for one in draft.blockers:
-        has_option = one.code in _SETTLED_BY_SET
+    for blocker in draft.blockers:
+        has_option = blocker.code in _SETTLED_BY_SET
         yield Issue(
             category=Category.BROKER_CONFIGS,
             severity=Severity.WARNING if has_option else Severity.BLOCKER,
-            code=one.code,
+            code=blocker.code,
             path=path,
-            words=one.words,
-            remedy=f"`prepare` refuses it; {one.remedy}" if has_option else one.remedy,
+            words=blocker.words,
+            remedy=f"`prepare` refuses it; {blocker.remedy}" if has_option else blocker.remedy,
         )
 
 
@@ -265,7 +265,7 @@ def _identity(draft: _Draft, broker_id: int, manifest: Manifest) -> None:
     draft.set("node.id", str(broker_id), "the broker's id, from meta.properties")
     servers = "controller.quorum.bootstrap.servers"
     draft.remove("controller.quorum.voters", f"{servers} replaces it")
-    draft.set(servers, ",".join(one.address for one in manifest.controllers), "the controllers")
+    draft.set(servers, ",".join(controller.address for controller in manifest.controllers), "the controllers")
 
 
 def _convert(draft: _Draft) -> None:
@@ -313,7 +313,7 @@ def _own_listeners(draft: _Draft) -> None:
     if control_plane := old.get("control.plane.listener.name", "").upper():
         for key in ("listeners", "advertised.listeners"):
             if key in draft.values:
-                kept = [one for one in draft.items(key) if _name(one) != control_plane]
+                kept = [listener for listener in draft.items(key) if _name(listener) != control_plane]
                 draft.set(key, ",".join(kept), f"without the control plane's listener {control_plane}")
 
 
@@ -330,7 +330,7 @@ def _controller_listener(draft: _Draft) -> None:
     names = draft.choices.settings.get(key, "CONTROLLER")
     name = _name(names.partition(",")[0])
     draft.set(key, names, "the controllers' listener; the broker connects to it and does not listen on it")
-    entries = draft.items(_MAP) or [f"{one}:{one}" for one in Protocol]
+    entries = draft.items(_MAP) or [f"{standard}:{standard}" for standard in Protocol]
     protocols = {_name(entry): entry.partition(":")[2].strip().upper() for entry in entries}
     between = old.get(
         "inter.broker.listener.name", old.get("security.inter.broker.protocol", "PLAINTEXT")
@@ -345,12 +345,14 @@ def _controller_listener(draft: _Draft) -> None:
     if protocol.startswith("SASL") and mechanism not in old:
         inherited = old.get("sasl.mechanism.inter.broker.protocol", "GSSAPI")
         draft.set(mechanism, inherited, "the broker logs in to controllers as it does to brokers")
-    theirs, ours = f"listener.name.{between.lower()}.", f"listener.name.{name.lower()}."
-    if protocol != Protocol.PLAINTEXT and not any(one.startswith(ours) for one in old):
-        for one in old:
-            if one.startswith(theirs):
+    old_prefix, new_prefix = f"listener.name.{between.lower()}.", f"listener.name.{name.lower()}."
+    if protocol != Protocol.PLAINTEXT and not any(old_key.startswith(new_prefix) for old_key in old):
+        for old_key in old:
+            if old_key.startswith(old_prefix):
                 draft.set(
-                    ours + one.removeprefix(theirs), old[one], f"a copy of {one}, to reach the controllers"
+                    new_prefix + old_key.removeprefix(old_prefix),
+                    old[old_key],
+                    f"a copy of {old_key}, to reach the controllers",
                 )
 
 
@@ -379,8 +381,8 @@ def _check(draft: _Draft) -> None:
             "authorizer-zookeeper", "authorizer.zookeeper.url: the ACLs are in another ZooKeeper", remedy
         )
     if draft.was_on("zookeeper.metadata.migration.enable"):
-        words = "zookeeper.metadata.migration.enable: the broker takes part in Kafka's own migration"
-        draft.block("live-migration", words, "finish that migration, or roll it back and remove the key")
+        message = "zookeeper.metadata.migration.enable: the broker takes part in Kafka's own migration"
+        draft.block("live-migration", message, "finish that migration, or roll it back and remove the key")
     for name in {*map(_name, draft.items("controller.listener.names"))} & {
         *map(_name, draft.items("listeners"))
     }:
@@ -390,8 +392,8 @@ def _check(draft: _Draft) -> None:
         draft.block("listener-name", f"the broker's listener {name} has the name of the controllers'", remedy)
     for name, value in draft.values.items():
         if (rejection := _rejection(name, value, draft.is_kafka_4)) is not None:
-            words = f"{name}={value!r:.80} would end the new broker at its start: {rejection[0]}"
-            draft.block("invalid-value", words, f"give it {rejection[1]}: --set {name}=VALUE")
+            message = f"{name}={value!r:.80} would end the new broker at its start: {rejection[0]}"
+            draft.block("invalid-value", message, f"give it {rejection[1]}: --set {name}=VALUE")
 
 
 def _check_live_change(draft: _Draft, manifest: Manifest) -> None:
@@ -403,8 +405,10 @@ def _check_live_change(draft: _Draft, manifest: Manifest) -> None:
             continue
         too_far = is_too_far(key, value, dynamic)
         if too_far or (too_far is None and key != base_name(key)):
-            words = f"the dynamic {key} differs too much from --set: the broker would reject all its dynamic configs"
-            draft.block("set-dynamic", words, "leave it out, and change it with kafka-configs after the move")
+            message = f"the dynamic {key} differs too much from --set: the broker would reject all its dynamic configs"
+            draft.block(
+                "set-dynamic", message, "leave it out, and change it with kafka-configs after the move"
+            )
 
 
 def _rejection(name: str, value: str, is_kafka_4: bool) -> tuple[str, str] | None:
@@ -432,7 +436,7 @@ def _hold_lines(hold: Sequence[Change]) -> Iterator[str]:
     """They come last and override earlier lines, which apply again once these are removed."""
     if hold:
         yield "\n# Remove the rest of this file once `verify` has passed. If it stays, it only costs disk space.\n"
-    yield from (_explained(one, {one.key: str(HOLD_MS)}) for one in hold)
+    yield from (_explained(change, {change.key: str(HOLD_MS)}) for change in hold)
 
 
 def _notices(draft: _Draft, manifest: Manifest, secrets: Sequence[str]) -> Iterator[str]:
@@ -448,10 +452,10 @@ def _notices(draft: _Draft, manifest: Manifest, secrets: Sequence[str]) -> Itera
     if values.get(_AUTHORIZER):
         yield "The broker's principal on the controllers' listener must be a super user, or have CLUSTER_ACTION."
     own = values["controller.listener.names"].partition(",")[0].strip().lower()
-    login = (
+    jaas_key = (
         f"listener.name.{own}.{values.get('sasl.mechanism.controller.protocol', '').lower()}.sasl.jaas.config"
     )
-    if f"{own}:sasl" in values.get(_MAP, "").lower() and login not in values:
+    if f"{own}:sasl" in values.get(_MAP, "").lower() and jaas_key not in values:
         yield f"The login to the controllers must be in the JAAS file, in KafkaServer or {own}.KafkaServer."
     if any("file.delete.delay.ms" in topic.configs for topic in manifest.topics.values()):
         yield "A topic's own file.delete.delay.ms overrides the delay: its deleted segments may not wait for `verify`."

@@ -89,20 +89,20 @@ def survey(
     options = ReadOptions(metadata_version=FIRST_METADATA_VERSION, secrets=secrets)
     issues = IssueCollector(frozenset())
     reading = read(_with_topic_ids(tree, inventories, issues), options)
-    issues.found += [_adapted(one) for one in reading.issues if one.code not in _NOT_OFFLINE]
+    issues.found += [_adapted(issue) for issue in reading.issues if issue.code not in _NOT_OFFLINE]
     stored: defaultdict[Resource, dict[str, str]] = defaultdict(dict)
     for record in reading.records():
         if isinstance(record, ConfigRecord) and record.value is not None:
             stored[record.resource_type, record.resource_name][record.name] = record.value
     for name, key in list(_clear_passwords(tree, stored)):
         del stored[BROKER, name][key]
-        words = f"{key} is dropped: it is not encrypted, so the old broker ignored it and used its file"
-        issues.warn(Category.BROKER_CONFIGS, paths.broker_config(name), "clear-password", words, "")
+        message = f"{key} is dropped: it is not encrypted, so the old broker ignored it and used its file"
+        issues.warn(Category.BROKER_CONFIGS, paths.broker_config(name), "clear-password", message, "")
     file_configs = {
         name: moved
         for (kind, name), settings in stored.items()
         if kind == BROKER
-        and (moved := {key: one for key, one in settings.items() if is_for_the_file(name, key)})
+        and (moved := {key: text for key, text in settings.items() if is_for_the_file(name, key)})
     }
     configs = {key: converted_configs(*key, settings, target, issues) for key, settings in stored.items()}
     brokers = {*reading.brokers, *reading.assigned}
@@ -113,48 +113,52 @@ def survey(
     return Survey(reading=reading, configs=configs, file_configs=file_configs, issues=issues.sorted())
 
 
-def forecast(found: Survey, files: Mapping[str, OldConfig]) -> list[Issue]:
+def forecast(surveyed: Survey, files: Mapping[str, OldConfig]) -> list[Issue]:
     """Warnings about what blocks `convert` only together with the inventories. `files`: brokers' files, by path."""
     issues = IssueCollector(frozenset())
     unclean = [
         paths.topic_config(name) if kind == TOPIC else paths.broker_config(name)
-        for (kind, name), settings in found.configs.items()
+        for (kind, name), settings in surveyed.configs.items()
         if is_true(settings.get(UNCLEAN_ELECTION))
     ]
     unclean += (
         path
-        for path, one in files.items()
-        if one.is_on(UNCLEAN_ELECTION) and UNCLEAN_ELECTION not in one.dynamic
+        for path, config in files.items()
+        if config.is_on(UNCLEAN_ELECTION) and UNCLEAN_ELECTION not in config.dynamic
     )
     for path in unclean:
-        words = f"{UNCLEAN_ELECTION} is true: `convert` refuses if a replica is behind at the stop"
-        issues.warn(Category.PARTITIONS, path, "unclean-election", words, "Set it to false for the migration")
-    for topic, index in found.reading.defaulted:
-        words = "It has no state: `convert` refuses if its replicas contradict each other"
-        issues.warn(Category.PARTITIONS, paths.state(topic, index), "no-state", words, "Start its brokers")
+        message = f"{UNCLEAN_ELECTION} is true: `convert` refuses if a replica is behind at the stop"
+        issues.warn(
+            Category.PARTITIONS, path, "unclean-election", message, "Set it to false for the migration"
+        )
+    for topic, index in surveyed.reading.defaulted:
+        message = "It has no state: `convert` refuses if its replicas contradict each other"
+        issues.warn(Category.PARTITIONS, paths.state(topic, index), "no-state", message, "Start its brokers")
     return issues.found
 
 
 def check_controller_ids(issues: IssueCollector, controllers: Collection[int], brokers: set[int]) -> None:
     for id in sorted(brokers.intersection(controllers)):
-        words = f"Broker {id} and a controller have the same id"
+        message = f"Broker {id} and a controller have the same id"
         remedy = "Give the controller another node.id: ids must be unique across both roles"
-        issues.block(Category.BROKERS, f"{paths.BROKER_IDS}/{id}", "id-taken", words, remedy)
+        issues.block(Category.BROKERS, f"{paths.BROKER_IDS}/{id}", "id-taken", message, remedy)
 
 
 def derived_id(*parts: object) -> uuid.UUID:
     """An id that Kafka accepts, and that every run derives again."""
     digest = hashlib.sha256(repr(parts).encode()).digest()
-    while (found := uuid.UUID(bytes=digest[:16])).int < FIRST_FREE_UUID or uuid_to_text(found)[0] == "-":
+    while (candidate := uuid.UUID(bytes=digest[:16])).int < FIRST_FREE_UUID or uuid_to_text(candidate)[
+        0
+    ] == "-":
         digest = hashlib.sha256(digest).digest()
-    return found
+    return candidate
 
 
 def _with_topic_ids(tree: Tree, inventories: Sequence[Inventory], issues: IssueCollector) -> Tree:
     """Topics have no id before protocol 2.8. The czxid tells a topic from an earlier one of its name."""
     on_disks: defaultdict[str, list[tuple[int, Replica]]] = defaultdict(list)
     for inventory in inventories:
-        for replica in (one for directory in inventory.directories for one in directory.replicas):
+        for replica in (stored for directory in inventory.directories for stored in directory.replicas):
             on_disks[replica.topic].append((inventory.broker_id, replica))
     cluster = tree.get(paths.CLUSTER_ID)
     completed = dict(tree)
@@ -167,8 +171,8 @@ def _with_topic_ids(tree: Tree, inventories: Sequence[Inventory], issues: IssueC
             continue  # the reader reports it
         id = _id_of_disks(topic, on_disks[paths.name(path)])
         if id is not None:
-            words = f"It keeps the id {uuid_to_text(id)} of all its replicas; an old tool removed it here (KAFKA-14190)"
-            issues.warn(Category.TOPICS, path, "topic-id-from-disks", words, "")
+            message = f"It keeps the id {uuid_to_text(id)} of all its replicas; an old tool removed it here (KAFKA-14190)"
+            issues.warn(Category.TOPICS, path, "topic-id-from-disks", message, "")
         elif topic.topic_id is None:
             id = derived_id(None if cluster is None else cluster.data, path, node.stat.czxid)
         if id is not None:
@@ -181,7 +185,9 @@ def _id_of_disks(topic: TopicZnode, replicas: Sequence[tuple[int, Replica]]) -> 
 
     Against ZooKeeper's id, a replica without one counts as dissent: it may be the one of a recreated topic.
     """
-    ids = {one.topic_id for broker, one in replicas if broker in topic.partitions.get(one.partition, ())}
+    ids = {
+        stored.topic_id for broker, stored in replicas if broker in topic.partitions.get(stored.partition, ())
+    }
     if topic.topic_id is None:
         ids.discard(None)
     text = ids.pop() if len(ids) == 1 else None
@@ -215,7 +221,7 @@ def _check_threads(
         for key, own in configs.get((BROKER, str(id)), {}).items():
             default = defaults.get(key, own)
             if is_too_far(key, default, own) and not is_too_far(key, own, default):
-                words = (
+                message = (
                     f"{key} is {own}, and the cluster's default {default}: the new broker may reject that step, and "
                     "with it all its own dynamic configs"
                 )
@@ -224,12 +230,12 @@ def _check_threads(
                     "zookeeper-shell"
                 )
                 path = paths.broker_config(str(id))
-                issues.block(Category.BROKER_CONFIGS, path, "threads-step", words, remedy)
+                issues.block(Category.BROKER_CONFIGS, path, "threads-step", message, remedy)
 
 
 def _check_old_consumers(tree: Tree, issues: IssueCollector) -> None:
     node = tree.get(paths.CONSUMERS)
     if node is not None and node.stat.num_children:
-        words = f"Groups of old consumers keep offsets in ZooKeeper ({node.stat.num_children:,}): they are not copied"
+        message = f"Groups of old consumers keep offsets in ZooKeeper ({node.stat.num_children:,}): they are not copied"
         remedy = "Commit these offsets to Kafka before the stop, if the groups are still in use"
-        issues.warn(Category.CLUSTER, paths.CONSUMERS, "zookeeper-offsets", words, remedy)
+        issues.warn(Category.CLUSTER, paths.CONSUMERS, "zookeeper-offsets", message, remedy)

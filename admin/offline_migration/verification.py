@@ -50,7 +50,7 @@ class Finding:
 
 def is_serving(manifest: Manifest, seen: Placement) -> bool:
     """Whether the start is over: waiting could not change the findings."""
-    return all(one.id in seen.brokers for one in manifest.brokers) and all(
+    return all(broker.id in seen.brokers for broker in manifest.brokers) and all(
         isinstance(end := seen.end_offsets.get((name, index)), int) and not isinstance(end, ErrorCode)
         for name, topic in manifest.topics.items()
         for index in range(len(topic.partitions))
@@ -64,7 +64,9 @@ def holding(manifest: Manifest, settings: Settings) -> list[int]:
 
 def risks_messages(failed: Iterable[Finding]) -> bool:
     """Whether retention has removed what the old brokers kept, or may do so."""
-    return any(one.about == _STARTS or any(map(is_about_retention, one.differences)) for one in failed)
+    return any(
+        finding.about == _STARTS or any(map(is_about_retention, finding.differences)) for finding in failed
+    )
 
 
 def suggests_early_start(manifest: Manifest, seen: Placement, strays: Strays) -> bool:
@@ -87,7 +89,9 @@ def findings(
     """Topics that were created since the start are no difference, and neither are the `accepted` keys."""
     checks = _broker_checks(manifest, settings, accepted)
     partitions = sum(len(topic.partitions) for topic in manifest.topics.values())
-    absent = (f"broker {one.id} does not run" for one in manifest.brokers if one.id not in seen.brokers)
+    absent = (
+        f"broker {broker.id} does not run" for broker in manifest.brokers if broker.id not in seen.brokers
+    )
     of_topics = _topic_configs(manifest, settings, checks)
     return [
         Finding("brokers", len(manifest.brokers), tuple(absent)),
@@ -111,9 +115,9 @@ def _broker_checks(
     manifest: Manifest, settings: Settings, accepted: Collection[str]
 ) -> dict[int, BrokerCheck]:
     return {
-        one.id: BrokerCheck(manifest, one, settings.brokers[one.id], accepted)
-        for one in manifest.brokers
-        if one.id in settings.brokers
+        broker.id: BrokerCheck(manifest, broker, settings.brokers[broker.id], accepted)
+        for broker in manifest.brokers
+        if broker.id in settings.brokers
     }
 
 
@@ -145,20 +149,20 @@ def _start_offsets(
             compared += 1
             if start == planned:
                 continue
-            words = f"{name}-{index} begins at offset {start} instead of {planned}"
+            message = f"{name}-{index} begins at offset {start} instead of {planned}"
             check = checks.get(seen.leaders.get((name, index), -1))
             if start < planned:
                 # A log that was emptied begins earlier too, and the end offsets report that.
                 if not _is_short(seen, name, index, topic.partitions[index].end_offset):
-                    earlier.append(words)
+                    earlier.append(message)
             elif (
                 check
                 and check.may_delete(topic.configs)
                 and not _changes_retention(name, topic.configs, check, settings)
             ):
-                expired.append(words)
+                expired.append(message)
             else:
-                differences.append(f"{words}: messages were deleted")
+                differences.append(f"{message}: messages were deleted")
     unchecked = ""
     if any(topic.start_offsets is None for topic in manifest.topics.values()):
         unchecked = _EARLIER
@@ -191,10 +195,10 @@ def _topic_configs(manifest: Manifest, settings: Settings, checks: Mapping[int, 
     overrides = {name: topic.configs for name, topic in manifest.topics.items()}
     stored = _configs(ResourceType.TOPIC, overrides, settings.topic_configs)
     inherited = (
-        words
+        message
         for name, (broker, running) in settings.topics.items()
         if broker in checks
-        for words in checks[broker].inherited(name, overrides[name], running)
+        for message in checks[broker].inherited(name, overrides[name], running)
     )
     return attrs.evolve(stored, differences=(*stored.differences, *inherited))
 
@@ -203,14 +207,18 @@ def _broker_configs(manifest: Manifest, settings: Settings, checks: Mapping[int,
     stored = _configs(ResourceType.BROKER, manifest.broker_configs, settings.broker_configs)
     running = [check.compare(listeners=False) for check in checks.values()]
     unchecked = [f"values from the old files: {_EARLIER}"] * any(
-        one.config is None for one in manifest.brokers
+        broker.config is None for broker in manifest.brokers
     )
     if hidden := sorted({key for check in checks.values() for key in check.hidden}):
         unchecked.append(f"brokers hide {', '.join(hidden)}: try a current and a revoked login")
     return Finding(
         stored.about,
         stored.compared + sum(count for count, _ in running),
-        tuple(dict.fromkeys([*stored.differences, *(words for _, found in running for words in found)])),
+        tuple(
+            dict.fromkeys(
+                [*stored.differences, *(message for _, messages in running for message in messages)]
+            )
+        ),
         "; ".join(unchecked),
     )
 
@@ -219,13 +227,13 @@ def _listeners(manifest: Manifest, checks: Mapping[int, BrokerCheck]) -> Finding
     return Finding(
         "listeners",
         len(checks),
-        tuple(words for check in checks.values() for words in check.compare(listeners=True)[1]),
-        f"those of the old files: {_EARLIER}" * any(one.config is None for one in manifest.brokers),
+        tuple(message for check in checks.values() for message in check.compare(listeners=True)[1]),
+        f"those of the old files: {_EARLIER}" * any(broker.config is None for broker in manifest.brokers),
     )
 
 
 def _unasked(manifest: Manifest, controllers: Controllers, answered: Collection[int]) -> str:
-    missing = [one.id for one in manifest.controllers if one.id not in answered]
+    missing = [controller.id for controller in manifest.controllers if controller.id not in answered]
     reasons = []
     if running := ", ".join(str(id) for id in missing if id in controllers.running):
         reasons.append(
@@ -258,13 +266,13 @@ def _authorizers(manifest: Manifest, controllers: Controllers) -> Finding:
 
 def _controller_configs(manifest: Manifest, controllers: Controllers, accepted: Collection[str]) -> Finding:
     compared, differences = controller_differences(manifest, controllers.configs, accepted)
-    unchecked = [_EARLIER if any(one.config is None for one in manifest.brokers) else ""]
+    unchecked = [_EARLIER if any(broker.config is None for broker in manifest.brokers) else ""]
     unchecked.append(_unasked(manifest, controllers, controllers.configs))
-    has_users = any((one.config or {}).get("super.users") for one in manifest.brokers)
+    has_users = any((broker.config or {}).get("super.users") for broker in manifest.brokers)
     if any(
-        (has_users and one.values.get("super.users") is None)
-        or (manifest.had_authorizer and one.hidden & {"super.users", "allow.everyone.if.no.acl.found"})
-        for one in controllers.configs.values()
+        (has_users and running.values.get("super.users") is None)
+        or (manifest.had_authorizer and running.hidden & {"super.users", "allow.everyone.if.no.acl.found"})
+        for running in controllers.configs.values()
     ):
         unchecked.append("the controllers hide super.users and allow.everyone.if.no.acl.found")
     return Finding("controller configs", compared, tuple(differences), "; ".join(filter(None, unchecked)))
@@ -284,15 +292,15 @@ def _end_offsets(manifest: Manifest, seen: Placement) -> Iterator[str]:
 
 
 def _strays(manifest: Manifest, strays: Strays) -> Finding:
-    plans = [(broker.id, one) for broker in manifest.brokers for one in broker.directories]
-    unseen = sorted({id for id, one in plans if (id, one.path) not in strays})
+    plans = [(broker.id, log_dir) for broker in manifest.brokers for log_dir in broker.directories]
+    unseen = sorted({id for id, log_dir in plans if (id, log_dir.path) not in strays})
     return Finding(
         "strays",
-        sum(len(strays.get((id, one.path), ())) for id, one in plans),
+        sum(len(strays.get((id, log_dir.path), ())) for id, log_dir in plans),
         tuple(
-            f"{place(id, f'{one.path}/{name}')} was not announced; keep it, it may have the only copy of messages"
-            for id, one in plans
-            for name in _unannounced(one, strays.get((id, one.path), ()))
+            f"{place(id, f'{log_dir.path}/{name}')} was not announced; keep it, it may have the only copy of messages"
+            for id, log_dir in plans
+            for name in _unannounced(log_dir, strays.get((id, log_dir.path), ()))
         ),
         f"brokers {', '.join(map(str, unseen))}: run `inspect` on their hosts again, and add --inventory FILE"
         if unseen
@@ -311,21 +319,23 @@ def _unannounced(plan: DirectoryPlan, names: Iterable[str]) -> Iterator[str]:
 
 
 def _configs(
-    kind: ResourceType, wanted: Mapping[str, Configs], found: Mapping[str, Configs | ErrorCode]
+    kind: ResourceType, expected: Mapping[str, Configs], actual: Mapping[str, Configs | ErrorCode]
 ) -> Finding:
     differences = []
-    for name, there in found.items():
+    for name, there in actual.items():
         who = f"{kind.name.lower()} {name or '(default)'}"
         if isinstance(there, ErrorCode):
             differences.append(f"{who}: {there.name.upper()}")
             continue
-        planned = wanted.get(name, {})
+        planned = expected.get(name, {})
         hidden = {key for side in (planned, there) for key, value in side.items() if value is None}
         differences += _differences(
             f"{who}: ", _canonical(kind, planned, hidden), _canonical(kind, there, hidden)
         )
     return Finding(
-        f"{kind.name.lower()} configs", sum(len(wanted.get(name, ())) for name in found), tuple(differences)
+        f"{kind.name.lower()} configs",
+        sum(len(expected.get(name, ())) for name in actual),
+        tuple(differences),
     )
 
 
@@ -339,21 +349,21 @@ def _canonical(kind: ResourceType, configs: Configs, hidden: set[str]) -> dict[s
     return {name: shown(name, value) for name, value in configs.items()}
 
 
-def _acls(manifest: Manifest, found: frozenset[Acl] | None) -> Finding:
-    wanted = frozenset(manifest.acls)
-    if found is None:
+def _acls(manifest: Manifest, actual: frozenset[Acl] | None) -> Finding:
+    expected = frozenset(manifest.acls)
+    if actual is None:
         if manifest.had_authorizer:
-            return Finding("ACLs", len(wanted), ("the broker has no authorizer, and the old ones had",))
-        return Finding("ACLs", 0, unchecked="the brokers have no authorizer, as before" if wanted else "")
+            return Finding("ACLs", len(expected), ("the broker has no authorizer, and the old ones had",))
+        return Finding("ACLs", 0, unchecked="the brokers have no authorizer, as before" if expected else "")
     differences = (
-        f"{_acl_text(one)} is {'missing' if one in wanted else 'new'}" for one in sorted(wanted ^ found)
+        f"{_acl_text(acl)} is {'missing' if acl in expected else 'new'}" for acl in sorted(expected ^ actual)
     )
-    return Finding("ACLs", len(wanted), tuple(differences))
+    return Finding("ACLs", len(expected), tuple(differences))
 
 
 def _acl_text(acl: Acl) -> str:
     def named(kind: Any, code: int) -> str:
-        return next((one.name for one in kind if one == code), str(code))
+        return next((member.name for member in kind if member == code), str(code))
 
     return (
         f"{named(Permission, acl.permission_type)} {named(Operation, acl.operation)} for {acl.principal} from "
@@ -361,30 +371,30 @@ def _acl_text(acl: Acl) -> str:
     )
 
 
-def _quotas(manifest: Manifest, found: Mapping[Entity, Mapping[str, float]]) -> Finding:
+def _quotas(manifest: Manifest, actual: Mapping[Entity, Mapping[str, float]]) -> Finding:
     def named(entity: Iterable[tuple[str, str | None]]) -> str:
         return ", ".join(
             sorted(f"{kind} {'(default)' if name is None else repr(name)}" for kind, name in entity)
         )
 
-    wanted = {
-        f"{named(one.entity.items())}: {key}": value
-        for one in manifest.quotas
-        for key, value in one.values.items()
+    expected = {
+        f"{named(quota.entity.items())}: {key}": value
+        for quota in manifest.quotas
+        for key, value in quota.values.items()
     }
     there = {
         f"{named(entity)}: {key}": repr(value)
-        for entity, values in found.items()
+        for entity, values in actual.items()
         for key, value in values.items()
     }
-    return Finding("quotas", len(wanted), tuple(_differences("", wanted, there)))
+    return Finding("quotas", len(expected), tuple(_differences("", expected, there)))
 
 
-def _differences(prefix: str, wanted: Mapping[str, object], found: Mapping[str, object]) -> Iterator[str]:
-    for key in sorted(wanted.keys() | found.keys()):
-        if key not in found:
+def _differences(prefix: str, expected: Mapping[str, object], actual: Mapping[str, object]) -> Iterator[str]:
+    for key in sorted(expected.keys() | actual.keys()):
+        if key not in actual:
             yield f"{prefix}{key} is missing"
-        elif key not in wanted:
+        elif key not in expected:
             yield f"{prefix}{key} is new"
-        elif wanted[key] != found[key]:
-            yield f"{prefix}{key} is {found[key]} instead of {wanted[key]}"
+        elif expected[key] != actual[key]:
+            yield f"{prefix}{key} is {actual[key]} instead of {expected[key]}"

@@ -104,7 +104,7 @@ class WayBack:
 
     @property
     def is_blocked(self) -> bool:
-        return any(one.severity is Severity.BLOCKER for one in self.issues)
+        return any(issue.severity is Severity.BLOCKER for issue in self.issues)
 
 
 async def read_claim(zookeeper: ZooKeeper, *more: str) -> Tree:
@@ -151,72 +151,72 @@ def _cluster_id(tree: Tree) -> str | None:
     return read({path: tree[path] for path in tree.keys() & {paths.CLUSTER_ID}}, ReadOptions()).cluster_id
 
 
-def plan_way_back(tree: Tree, asked: Return) -> WayBack:
+def plan_way_back(tree: Tree, request: Return) -> WayBack:
     """Changes nothing.
 
     Raises:
         Refused: ZooKeeper, manifest and backup do not belong together.
     """
-    reading = read(tree, ReadOptions(secrets=asked.secrets))
-    claim = _checked_claim(tree, reading, asked)
+    reading = read(tree, ReadOptions(secrets=request.secrets))
+    claim = _checked_claim(tree, reading, request)
     issues = IssueCollector(frozenset())
     claimed_ms = 0 if claim is None else tree[paths.CONTROLLER].stat.ctime
     wait = Wait(
         brokers=check_disks(
-            asked.manifest, asked.disks, asked.backup, asked.release, claim, claimed_ms, issues
+            request.manifest, request.disks, request.backup, request.release, claim, claimed_ms, issues
         ),
-        backup_end=None if asked.backup is None else asked.backup.snapshot_id.offset,
-        since_ms=asked.disks.now_ms if claim is None or claim.wait is None else claim.wait.since_ms,
+        backup_end=None if request.backup is None else request.backup.snapshot_id.offset,
+        since_ms=request.disks.now_ms if claim is None or claim.wait is None else claim.wait.since_ms,
     )
-    if asked.backup is None:
+    if request.backup is None:
         return WayBack(is_done=True) if claim is None else WayBack(issues=issues.sorted(), wait=wait)
     image, present = (
         _with_old_configs(
-            asked.backup.image,
+            request.backup.image,
             tree,
-            asked.manifest,
-            list(_pinned(asked.backup.image, reading, asked.manifest, issues)),
+            request.manifest,
+            list(_pinned(request.backup.image, reading, request.manifest, issues)),
         ),
         reading.controller_epoch or 0,
     )
     epoch = max(present, reading.highest_controller_epoch) + 1
-    writes = _writes(tree, image, epoch, asked, issues)
-    if claim is None and present != asked.manifest.controller_epoch:
+    writes = _writes(tree, image, epoch, request, issues)
+    if claim is None and present != request.manifest.controller_epoch:
         if not writes:
             return WayBack(is_done=True)
-        _require_unserved(tree, asked)
+        _require_unserved(tree, request)
     check_stopped(tree, issues)
     check_no_quorum(tree, issues)
-    _check_brokers(image, asked.manifest, issues)
-    _check_features(image, asked.manifest, issues)
-    _check_group_offsets(image, asked, issues)
-    _check_storable(image, reading, bool(asked.secrets), issues)
+    _check_brokers(image, request.manifest, issues)
+    _check_features(image, request.manifest, issues)
+    _check_group_offsets(image, request, issues)
+    _check_storable(image, reading, bool(request.secrets), issues)
     for op in _oversized(tree, writes):
-        words = f"It would have {op_bytes(op):,} bytes, more than ZooKeeper accepts"
+        message = f"It would have {op_bytes(op):,} bytes, more than ZooKeeper accepts"
         issues.block(
-            Category.CLUSTER, op.path, "not-storable", words, "Make it smaller, and save another backup"
+            Category.CLUSTER, op.path, "not-storable", message, "Make it smaller, and save another backup"
         )
     fence = Fence(present, tree[paths.CONTROLLER_EPOCH].stat.version)
     return WayBack(issues=issues.sorted(), writes=writes, fence=fence, epoch=epoch, wait=wait)
 
 
 def _writes(
-    tree: Tree, image: MetadataImage, epoch: int, asked: Return, issues: IssueCollector
+    tree: Tree, image: MetadataImage, epoch: int, request: Return, issues: IssueCollector
 ) -> tuple[Write, ...]:
-    own = own_secrets(tree, image, asked.manifest, asked.secrets, asked.own_secrets, issues)
-    secret = asked.secrets[0] if asked.secrets else None
-    options = WriteOptions(controller_epoch=epoch, secret=secret, own_secrets=own, entropy=asked.entropy)
+    own = own_secrets(tree, image, request.manifest, request.secrets, request.own_secrets, issues)
+    secret = request.secrets[0] if request.secrets else None
+    options = WriteOptions(controller_epoch=epoch, secret=secret, own_secrets=own, entropy=request.entropy)
     return tuple(reconcile(tree, image, options))
 
 
-def _require_unserved(tree: Tree, asked: Return) -> None:
+def _require_unserved(tree: Tree, request: Return) -> None:
     """A backup was released already. A newer one may follow while a disk waits for it, and no old broker has run.
 
     A broker that was the controller has left /brokers/ids after it raised the epoch.
     """
     ids = tree.get(paths.BROKER_IDS)
     has_run = ids is None or ids.stat.pzxid >= tree[paths.CONTROLLER_EPOCH].stat.mzxid
-    if has_run or not any(one.after_start for one in asked.disks.inventories):
+    if has_run or not any(inventory.after_start for inventory in request.disks.inventories):
         raise Refused(
             "The cluster is already back in ZooKeeper mode.",
             where=paths.CONTROLLER_EPOCH,
@@ -238,22 +238,22 @@ async def go_back(
         return ()
     digest, checks = content_digest(manifest), list[Op]()
     if way.fence is not None:
-        held, claim = (
+        current, claim = (
             tree.get(paths.CONTROLLER),
             claim_in(tree) or Claim(digest, backup_sha256=manifest.backup_sha256),
         )
         data = attrs.evolve(claim, is_returning=True, wait=None).encode(manifest.controllers[0].id)
         mark = (
             Create(paths.CONTROLLER, data)
-            if held is None
-            else SetData(paths.CONTROLLER, data, held.stat.version)
+            if current is None
+            else SetData(paths.CONTROLLER, data, current.stat.version)
         )
         checks.append((await way.fence.take_over(zookeeper, way.epoch, [mark])).check)
         for done, write in enumerate(way.writes, 1):
             await zookeeper.multi([*checks, *write.ops])
             progress(done)
-    left = await _amend(zookeeper, digest, lambda claim: attrs.evolve(claim, wait=way.wait), checks)
-    return () if left is None else left.waits_for
+    updated = await _amend(zookeeper, digest, lambda claim: attrs.evolve(claim, wait=way.wait), checks)
+    return () if updated is None else updated.waits_for
 
 
 async def compare_disks(zookeeper: ZooKeeper, disks: OwnDisks) -> tuple[Claim | None, int]:
@@ -302,10 +302,10 @@ async def _amend(
     """Changes the claim, or releases it if it then waits for nobody. Several hosts may do that at once."""
     for _ in range(_ATTEMPTS):
         tree = await read_claim(zookeeper)
-        if (held := claim_in(tree)) is None or held.conversion != conversion:
+        if (current := claim_in(tree)) is None or current.conversion != conversion:
             return None
-        node, claim = tree[paths.CONTROLLER], change(held)
-        if (claim, claim.reports) == (held, held.reports):
+        node, claim = tree[paths.CONTROLLER], change(current)
+        if (claim, claim.reports) == (current, current.reports):
             return claim
         is_over = claim.wait is not None and not claim.waits_for
         data = claim.encode(decode_controller(node.data).broker_id)
@@ -329,17 +329,15 @@ def _pinned(
     in_files = {
         name: ran_with(None, {}, {"": stored}).dynamic for name, stored in manifest.broker_configs.items()
     }
-    for one in reading.records():
-        if not isinstance(one, ConfigRecord) or one.resource_type != BROKER:
+    for record in reading.records():
+        if not isinstance(record, ConfigRecord) or record.resource_type != BROKER:
             continue
-        is_set = any(one.name in image.configs.of(BROKER, name) for name in ("", one.resource_name))
-        if not is_set and one.name in in_files.get(one.resource_name, ()):
-            words = (
-                f"{one.name} stays: it was deleted in KRaft mode, but the brokers' new files kept its value"
-            )
-            path = paths.broker_config(one.resource_name)
-            issues.warn(Category.BROKER_CONFIGS, path, "config-kept", words, "Delete it with kafka-configs")
-            yield one
+        is_set = any(record.name in image.configs.of(BROKER, name) for name in ("", record.resource_name))
+        if not is_set and record.name in in_files.get(record.resource_name, ()):
+            message = f"{record.name} stays: it was deleted in KRaft mode, but the brokers' new files kept its value"
+            path = paths.broker_config(record.resource_name)
+            issues.warn(Category.BROKER_CONFIGS, path, "config-kept", message, "Delete it with kafka-configs")
+            yield record
 
 
 def _with_old_configs(
@@ -347,7 +345,8 @@ def _with_old_configs(
 ) -> MetadataImage:
     """Undoes what `convert` dropped or changed, unless it was set since. ZooKeeper still has the old values."""
     resources: dict[Resource, str] = {
-        (BROKER, name): paths.broker_config(name) for name in ("", *(str(one.id) for one in manifest.brokers))
+        (BROKER, name): paths.broker_config(name)
+        for name in ("", *(str(broker.id) for broker in manifest.brokers))
     }
     for name, plan in manifest.topics.items():
         if (topic := image.topics.by_name(name)) is not None and uuid_to_text(topic.id) == plan.id:
@@ -372,8 +371,8 @@ def _with_old_configs(
     return delta.apply(image.provenance)
 
 
-def _checked_claim(tree: Tree, reading: Reading, asked: Return) -> Claim | None:
-    manifest, backup, claim = asked.manifest, asked.backup, claim_in(tree)
+def _checked_claim(tree: Tree, reading: Reading, request: Return) -> Claim | None:
+    manifest, backup, claim = request.manifest, request.backup, claim_in(tree)
     if reading.cluster_id != manifest.cluster_id or reading.controller_epoch is None:
         raise Refused(
             f"This ZooKeeper does not have the cluster {manifest.cluster_id}.",
@@ -404,42 +403,42 @@ def _checked_claim(tree: Tree, reading: Reading, asked: Return) -> Claim | None:
 def _check_brokers(image: MetadataImage, manifest: Manifest, issues: IssueCollector) -> None:
     for id, broker in sorted(image.cluster.brokers.items()):
         if not broker.fenced:
-            words = "It was running when the backup was saved, so the backup may lack its last changes"
+            message = "It was running when the backup was saved, so the backup may lack its last changes"
             remedy = "Stop all brokers, wait until `quorate brokers list` shows them fenced, and save another backup"
-            issues.block(Category.BROKERS, f"broker {id}", "backup-too-early", words, remedy)
+            issues.block(Category.BROKERS, f"broker {id}", "backup-too-early", message, remedy)
     for holder in image.topics.brokers_with_replicas():
         if manifest.broker(holder) is None:
-            words = "It has replicas, and was never in ZooKeeper mode"
+            message = "It has replicas, and was never in ZooKeeper mode"
             remedy = "Reassign its partitions to the other brokers, and save another backup"
-            issues.block(Category.BROKERS, f"broker {holder}", "new-broker", words, remedy)
+            issues.block(Category.BROKERS, f"broker {holder}", "new-broker", message, remedy)
 
 
 def _check_features(image: MetadataImage, manifest: Manifest, issues: IssueCollector) -> None:
     for name, level in sorted(image.features.levels.items()):
         if level > (first := manifest.features.get(name, 0)):
-            words = f"It was raised from {first} to {level}: brokers may have written what ZooKeeper mode cannot read"
+            message = f"It was raised from {first} to {level}: brokers may have written what ZooKeeper mode cannot read"
             issues.block(
                 Category.CLUSTER,
                 f"feature {name}",
                 "feature-raised",
-                words,
+                message,
                 "A rollback is not possible. Stay in KRaft mode: `prepare` restores a disk that is already reverted",
             )
 
 
-def _check_group_offsets(image: MetadataImage, asked: Return, issues: IssueCollector) -> None:
+def _check_group_offsets(image: MetadataImage, request: Return, issues: IssueCollector) -> None:
     """A coordinator that meets one unknown record loses every group of that partition."""
     offered = (broker.features.get(METADATA_VERSION) for broker in image.cluster.brokers.values())
-    ran_4 = asked.manifest.target is Target.KAFKA_4_4 or any(
-        one is not None and one.max_supported_version > _LAST_LEVEL_OF_3 for one in offered
+    ran_4 = request.manifest.target is Target.KAFKA_4_4 or any(
+        levels is not None and levels.max_supported_version > _LAST_LEVEL_OF_3 for levels in offered
     )
     needed = _READS_OFFSETS_OF_4 if ran_4 else _READS_OFFSETS_OF_3
-    release = asked.release or parse_release(asked.manifest.oldest_release) or (0, 0, 0)
+    release = request.release or parse_release(request.manifest.oldest_release) or (0, 0, 0)
     if release < needed and image.topics.by_name(OFFSETS) is not None:
         oldest = release_text(needed)
-        words = f"Kafka before {oldest} cannot read what Kafka {'4' if ran_4 else '3.9'} writes: groups lose offsets"
+        message = f"Kafka before {oldest} cannot read what Kafka {'4' if ran_4 else '3.9'} writes: groups lose offsets"
         remedy = f"Return to Kafka {oldest} or newer in ZooKeeper mode, and name it: --release 3.9.2"
-        issues.block(Category.TOPICS, f"topic {OFFSETS}", "offsets-unreadable", words, remedy)
+        issues.block(Category.TOPICS, f"topic {OFFSETS}", "offsets-unreadable", message, remedy)
 
 
 def _check_storable(

@@ -69,19 +69,19 @@ def copy_log(source: str, target: str, like: os.stat_result) -> None:
 
 def replace(directory: LogDir, replacements: Sequence[Replacement], aside: str) -> None:
     """The checkpoints describe the short logs, so they change first."""
-    force_recovery(directory, [one.holding.name for one in replacements], aside)
-    expected = {one.holding.name: one.holding.expected for one in replacements}
-    starts = {name: one.start_offset for name, one in expected.items()}
-    ends = {name: one.end_offset for name, one in expected.items()}
+    force_recovery(directory, [replacement.holding.name for replacement in replacements], aside)
+    expected = {replacement.holding.name: replacement.holding.expected for replacement in replacements}
+    starts = {name: partition.start_offset for name, partition in expected.items()}
+    ends = {name: partition.end_offset for name, partition in expected.items()}
     host_files.update_checkpoint(directory, log_dirs.START_OFFSETS, starts)
     host_files.update_checkpoint(directory, log_dirs.HIGH_WATERMARKS, ends)
-    for one in replacements:
-        if one.holding.replica is not None:
-            mark_leaving(one.holding.replica.path)
-        if one.is_own_stray:
-            os.rename(one.source.path, one.path)
+    for replacement in replacements:
+        if replacement.holding.replica is not None:
+            mark_leaving(replacement.holding.replica.path)
+        if replacement.is_own_stray:
+            os.rename(replacement.source.path, replacement.path)
         else:
-            copy_log(one.source.path, one.path, os.stat(directory.path))
+            copy_log(replacement.source.path, replacement.path, os.stat(directory.path))
     host_files.flush(directory.path)
 
 
@@ -128,7 +128,7 @@ def _move_out(path: str, aside: str) -> None:
     host_files.flush(os.path.dirname(aside))
     first = f"{aside}/{name.removesuffix(LEAVING)}"
     candidates = itertools.chain([first], (f"{first}.{number}" for number in itertools.count(2)))
-    target = next(one for one in candidates if not os.path.lexists(one))
+    target = next(candidate for candidate in candidates if not os.path.lexists(candidate))
     try:
         os.rename(path, target)
     except OSError as error:

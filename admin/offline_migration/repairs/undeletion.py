@@ -55,13 +55,13 @@ def undelete_broker(
         Blocked, InvalidSettings
     """
     broker, digest = log_dirs.read_broker(config, log_dirs.read_settings(config)), content_digest(manifest)
-    words, remedy = "it is not prepared with this manifest", "give the manifest with which `prepare` ran"
+    message, remedy = "it is not prepared with this manifest", "give the manifest with which `prepare` ran"
     raise_if_any(
         broker.id,
         (
-            Blocker(code="other-manifest", path=one.path, words=words, remedy=remedy)
-            for one in broker.directories
-            if (kept := one.journal or one.reverted) is None or kept.manifest != digest
+            Blocker(code="other-manifest", path=log_dir.path, words=message, remedy=remedy)
+            for log_dir in broker.directories
+            if (kept := log_dir.journal or log_dir.reverted) is None or kept.manifest != digest
         ),
     )
     plan = manifest.broker(broker.id)
@@ -70,10 +70,10 @@ def undelete_broker(
     with host_files.locked(broker, dry_run=dry_run):
         for directory in log_dirs.read_broker(config, broker.settings).directories:
             starts = log_dirs.checkpoint(directory, START_OFFSETS)
-            found = list(_decide(directory, manifest, starts, policy, progress))
-            if found and not dry_run:
-                _apply(directory, found)
-            replicas += found
+            undeleted = list(_decide(directory, manifest, starts, policy, progress))
+            if undeleted and not dry_run:
+                _apply(directory, undeleted)
+            replicas += undeleted
     return Undeletion(broker_id=broker.id, replicas=tuple(replicas))
 
 
@@ -117,19 +117,19 @@ def _end_of(path: str, base: int) -> int:
     try:
         with open(path, "rb") as file:
             return max(
-                (one.end_offset for one in segments.pieces(file, path) if isinstance(one, Batch)),
+                (batch.end_offset for batch in segments.pieces(file, path) if isinstance(batch, Batch)),
                 default=base,
             )
     except Unreadable:
         return base
 
 
-def _apply(directory: LogDir, found: list[Undeleted]) -> None:
-    starts = {os.path.basename(one.path): one.start_offset for one in found}
+def _apply(directory: LogDir, undeleted: list[Undeleted]) -> None:
+    starts = {os.path.basename(replica.path): replica.start_offset for replica in undeleted}
     host_files.update_checkpoint(directory, START_OFFSETS, starts)
-    for one in found:
-        for base in one.bases:
-            for name in (f"{one.path}/{base:020}{kind}" for kind in _OF_A_SEGMENT):
+    for replica in undeleted:
+        for base in replica.bases:
+            for name in (f"{replica.path}/{base:020}{kind}" for kind in _OF_A_SEGMENT):
                 if os.path.lexists(name + _DELETED):
                     os.rename(name + _DELETED, name)
-        host_files.flush(one.path)
+        host_files.flush(replica.path)
