@@ -32,7 +32,7 @@ from quorate.metadata.configs.keys import InvalidConfigValue, base_name, key_for
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 
 FIXED_KEYS: Final = ("broker.id", "log.dir", "log.dirs", "metadata.log.dir", "node.id", "process.roles")
-"""The prepared directories depend on them, so the operator cannot set them."""
+"""The keys that the operator cannot override, because the prepared directories depend on them."""
 
 _OF_IDENTITY: Final = (
     "broker.id",
@@ -96,7 +96,7 @@ class Protocol(enum.StrEnum):
 
 @attrs.frozen(kw_only=True)
 class Choices:
-    """What the operator decides."""
+    """The operator's overrides for a broker's new configuration."""
 
     controller_security: Protocol | None = None
     """None: as the old file maps the controllers' listener, or else as between brokers."""
@@ -106,7 +106,7 @@ class Choices:
 
 @attrs.frozen(kw_only=True)
 class Change:
-    """`action`: removed, renamed, changed or added. It has no value, which may be a password."""
+    """A key that was removed, renamed, changed or added. The value is left out, because it may be a password."""
 
     action: str
     key: str
@@ -135,7 +135,7 @@ def rewrite(
     manifest: Manifest,
     choices: Choices,
 ) -> NewConfig:
-    """`statements`: the key and the text of each logical line of the old file."""
+    """Builds the KRaft configuration file. `statements` has the key and text of each logical line of the old file."""
     draft = _draft(path, old, manifest.target, choices)
     _identity(draft, broker_id, manifest)
     _convert(draft)
@@ -158,7 +158,7 @@ def rewrite(
 
 
 def carried(old: OldConfig, target: Target, choices: Choices | None = None) -> dict[str, str | None]:
-    """The values of the new file, but for its identity and the hold. What is hidden stays so."""
+    """Returns the new file's values, without the node identity and the `HOLD` overrides. Hidden values stay None."""
     shown = {key: _HIDDEN if value is None else value for key, value in old.values.items()}
     draft = _draft("", attrs.evolve(old, values=shown), target, choices or Choices())
     _convert(draft)
@@ -397,7 +397,7 @@ def _check(draft: _Draft) -> None:
 
 
 def _check_live_change(draft: _Draft, manifest: Manifest) -> None:
-    """A dynamic config overrides --set, and Kafka must accept that step."""
+    """Blocks a --set value if Kafka would reject the change from it to the dynamic config that overrides it."""
     stored = {*manifest.broker_configs.get("", ()), *manifest.broker_configs.get(draft.values["node.id"], ())}
     for key, value in draft.choices.settings.items():
         dynamic = draft.old.get(key, value).strip()
@@ -412,7 +412,7 @@ def _check_live_change(draft: _Draft, manifest: Manifest) -> None:
 
 
 def _rejection(name: str, value: str, is_kafka_4: bool) -> tuple[str, str] | None:
-    """The reason, and what is allowed."""
+    """Returns why Kafka would reject a value and which values it allows, or None."""
     key = key_for(ResourceType.BROKER, name)
     if key is None or "${" in value:  # a plugin's key, or a value from a config provider
         return None
@@ -433,7 +433,7 @@ def _hold(draft: _Draft) -> Iterator[Change]:
 
 
 def _hold_lines(hold: Sequence[Change]) -> Iterator[str]:
-    """They come last and override earlier lines, which apply again once these are removed."""
+    """Yields the temporary `HOLD` overrides. They end the file, so that deleting them restores the earlier values."""
     if hold:
         yield "\n# Remove the rest of this file once `verify` has passed. If it stays, it only costs disk space.\n"
     yield from (_explained(change, {change.key: str(HOLD_MS)}) for change in hold)

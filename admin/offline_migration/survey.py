@@ -1,4 +1,4 @@
-"""What the znodes alone say about an offline migration (pure). `migrate plan --to` shows it; `convert` builds on it."""
+"""Checks the znodes for an offline migration (pure). `migrate plan --to` shows the result, and `convert` uses it."""
 
 import hashlib
 import uuid
@@ -56,7 +56,7 @@ GIVE_SECRET: Final = (
 
 @attrs.frozen(kw_only=True)
 class Survey:
-    """The result of `survey`."""
+    """ZooKeeper's metadata, its configs as converted for the target release, and the issues in it."""
 
     reading: Reading
     """Every topic has an id in it."""
@@ -155,7 +155,10 @@ def derived_id(*parts: object) -> uuid.UUID:
 
 
 def _with_topic_ids(tree: Tree, inventories: Sequence[Inventory], issues: IssueCollector) -> Tree:
-    """Topics have no id before protocol 2.8. The czxid tells a topic from an earlier one of its name."""
+    """Returns the tree with an id for every topic, taken from the disks or derived.
+
+    Topics have no id before protocol 2.8. The czxid distinguishes a topic from an earlier one of the same name.
+    """
     on_disks: defaultdict[str, list[tuple[int, Replica]]] = defaultdict(list)
     for inventory in inventories:
         for replica in (stored for directory in inventory.directories for stored in directory.replicas):
@@ -212,9 +215,10 @@ def _adapted(issue: Issue) -> Issue:
 def _check_threads(
     configs: Mapping[Resource, Mapping[str, str]], brokers: Collection[int], issues: IssueCollector
 ) -> None:
-    """A new broker starts with its own value, and may apply the cluster's default before it returns to its own.
+    """Blocks a broker's thread count if Kafka could change it to the cluster default, but not back.
 
-    Half is rounded down, so it goes from 3 to 1, and not back. The defaults then override all its own values.
+    A new broker starts with its own value, and may apply the default before returning to its own. Half is rounded
+    down, so it can go from 3 to 1 but not from 1 to 3. The defaults then override all its own values.
     """
     defaults = configs.get((BROKER, ""), {})
     for id in sorted(brokers):

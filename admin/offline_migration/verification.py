@@ -33,7 +33,7 @@ Strays = Mapping[tuple[int, str], Sequence[str]]
 
 @attrs.frozen
 class Finding:
-    """One check."""
+    """The result of one check: how many items were compared, and how they differ."""
 
     about: str
     compared: int
@@ -58,7 +58,7 @@ def is_serving(manifest: Manifest, seen: Placement) -> bool:
 
 
 def holding(manifest: Manifest, settings: Settings) -> list[int]:
-    """The brokers that still run with the hold of `prepare`."""
+    """Returns the brokers that still run with the temporary `HOLD` overrides of `prepare`."""
     return [id for id, check in _broker_checks(manifest, settings, ()).items() if check.held]
 
 
@@ -86,7 +86,7 @@ def findings(
     strays: Strays,
     accepted: Collection[str] = (),
 ) -> list[Finding]:
-    """Topics that were created since the start are no difference, and neither are the `accepted` keys."""
+    """Runs all checks. Topics created since the start and the `accepted` keys do not count as differences."""
     checks = _broker_checks(manifest, settings, accepted)
     partitions = sum(len(topic.partitions) for topic in manifest.topics.values())
     absent = (
@@ -139,7 +139,7 @@ def _leaders(manifest: Manifest, seen: Placement) -> Iterator[str]:
 def _start_offsets(
     manifest: Manifest, seen: Placement, settings: Settings, checks: Mapping[int, BrokerCheck]
 ) -> Finding:
-    """Retention goes on. That is a loss only if the old broker would have kept the messages."""
+    """Compares log start offsets. A higher one is a loss only if the old broker would have kept those messages."""
     compared, differences, expired, earlier = 0, [], [], []
     for name, topic in manifest.topics.items():
         for index, planned in enumerate(topic.start_offsets or ()):
@@ -246,7 +246,7 @@ def _unasked(manifest: Manifest, controllers: Controllers, answered: Collection[
 
 
 def _authorizers(manifest: Manifest, controllers: Controllers) -> Finding:
-    """The active controller authorizes the requests that brokers forward."""
+    """Checks that the controllers have an authorizer, because the active one authorizes forwarded requests."""
     about = "authorization"
     if not manifest.had_authorizer:
         return Finding(about, 0)

@@ -1,4 +1,4 @@
-"""`revert --zookeeper`: gives the cluster back to ZooKeeper mode (shell).
+"""`revert --zookeeper`: rolls the cluster back to ZooKeeper mode (shell).
 
 Before the first start it only deletes the claim. Afterwards ZooKeeper has outdated epochs, ISRs and producer ids, so it
 is first made equal to a backup of the quorum. The claim lasts until the last write, so no old broker serves from half
@@ -69,12 +69,12 @@ _READS_OFFSETS_OF_4: Final = TOLERANT
 _READS_OFFSETS_OF_3: Final[Release] = (2, 3, 0)
 """Kafka 3.9 writes groups in version 3 (KIP-345)."""
 _ATTEMPTS: Final = 1000
-"""Of a change of the claim. One fails only if another broker's has succeeded."""
+"""The maximum attempts to update the claim. An attempt fails only if another broker's has succeeded."""
 
 
 @attrs.frozen(kw_only=True)
 class Return:
-    """What the operator asks for."""
+    """The operator's inputs and options for a rollback."""
 
     manifest: Manifest
     disks: Disks
@@ -90,7 +90,7 @@ class Return:
 
 @attrs.frozen(kw_only=True)
 class WayBack:
-    """What `go_back` does."""
+    """The plan of a rollback, which `go_back` executes."""
 
     is_done: bool = False
     issues: tuple[Issue, ...] = ()
@@ -115,7 +115,7 @@ async def read_claim(zookeeper: ZooKeeper, *more: str) -> Tree:
 
 
 def require_claim(tree: Tree, manifest: Manifest) -> None:
-    """Without its claim, old brokers may have served since the conversion.
+    """Requires this manifest's claim in ZooKeeper. Without it, old brokers may have served since the conversion.
 
     Raises:
         Refused
@@ -130,7 +130,7 @@ def require_claim(tree: Tree, manifest: Manifest) -> None:
 
 
 def require_current(tree: Tree, backup: Backup) -> None:
-    """For the backup of a conversion. ZooKeeper of another cluster says nothing about it.
+    """Rejects the backup of a conversion that was reverted. It passes if the tree belongs to another cluster.
 
     Raises:
         Refused
@@ -152,7 +152,7 @@ def _cluster_id(tree: Tree) -> str | None:
 
 
 def plan_way_back(tree: Tree, request: Return) -> WayBack:
-    """Changes nothing.
+    """Plans and validates a rollback without changing anything.
 
     Raises:
         Refused: ZooKeeper, manifest and backup do not belong together.
@@ -210,7 +210,7 @@ def _writes(
 
 
 def _require_unserved(tree: Tree, request: Return) -> None:
-    """A backup was released already. A newer one may follow while a disk waits for it, and no old broker has run.
+    """Allows writing another backup after a rollback only if a disk still needs it and no old broker has run.
 
     A broker that was the controller has left /brokers/ids after it raised the epoch.
     """
@@ -229,7 +229,7 @@ def _require_unserved(tree: Tree, request: Return) -> None:
 async def go_back(
     zookeeper: ZooKeeper, tree: Tree, manifest: Manifest, way: WayBack, progress: Callable[[int], None]
 ) -> tuple[int, ...]:
-    """Returns the brokers that the claim waits for. `way` has no blockers.
+    """Executes a rollback plan that has no blockers. Returns the brokers that the claim still waits for.
 
     Raises:
         Refused, ZooKeeperError
@@ -257,7 +257,7 @@ async def go_back(
 
 
 async def compare_disks(zookeeper: ZooKeeper, disks: OwnDisks) -> tuple[Claim | None, int]:
-    """Returns the claim, and the report for it. Everybody may read these znodes.
+    """Compares a broker's disks with world-readable znodes. Returns the claim, and the broker's report for it.
 
     Raises:
         Blocked: the disks are ahead of the metadata that is released.
@@ -280,14 +280,14 @@ async def compare_disks(zookeeper: ZooKeeper, disks: OwnDisks) -> tuple[Claim | 
 
 
 async def report_reverted(zookeeper: ZooKeeper, conversion: str, broker_id: int, report: int) -> Claim | None:
-    """Returns the claim; None: it is released."""
+    """Records a reverted broker in the claim. Returns the updated claim, or None if it is released."""
     return await _amend(
         zookeeper, conversion, lambda claim: attrs.evolve(claim, reports={**claim.reports, broker_id: report})
     )
 
 
 async def withdraw_report(zookeeper: ZooKeeper, conversion: str, broker_id: int) -> None:
-    """A broker that is prepared again may run in KRaft mode, so the way back begins anew."""
+    """Removes a broker's report and restarts the rollback, because it is prepared again and may run in KRaft mode."""
 
     def without(claim: Claim) -> Claim:
         others = {id: report for id, report in claim.reports.items() if id != broker_id}
@@ -427,7 +427,9 @@ def _check_features(image: MetadataImage, manifest: Manifest, issues: IssueColle
 
 
 def _check_group_offsets(image: MetadataImage, request: Return, issues: IssueCollector) -> None:
-    """A coordinator that meets one unknown record loses every group of that partition."""
+    """Blocks a rollback to a release that cannot read the group offsets. One unknown record loses a partition's
+    groups.
+    """
     offered = (broker.features.get(METADATA_VERSION) for broker in image.cluster.brokers.values())
     ran_4 = request.manifest.target is Target.KAFKA_4_4 or any(
         levels is not None and levels.max_supported_version > _LAST_LEVEL_OF_3 for levels in offered
@@ -444,7 +446,9 @@ def _check_group_offsets(image: MetadataImage, request: Return, issues: IssueCol
 def _check_storable(
     image: MetadataImage, reading: Reading, with_secret: bool, issues: IssueCollector
 ) -> None:
-    """Brokers report their directories again, and features have their own check."""
+    """Blocks metadata that ZooKeeper cannot store. Brokers report directories again, and features have their own
+    check.
+    """
     for issue in reading.of(Severity.BLOCKER):
         if issue.code in ("no-secret", "wrong-secret"):
             issues.block(issue.category, issue.path, issue.code, issue.words, GIVE_SECRET)
@@ -458,6 +462,6 @@ def _check_storable(
 
 
 def _oversized(tree: Tree, writes: tuple[Write, ...]) -> Iterator[Op]:
-    """An ensemble that holds a larger znode has a higher limit."""
+    """Yields the writes that exceed the znode size limit. An existing larger znode proves a higher limit."""
     limit = max(MAX_ZNODE_BYTES, *(node.stat.data_length for node in tree.values()))
     return (op for write in writes for op in write.ops if op_bytes(op) > limit)

@@ -26,7 +26,10 @@ _REPORT: Final = "report.json"
 
 
 class Exchange:
-    """Raises: Refused: a report is damaged, or of another conversion."""
+    """The shared folder of repair reports and replica copies.
+
+    Opening it raises `Refused` if a report is damaged or belongs to another conversion.
+    """
 
     def __init__(self, folder: pathlib.Path, manifest: Manifest) -> None:
         self._folder = folder
@@ -45,7 +48,8 @@ class Exchange:
                 )
 
     def source_of(self, holding: Holding) -> Log | None:
-        """A copy may have suffered on its way, so all its checksums are read.
+        """Returns another broker's copy of a partition, if any. It verifies all checksums, since transfers can
+        fail.
 
         Raises:
             Refused: the copy is incomplete.

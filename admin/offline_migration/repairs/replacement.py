@@ -1,4 +1,4 @@
-"""How `repair` writes a broker's disks. Whatever it replaces is kept outside the log directories.
+"""The disk operations of `repair`. Whatever they replace is kept outside the log directories.
 
 Each function can be interrupted anywhere, and run again.
 """
@@ -44,7 +44,7 @@ class Replacement:
 
     @property
     def new_messages(self) -> int:
-        """Those that leave with the short replica."""
+        """The number of messages written in KRaft mode that are removed together with the short replica."""
         return 0 if self.holding.replica is None else self.holding.replica.new_messages
 
 
@@ -54,7 +54,7 @@ def is_own_directory(name: str) -> bool:
 
 
 def copy_log(source: str, target: str, like: os.stat_result) -> None:
-    """`target` appears when it is complete. `like`: the directory whose owner and permissions it gets."""
+    """Copies a log to `target`, which appears only when complete. It gets the owner and permissions of `like`."""
     parent = os.path.dirname(target)
     partial = f"{parent}/{_INCOMING}"
     _discard_partial_copy(parent)
@@ -68,7 +68,7 @@ def copy_log(source: str, target: str, like: os.stat_result) -> None:
 
 
 def replace(directory: LogDir, replacements: Sequence[Replacement], aside: str) -> None:
-    """The checkpoints describe the short logs, so they change first."""
+    """Replaces short replicas with their sources. The checkpoints describe the short logs, so they change first."""
     force_recovery(directory, [replacement.holding.name for replacement in replacements], aside)
     expected = {replacement.holding.name: replacement.holding.expected for replacement in replacements}
     starts = {name: partition.start_offset for name, partition in expected.items()}
@@ -86,7 +86,10 @@ def replace(directory: LogDir, replacements: Sequence[Replacement], aside: str) 
 
 
 def force_recovery(directory: LogDir, replicas: Iterable[str], aside: str) -> None:
-    """After a clean stop Kafka would trust indexes that were never closed, and date the messages to 1970."""
+    """Makes Kafka recover these logs at its next start.
+
+    After a clean shutdown it would trust indexes that were never closed, and date the messages to 1970.
+    """
     host_files.update_checkpoint(directory, log_dirs.RECOVERY_POINTS, dict.fromkeys(replicas, 0))
     if os.path.exists(marker := f"{directory.path}/{CLEAN_SHUTDOWN}"):
         _move_out(marker, aside)
@@ -104,7 +107,7 @@ def write_topic_ids(directory: LogDir, holdings: Iterable[Holding]) -> None:
 
 
 def mark_leaving(path: str) -> None:
-    """A move to another file system is not atomic, so the directory first loses its name."""
+    """Renames a directory in place before it is moved out, because a move to another file system is not atomic."""
     parent, name = os.path.split(path)
     os.rename(path, f"{parent}/{leaving_name(name)}")
     host_files.flush(parent)
@@ -140,7 +143,7 @@ def _move_out(path: str, aside: str) -> None:
 
 
 def _move_to_other_file_system(path: str, target: str) -> None:
-    """The original goes only when all of its copy is durable."""
+    """Copies a file or directory, and deletes the original only when the whole copy is durable."""
 
     def copy(source: str, to: str) -> None:
         host_files.copy_file(source, to, os.stat(source))

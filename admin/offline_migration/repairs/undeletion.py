@@ -29,11 +29,11 @@ _OF_A_SEGMENT: Final = (".index", ".timeindex", ".txnindex", ".log")
 
 @attrs.frozen(kw_only=True)
 class Undeleted:
-    """One replica that began earlier at the stop."""
+    """The segments to restore for a replica whose log start offset has risen since the old cluster stopped."""
 
     path: str
     bases: tuple[int, ...]
-    """Of the segments that return."""
+    """The base offsets of the restored segments."""
     start_offset: int
     """Where it begins afterwards."""
     missing: int
@@ -49,7 +49,7 @@ class Undeletion:
 def undelete_broker(
     config: pathlib.Path, manifest: Manifest, *, dry_run: bool, progress: Progress
 ) -> Undeletion:
-    """`config`: either of the broker's files.
+    """Restores a broker's deleted segments. `config` is either its old or its new server.properties.
 
     Raises:
         Blocked, InvalidSettings
@@ -102,7 +102,10 @@ def _decide(
 
 
 def _returning(path: str, files: list[str], first: int, planned: int, is_compacted: bool) -> Iterator[int]:
-    """From the newest, while each ends where the next begins. A follower that was behind has skipped ahead instead."""
+    """Yields the base offsets of restorable segments, newest first, while each ends where the next begins.
+
+    A gap in an uncompacted log means that a lagging follower has skipped ahead.
+    """
     removed = [name.removesuffix(_DELETED) for name in files if name.endswith(_DELETED)]
     for base in reversed([base for base in segments.numbered(removed, ".log") if base < first]):
         if first <= planned:
