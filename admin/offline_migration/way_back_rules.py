@@ -100,7 +100,7 @@ def unfit(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
     if (file.get("principal.builder.class") or "").endswith(".auth.DefaultPrincipalBuilder"):
         yield f"{kafka} lacks DefaultPrincipalBuilder", "remove principal.builder.class"
     for key, earlier in _ADDRESSES.items():
-        if key not in file and (used := [one for one in earlier if one in file]):
+        if key not in file and (used := [old_key for old_key in earlier if old_key in file]):
             yield (
                 f"{kafka} ignores {' and '.join(used)}, so clients would not find it",
                 f"write the address in {key}",
@@ -135,8 +135,10 @@ def judge_own_disks(
         return [], claim.wait.backup_end  # its epochs vouch for it
     if claim.wait.covers(report):
         return [], report
-    code, words = _outrun(report, claim.wait.backup_end)
-    return [Blocker(code=code, path=f"broker {disks.broker_id}", words=words, remedy=_SAVE_FOR_DISK)], report
+    code, message = _outrun(report, claim.wait.backup_end)
+    return [
+        Blocker(code=code, path=f"broker {disks.broker_id}", words=message, remedy=_SAVE_FOR_DISK)
+    ], report
 
 
 def _outrun(report: int, backup_end: int | None) -> tuple[str, str]:
@@ -162,14 +164,17 @@ def check_disks(
 
     `backup`: the metadata that is about to be released; None: that of ZooKeeper.
     """
-    taken = {one.broker_id: one for one in sorted(disks.inventories, key=lambda one: one.taken_at_ms)}
+    taken = {
+        candidate.broker_id: candidate
+        for candidate in sorted(disks.inventories, key=lambda candidate: candidate.taken_at_ms)
+    }
     usable: list[tuple[BrokerPlan, Inventory]] = []
     end = None if backup is None else backup.snapshot_id.offset
     for plan in manifest.brokers:
         inventory, where = taken.get(plan.id), f"broker {plan.id}"
         if inventory is None and plan.id in disks.lost:
-            words = "Its disks are not compared: messages that only it has are lost. Never start it"
-            issues.warn(Category.BROKERS, where, "lost-broker", words, "")
+            message = "Its disks are not compared: messages that only it has are lost. Never start it"
+            issues.warn(Category.BROKERS, where, "lost-broker", message, "")
         elif inventory is None:
             report = UNSTARTED if claim is None else claim.reports.get(plan.id, UNSTARTED)
             if report != UNSTARTED and (end is None or report > end):
@@ -178,10 +183,10 @@ def check_disks(
             issues.block(Category.BROKERS, where, "inventory-outdated", why, _INSPECT)
         else:
             usable.append((plan, inventory))
-            for words, change in () if release is None else unfit(inventory.file, release):
+            for message, change in () if release is None else unfit(inventory.file, release):
                 where = place(plan.id, inventory.server_properties)
                 issues.block(
-                    Category.BROKERS, where, "old-config", words, f"In that file, {change}; inspect again"
+                    Category.BROKERS, where, "old-config", message, f"In that file, {change}; inspect again"
                 )
     if backup is None:
         _check_unstarted(manifest, usable, issues)
@@ -193,20 +198,22 @@ def check_disks(
         plan.id for plan, inventory in usable if wait is not None and inventory.taken_at_ms >= wait.since_ms
     }
     settled = answered | (set(disks.lost) - taken.keys())
-    asked = tuple(plan.id for plan in manifest.brokers if plan.id not in settled)
-    elsewhere = Wait(brokers=tuple(id for id in asked if id not in disks.local), backup_end=end, since_ms=0)
+    pending = tuple(plan.id for plan in manifest.brokers if plan.id not in settled)
+    elsewhere = Wait(brokers=tuple(id for id in pending if id not in disks.local), backup_end=end, since_ms=0)
     # While the claim waits for another host, a broker of this one may run too.
-    return asked if attrs.evolve(claim or Claim(""), wait=elsewhere).waits_for else ()
+    return pending if attrs.evolve(claim or Claim(""), wait=elsewhere).waits_for else ()
 
 
 def _unusable(manifest: Manifest, plan: BrokerPlan, inventory: Inventory, since_ms: int) -> str:
     if inventory.cluster_id not in (None, manifest.cluster_id):
         return f"Its inventory is of cluster {inventory.cluster_id}"
-    if not all(one.fingerprint for one in inventory.directories):
+    if not all(log_dir.fingerprint for log_dir in inventory.directories):
         return "Its inventory was taken while it was running"
     if inventory.taken_at_ms < since_ms:
         return "Its inventory is older than the conversion, or than an hour"
-    lacking = {one.path for one in plan.directories} - {one.path for one in inventory.directories}
+    lacking = {log_dir.path for log_dir in plan.directories} - {
+        log_dir.path for log_dir in inventory.directories
+    }
     return f"Its inventory lacks {min(lacking)}" if lacking else ""
 
 
@@ -222,7 +229,7 @@ def _check_unstarted(
 ) -> None:
     """The traces of a start may have been removed, so the logs are compared too."""
     digest = content_digest(manifest)
-    longer = {one.where for one in manifest.notices if one.code in ("truncated", "stray")}
+    longer = {notice.where for notice in manifest.notices if notice.code in ("truncated", "stray")}
     for plan, inventory in usable:
         if inventory.after_start or inventory.reverted_from == digest:
             issues.block(Category.BROKERS, f"broker {plan.id}", *_outrun(UNKNOWN, None), _SAVE)
@@ -231,8 +238,8 @@ def _check_unstarted(
             topic, index = manifest.topics.get(copy.replica.topic), copy.replica.partition
             end = topic.partitions[index].end_offset if topic and index < len(topic.partitions) else 0
             if copy.end > end and where not in longer:
-                words = f"It ends at offset {copy.end}, and ZooKeeper's metadata is of a time when it ended at {end}"
-                issues.block(Category.PARTITIONS, where, "disk-ahead", words, _SAVE)
+                message = f"It ends at offset {copy.end}, and ZooKeeper's metadata is of a time when it ended at {end}"
+                issues.block(Category.PARTITIONS, where, "disk-ahead", message, _SAVE)
 
 
 def _check_backup(
@@ -242,12 +249,12 @@ def _check_backup(
     lost: Collection[int],
     issues: IssueCollector,
 ) -> None:
-    sources, digest = [one.source for one in backup.image.recoveries], content_digest(manifest)
+    sources, digest = [recovery.source for recovery in backup.image.recoveries], content_digest(manifest)
     # A recovery from the log of Kafka's broker has forgotten the restores before it.
     knows_origin = bool(sources) and backup.image.recoveries[0].kind == "restore"
     if knows_origin and manifest.backup_sha256 not in sources:
-        words = "Its controllers were not restored from this conversion: it is of another attempt"
-        issues.block(Category.CLUSTER, "the backup", "backup-outdated", words, _SAVE)
+        message = "Its controllers were not restored from this conversion: it is of another attempt"
+        issues.block(Category.CLUSTER, "the backup", "backup-outdated", message, _SAVE)
     for plan, inventory in usable:
         is_of_this_attempt = inventory.after_start or inventory.reverted_from == digest
         if is_of_this_attempt and (end := inventory.metadata_end or 0) > backup.snapshot_id.offset:
@@ -262,7 +269,7 @@ def _check_backup(
         if (
             seen.issuperset(set(state.isr) - set(lost))
             and not seen.isdisjoint(state.isr)
-            and any(one.end for one in copies.values())
+            and any(copy.end for copy in copies.values())
         ):
             try:
                 choose(state, copies, has_state=True, only_one=False)
@@ -275,9 +282,9 @@ def _assigned_copies(
     manifest: Manifest, backup: Backup, usable: Sequence[tuple[BrokerPlan, Inventory]], issues: IssueCollector
 ) -> Mapping[tuple[str, int], Mapping[int, Copy]]:
     """Blocks for each replica that the backup cannot know."""
-    found: defaultdict[tuple[str, int], dict[int, Copy]] = defaultdict(dict)
+    copies: defaultdict[tuple[str, int], dict[int, Copy]] = defaultdict(dict)
     for plan, inventory in usable:
-        strays = {name for one in plan.directories for name in one.strays}
+        strays = {name for log_dir in plan.directories for name in log_dir.strays}
         for where, copy in _copies(inventory):
             replica = copy.replica
             topic, first = backup.image.topics.by_name(replica.topic), manifest.topics.get(replica.topic)
@@ -290,11 +297,11 @@ def _assigned_copies(
                 remedy = f"{_SAVE}. If its topic was deleted, move the directory out of log.dirs"
                 issues.block(Category.TOPICS, where, "disk-ahead", "The backup lacks this partition", remedy)
             elif state is not None and replica.leader_epoch > state.leader_epoch:
-                words = f"It has leader epoch {replica.leader_epoch}, and the backup {state.leader_epoch}"
-                issues.block(Category.PARTITIONS, where, "disk-ahead", words, _SAVE)
+                message = f"It has leader epoch {replica.leader_epoch}, and the backup {state.leader_epoch}"
+                issues.block(Category.PARTITIONS, where, "disk-ahead", message, _SAVE)
             elif state is not None and plan.id in state.replicas:
-                found[replica.topic, replica.partition][plan.id] = copy
-    return found
+                copies[replica.topic, replica.partition][plan.id] = copy
+    return copies
 
 
 def own_secrets(
@@ -318,13 +325,15 @@ def own_secrets(
         if (secret := own.get(plan.id) or _present_secret(tree, path, given)) is not None:
             chosen[str(plan.id)] = secret
         elif given and plan.config is not None and _SECRET not in plan.config:
-            words = f"Its old file has no {_SECRET}, so it would ignore its dynamic passwords"
+            message = f"Its old file has no {_SECRET}, so it would ignore its dynamic passwords"
             issues.block(
-                Category.BROKER_CONFIGS, path, "password-ignored", words, f"Add one there, and {remedy}"
+                Category.BROKER_CONFIGS, path, "password-ignored", message, f"Add one there, and {remedy}"
             )
         elif given:
-            words = f"Its passwords are encrypted with another file's {_SECRET}: it ignores them if its own differs"
-            issues.warn(Category.BROKER_CONFIGS, path, "secret-assumed", words, f"If it may differ, {remedy}")
+            message = f"Its passwords are encrypted with another file's {_SECRET}: it ignores them if its own differs"
+            issues.warn(
+                Category.BROKER_CONFIGS, path, "secret-assumed", message, f"If it may differ, {remedy}"
+            )
     return chosen
 
 

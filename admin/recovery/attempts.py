@@ -23,9 +23,9 @@ RESTORE: Final = "restore"
 """The two kinds in a `QuorumRecoveryRecord`."""
 
 
-def is_later(one: OffsetAndEpoch, other: OffsetAndEpoch) -> bool:
+def is_later(end: OffsetAndEpoch, other: OffsetAndEpoch) -> bool:
     """Compares the ends of two logs by Raft's rule."""
-    return (one.epoch, one.offset) > (other.epoch, other.offset)
+    return (end.epoch, end.offset) > (other.epoch, other.offset)
 
 
 def source_end(record: QuorumRecoveryRecord) -> OffsetAndEpoch:
@@ -49,13 +49,13 @@ def _awaits_every_broker(image: MetadataImage) -> bool:
         return True
     if state.running_brokers:
         return False
-    registered = {one.id for one in image.cluster.brokers.values() if not one.is_lightweight}
+    registered = {broker.id for broker in image.cluster.brokers.values() if not broker.is_lightweight}
     return bool(state.awaited_brokers) and registered <= set(state.awaited_brokers)
 
 
 def left_behind_at(image: MetadataImage, other_end: OffsetAndEpoch) -> OffsetAndEpoch | None:
     """Returns where a recovery in the image's past has cut off the history of another log, if that log goes further."""
-    later = next((one for one in image.recoveries if one.epoch > other_end.epoch), None)
+    later = next((record for record in image.recoveries if record.epoch > other_end.epoch), None)
     if later is None or not is_later(other_end, source_end(later)):
         return None
     return source_end(later)
@@ -77,7 +77,7 @@ class Reached:
         epochs = [max(page.epochs, default=0) for page in image.topics.table.pages]
         producer_ids = [image.producer_ids.next_producer_id]
         broker_epochs = [recovery.broker_epoch_at(image, end.offset)]
-        broker_epochs += [one.epoch for one in image.cluster.brokers.values()]
+        broker_epochs += [broker.epoch for broker in image.cluster.brokers.values()]
         if (earlier := image.recovery_state) is not None:  # it may not have raised the counters yet
             epochs += [earlier.highest_epoch, earlier.first_epoch]
             producer_ids.append(earlier.highest_producer_id)
@@ -92,11 +92,11 @@ class Reached:
 
     @classmethod
     def highest(cls, several: Iterable["Reached"]) -> "Reached":
-        found = [cls(), *several]
+        copies = [cls(), *several]
         return cls(
-            log_offset=max(one.log_offset for one in found),
-            log_epoch=max(one.log_epoch for one in found),
-            partition_epoch=max(one.partition_epoch for one in found),
-            producer_id=max(one.producer_id for one in found),
-            broker_epoch=max(one.broker_epoch for one in found),
+            log_offset=max(reached.log_offset for reached in copies),
+            log_epoch=max(reached.log_epoch for reached in copies),
+            partition_epoch=max(reached.partition_epoch for reached in copies),
+            producer_id=max(reached.producer_id for reached in copies),
+            broker_epoch=max(reached.broker_epoch for reached in copies),
         )

@@ -58,7 +58,7 @@ class Beginning:
             "lost_brokers": [] if named is None else sorted(named.lost_brokers),
             "absent_brokers": list(self.image.absent_brokers),
             "running_brokers": [] if state is None else list(state.running_brokers),
-            "remarks": [one.document() for one in self.remarks],
+            "remarks": [remark.document() for remark in self.remarks],
         }
 
     def lines(self, now_ms: int) -> list[str | Table]:
@@ -67,12 +67,12 @@ class Beginning:
             return [*remark_lines(self.remarks)]
         rows = [
             (
-                one.broker_id,
-                one.host,
-                sum(len(directory.replicas) for directory in one.directories),
-                f"{max(now_ms - one.taken_at_ms, 0) // 60_000:,} min ago",
+                inventory.broker_id,
+                inventory.host,
+                sum(len(directory.replicas) for directory in inventory.directories),
+                f"{max(now_ms - inventory.taken_at_ms, 0) // 60_000:,} min ago",
             )
-            for one in self.disks.inventories
+            for inventory in self.disks.inventories
         ]
         return [
             "",
@@ -85,7 +85,7 @@ class Beginning:
     @property
     def has_kafka_brokers(self) -> bool:
         registered = self.image.cluster.brokers.values()
-        return bool(self.image.awaited_brokers) or any(not one.is_lightweight for one in registered)
+        return bool(self.image.awaited_brokers) or any(not broker.is_lightweight for broker in registered)
 
     def check_is_no_broker(self, node_id: int) -> None:
         """Raises: Refused: a broker has the new controller's id, as after Kafka's combined mode."""
@@ -127,7 +127,7 @@ def begin(
     """
     compared = disks if isinstance(disks, Disks) else None
     inventories = () if compared is None else compared.inventories
-    last_offset = max([reached.log_offset, *(one.metadata_end or 0 for one in inventories)])
+    last_offset = max([reached.log_offset, *(inventory.metadata_end or 0 for inventory in inventories)])
     epoch = first_epoch([reached.log_epoch, *known_epochs, *_epochs_on_disks(inventories)])
     if isinstance(disks, Running):
         # The brokers keep their logs, so only the epoch tells two attempts from the same copies apart.
@@ -161,7 +161,7 @@ def _without_a_stop(
     absent, lost = running.absent_brokers, running.lost_brokers
     brokers = running.checked_brokers(copy, end)
     # No unclean election may take a partition from a fenced broker before that one is unfenced.
-    fenced = [one.id for one in copy.cluster.brokers.values() if one.fenced and one.id in brokers]
+    fenced = [broker.id for broker in copy.cluster.brokers.values() if broker.fenced and broker.id in brokers]
     state = attrs.evolve(state, running_brokers=brokers, awaited_brokers=(*state.awaited_brokers, *fenced))
     state = missing_brokers.recorded(state, copy, absent=absent, lost=lost, epoch=snapshot_id.epoch)
     _check_room(state)
@@ -203,7 +203,7 @@ def _epochs_on_disks(inventories: Iterable[Inventory]) -> Iterator[int]:
     for inventory in inventories:
         yield inventory.metadata_epoch or 0
         for directory in inventory.directories:
-            yield from (one.leader_epoch for one in directory.replicas)
+            yield from (replica.leader_epoch for replica in directory.replicas)
 
 
 def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:
@@ -244,16 +244,20 @@ def _state_of(
 
 
 def _above_disks(state: RecoveryStateRecord, disks: Disks) -> RecoveryStateRecord:
-    replicas = [one.replica for stored in disks.by_topic.values() for one in stored]
+    replicas = [holder.replica for stored in disks.by_topic.values() for holder in stored]
     # A client may write with any producer id. The controllers never reach such a high one, so it needs no skip.
-    producer_ids = [one.producer_id for one in replicas if recovery.IDS.has_room_above(2 * one.producer_id)]
+    producer_ids = [
+        replica.producer_id for replica in replicas if recovery.IDS.has_room_above(2 * replica.producer_id)
+    ]
     return attrs.evolve(
         state,
-        known_at_ms=max(state.known_at_ms, min(one.taken_at_ms for one in disks.inventories)),
-        highest_epoch=max([state.highest_epoch, *(one.leader_epoch for one in replicas)]),
+        known_at_ms=max(state.known_at_ms, min(inventory.taken_at_ms for inventory in disks.inventories)),
+        highest_epoch=max([state.highest_epoch, *(replica.leader_epoch for replica in replicas)]),
         highest_producer_id=max([state.highest_producer_id, *producer_ids]),
         awaited_brokers=disks.broker_ids,
-        lost_brokers=tuple(one for one in state.lost_brokers if one.broker_id not in disks.broker_ids),
+        lost_brokers=tuple(
+            broker for broker in state.lost_brokers if broker.broker_id not in disks.broker_ids
+        ),
     )
 
 
@@ -272,17 +276,17 @@ def _check_room(state: RecoveryStateRecord) -> None:
 
 
 def _newer_logs(disks: Disks, end: OffsetAndEpoch) -> Iterator[Remark]:
-    for one in disks.inventories:
-        if (one.metadata_epoch or 0, one.metadata_end or 0) > (end.epoch, end.offset):
-            text = f"it ends at {one.metadata_end}@{one.metadata_epoch}, and this copy at {end}"
-            yield Remark(Kind.NEWER_LOG, f"broker {one.broker_id}", text)
+    for inventory in disks.inventories:
+        if (inventory.metadata_epoch or 0, inventory.metadata_end or 0) > (end.epoch, end.offset):
+            text = f"it ends at {inventory.metadata_end}@{inventory.metadata_epoch}, and this copy at {end}"
+            yield Remark(Kind.NEWER_LOG, f"broker {inventory.broker_id}", text)
 
 
 def _old_inventories(disks: Disks, now_ms: int) -> Iterator[Remark]:
-    for one in disks.inventories:
-        if (age_ms := now_ms - one.taken_at_ms) > _OLD_INVENTORY_MS:
+    for inventory in disks.inventories:
+        if (age_ms := now_ms - inventory.taken_at_ms) > _OLD_INVENTORY_MS:
             yield Remark(
                 Kind.OLD_INVENTORY,
-                f"broker {one.broker_id}",
+                f"broker {inventory.broker_id}",
                 f"it was taken {age_ms // 60_000:,} minutes ago",
             )

@@ -25,10 +25,10 @@ def unknown_addresses(addresses: Iterable[str], known: Iterable[str]) -> list[st
 
 def file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]) -> Iterator[Remark]:
     """`servers` has HOST:PORT of the new controllers, the first one first. It is empty if they are not known yet."""
-    for one in inventories:
-        if changes := [*_role_changes(one.file), *_quorum_changes(one.file, servers)]:
-            text = f"in {one.server_properties} on {one.host}, {'; '.join(changes)}"
-            yield Remark(Kind.BROKER_FILE, f"broker {one.broker_id}", text)
+    for inventory in inventories:
+        if changes := [*_role_changes(inventory.file), *_quorum_changes(inventory.file, servers)]:
+            text = f"in {inventory.server_properties} on {inventory.host}, {'; '.join(changes)}"
+            yield Remark(Kind.BROKER_FILE, f"broker {inventory.broker_id}", text)
 
 
 def _is_combined(file: Configs) -> bool:
@@ -43,7 +43,7 @@ def _role_changes(file: Configs) -> Iterator[str]:
     of_controller = {name.upper() for name in _items(file, "controller.listener.names")}
     for key in ("listeners", "advertised.listeners"):
         listeners = _items(file, key)
-        kept = [one for one in listeners if one.partition(":")[0].upper() not in of_controller]
+        kept = [listener for listener in listeners if listener.partition(":")[0].upper() not in of_controller]
         if kept != listeners:
             yield f"set {key}={','.join(kept)}" if kept else f"remove {key}"
 
@@ -58,4 +58,4 @@ def _quorum_changes(file: Configs, servers: Sequence[str]) -> Iterator[str]:
 
 
 def _items(file: Configs, key: str) -> list[str]:
-    return [one.strip() for one in (file.get(key) or "").split(",") if one.strip()]
+    return [entry.strip() for entry in (file.get(key) or "").split(",") if entry.strip()]

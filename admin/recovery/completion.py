@@ -60,7 +60,7 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
         )
     yield from _lagging_replicas(image)
     known = {*image.cluster.brokers, *image.awaited_brokers}
-    if gone := [one for one in image.topics.brokers_with_replicas() if one not in known]:
+    if gone := [broker_id for broker_id in image.topics.brokers_with_replicas() if broker_id not in known]:
         yield (
             f"Broker {listed(gone)} is gone, so its partitions have fewer copies than before. Start it, on new disks "
             "if it was named as lost, or move its replicas with `quorate brokers drain`."
@@ -98,7 +98,7 @@ def _was_live(image: MetadataImage) -> bool:
 def _was_exported(view: QuorumView, image: MetadataImage) -> bool:
     """Kafka's controllers keep no record of a recovery, but they keep its raised counters."""
     return (
-        any(one.kind is Kind.KAFKA for one in view.voters)
+        any(voter.kind is Kind.KAFKA for voter in view.voters)
         and image.offset >= OFFSETS_SKIPPED
         and image.provenance.epoch >= EPOCHS_SKIPPED
         and image.producer_ids.next_producer_id >= recovery.IDS.margin
@@ -153,9 +153,15 @@ def _missing_voters(view: QuorumView, image: MetadataImage, wanted: int | None) 
 
 def _absent_brokers(view: QuorumView, image: MetadataImage) -> list[int]:
     """A copied registration says "unfenced" until its session expires, so only a Fetch shows that a broker is there."""
-    fetching = {one.id for one in view.replicas if one.id is not None and one.state == "in step"}
+    fetching = {
+        replica.id for replica in view.replicas if replica.id is not None and replica.state == "in step"
+    }
     expected: set[int] = {*image.cluster.brokers, *image.awaited_brokers}
-    return sorted(one for one in expected if one not in fetching or not image.cluster.is_active(one))
+    return sorted(
+        broker_id
+        for broker_id in expected
+        if broker_id not in fetching or not image.cluster.is_active(broker_id)
+    )
 
 
 def _is_behind(image: MetadataImage, broker_id: int) -> bool:
@@ -178,7 +184,7 @@ def expected_ends(image: MetadataImage, disks: Disks) -> dict[Partition, Expecte
     for name, stored in disks.by_topic.items():
         topic = image.topics.by_name(name)
         topic_id = None if topic is None else uuid_to_text(topic.id)
-        own = [one for one in stored if one.replica.topic_id == topic_id]
+        own = [holder for holder in stored if holder.replica.topic_id == topic_id]
         for index, best in _best_replicas(own or stored).items():
             partition = topic.partition(index) if topic is not None and own else None
             leader = None if partition is None else partition.leader
@@ -189,7 +195,7 @@ def expected_ends(image: MetadataImage, disks: Disks) -> dict[Partition, Expecte
 
 
 def _best_replicas(stored: Sequence[StoredReplica]) -> dict[int, StoredReplica]:
-    best = {one.replica.partition: one for one in sorted(stored, key=lambda one: one.position)}
+    best = {holder.replica.partition: holder for holder in sorted(stored, key=lambda holder: holder.position)}
     return {index: best[index] for index in sorted(best) if best[index].replica.end_offset > 0}
 
 
@@ -216,14 +222,14 @@ def missing_messages(
 ) -> Iterator[str]:
     """`ends` has the answers of the leaders that could be asked."""
     unknown, short, unanswered = [], [], []
-    for (name, index), one in expected.items():
+    for (name, index), on_disks in expected.items():
         end = ends.get((name, index))
-        if one.leader is None:
+        if on_disks.leader is None:
             unknown.append(f"{name}-{index}")
         elif isinstance(end, ErrorCode):
             unanswered.append(f"{name}-{index} ({end.name.upper()})")
-        elif end is not None and end < one.end_offset:
-            short.append(f"{name}-{index} ends at offset {end} instead of {one.end_offset}")
+        elif end is not None and end < on_disks.end_offset:
+            short.append(f"{name}-{index} ends at offset {end} instead of {on_disks.end_offset}")
     if unknown:
         yield (
             f"The disks had messages of partitions that the cluster lacks: {listed(unknown)}. Unless you have deleted "

@@ -86,18 +86,18 @@ async def ask_old_voters(
 ) -> Verdict:
     """Asks each address of the old quorum that no new voter has taken over."""
     verdict = Verdict([])
-    taken_over = {one.address for one in view.voters}
+    taken_over = {voter.address for voter in view.voters}
     former = () if image.recovery_state is None else image.recovery_state.former_addresses
-    asked: dict[str, Address] = {}
-    for node_id, _, address in (one.partition("@") for one in former):
+    addresses: dict[str, Address] = {}
+    for node_id, _, address in (voter.partition("@") for voter in former):
         if int(node_id) in ignored:
             verdict.accepted.append(f"Old voter {node_id} at {address} was not asked.")
         elif address not in taken_over:
-            asked[f"Old voter {node_id} at {address}"] = parse_server(address)
-    versions = await call_nodes({name: (one, API_VERSIONS) for name, one in asked.items()}, options)
+            addresses[f"Old voter {node_id} at {address}"] = parse_server(address)
+    versions = await call_nodes({name: (server, API_VERSIONS) for name, server in addresses.items()}, options)
     for name, response in versions.items():
         if not isinstance(response, Failure):
-            if await _is_of_old_quorum(view, asked[name], response, options):
+            if await _is_of_old_quorum(view, addresses[name], response, options):
                 verdict.problems.append(
                     f"{name} runs outside the new quorum, and brokers may follow it. Stop it, and {_RETIRE}."
                 )
@@ -143,8 +143,8 @@ async def _ask_leaders(
 ) -> tuple[dict[Partition, int | ErrorCode], list[str]]:
     """Returns the EARLIEST or LATEST offsets, and a problem for each broker that could not be asked."""
     led: defaultdict[int | None, list[Partition]] = defaultdict(list)
-    for partition, one in expected.items():
-        led[one.leader].append(partition)
+    for partition, on_disks in expected.items():
+        led[on_disks.leader].append(partition)
     problems: list[str] = []
     offsets: dict[Partition, int | ErrorCode] = {}
     for broker_id, broker in sorted(image.cluster.brokers.items()):
@@ -189,7 +189,7 @@ async def _ask(
         if isinstance(response, Failure):
             return response
         for topic in response.topics:
-            for one in topic.partitions:
-                is_known = one.error_code is ErrorCode.none
-                offsets[topic.name, one.partition_index] = one.offset if is_known else one.error_code
+            for entry in topic.partitions:
+                is_known = entry.error_code is ErrorCode.none
+                offsets[topic.name, entry.partition_index] = entry.offset if is_known else entry.error_code
     return offsets

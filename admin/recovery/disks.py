@@ -65,7 +65,7 @@ class Disks:
 
     @cached_property
     def broker_ids(self) -> tuple[int, ...]:
-        return tuple(one.broker_id for one in self.inventories)
+        return tuple(inventory.broker_id for inventory in self.inventories)
 
     @cached_property
     def missing_brokers(self) -> frozenset[int]:
@@ -73,20 +73,28 @@ class Disks:
 
     def show_as_current(self, copy: MetadataImage, end: OffsetAndEpoch) -> bool:
         """Tells whether the disks vouch for a copy: they have a metadata log, no newer one, and no later leader."""
-        ends = [(one.metadata_epoch or 0, one.metadata_end) for one in self.inventories if one.metadata_end]
+        ends = [
+            (inventory.metadata_epoch or 0, inventory.metadata_end)
+            for inventory in self.inventories
+            if inventory.metadata_end
+        ]
         if not ends or max(ends) > (end.epoch, end.offset):
             return False
-        return not any(one.has_later_leader_than(copy) for stored in self.by_topic.values() for one in stored)
+        return not any(
+            holder.has_later_leader_than(copy) for stored in self.by_topic.values() for holder in stored
+        )
 
     @cached_property
     def directory_ids(self) -> frozenset[uuid.UUID]:
-        directories = (one for inventory in self.inventories for one in inventory.directories)
-        return frozenset(uuid_from_text(one.directory_id) for one in directories if one.directory_id)
+        directories = (log_dir for inventory in self.inventories for log_dir in inventory.directories)
+        return frozenset(
+            uuid_from_text(log_dir.directory_id) for log_dir in directories if log_dir.directory_id
+        )
 
     @cached_property
     def by_topic(self) -> Mapping[str, Sequence[StoredReplica]]:
         """All replicas by their topic's name, ordered by broker id."""
-        found: defaultdict[str, list[StoredReplica]] = defaultdict(list)
+        replicas: defaultdict[str, list[StoredReplica]] = defaultdict(list)
         for inventory in self.inventories:
             for directory in inventory.directories:
                 named = directory.directory_id
@@ -100,8 +108,8 @@ class Disks:
                         extent=(directory.extents or {}).get(replica.name),
                         start_offset=(directory.start_offsets or {}).get(replica.name, 0),
                     )
-                    found[replica.topic].append(stored)
-        return dict(found)
+                    replicas[replica.topic].append(stored)
+        return dict(replicas)
 
     def check_complete(self, image: MetadataImage) -> None:
         """A broker that is left out may have the only complete replica, and would cut it to follow another one.
@@ -130,18 +138,20 @@ class Disks:
 
     def check_not_outdated(self, image: MetadataImage) -> None:
         """Raises: Refused: the metadata shows that a broker has served after its inventory was taken."""
-        for one in self.inventories:
-            age_ms = image.provenance.append_time_ms - one.taken_at_ms
-            if age_ms > CLOCKS_DIFFER_MS and image.cluster.is_active(one.broker_id):
+        for inventory in self.inventories:
+            age_ms = image.provenance.append_time_ms - inventory.taken_at_ms
+            if age_ms > CLOCKS_DIFFER_MS and image.cluster.is_active(inventory.broker_id):
                 raise Refused(
-                    f"The inventory of broker {one.broker_id} is outdated.",
+                    f"The inventory of broker {inventory.broker_id} is outdated.",
                     why=f"the metadata shows that broker serving {age_ms // 60_000:,} minutes after it was taken",
-                    remedy=f"check the clock of {one.host}, and run `quorate storage inspect` there again",
+                    remedy=f"check the clock of {inventory.host}, and run `quorate storage inspect` there again",
                 )
 
     @cached_property
     def has_tiered_storage(self) -> bool:
-        return any(is_true(one.file.get("remote.log.storage.system.enable")) for one in self.inventories)
+        return any(
+            is_true(inventory.file.get("remote.log.storage.system.enable")) for inventory in self.inventories
+        )
 
     def topic_ids(self) -> dict[str, str]:
         """Returns the id of each topic for which the disks have one.
@@ -153,7 +163,9 @@ class Disks:
         ambiguous: list[str] = []
         for name in sorted({*self.by_topic, *self.chosen_ids}):
             stored = self.by_topic.get(name, ())
-            candidates = sorted({one.replica.topic_id for one in stored if one.replica.topic_id is not None})
+            candidates = sorted(
+                {holder.replica.topic_id for holder in stored if holder.replica.topic_id is not None}
+            )
             chosen = self.chosen_ids.get(name)
             if chosen is not None and chosen not in candidates:
                 raise Refused(
@@ -178,12 +190,12 @@ class Disks:
 def kafka_brokers(image: MetadataImage) -> set[int]:
     """Returns the brokers that may hold messages: all that the image knows of, except Quorate's own."""
     registered = image.cluster.brokers
-    lightweight = {one.id for one in registered.values() if one.is_lightweight}
+    lightweight = {broker.id for broker in registered.values() if broker.is_lightweight}
     return {*registered, *image.topics.brokers_with_replicas(), *image.awaited_brokers} - lightweight
 
 
 def _describe_candidate(name: str, topic_id: str, stored: Sequence[StoredReplica]) -> str:
-    own = [one for one in stored if one.replica.topic_id == topic_id]
-    brokers = ", ".join(map(str, sorted({one.broker_id for one in own})))
-    size = sum(one.extent.size_bytes for one in own if one.extent is not None)
+    own = [holder for holder in stored if holder.replica.topic_id == topic_id]
+    brokers = ", ".join(map(str, sorted({holder.broker_id for holder in own})))
+    size = sum(holder.extent.size_bytes for holder in own if holder.extent is not None)
     return f"{name}={topic_id} is on broker {brokers}, with {size:,} bytes"

@@ -72,8 +72,8 @@ def in_sync(replicas: Sequence[int], holders: _Holders) -> tuple[int, ...]:
     """Returns the replicas with the highest last leader epoch, and of these the longest."""
     if not holders:
         return tuple(replicas)
-    best = max(one.position for one in holders.values())
-    return tuple(one for one in replicas if one in holders and holders[one].position == best)
+    best = max(holder.position for holder in holders.values())
+    return tuple(broker for broker in replicas if broker in holders and holders[broker].position == best)
 
 
 def _rotated(brokers: Sequence[int], index: int) -> tuple[int, ...]:
@@ -85,7 +85,7 @@ def _rotated(brokers: Sequence[int], index: int) -> tuple[int, ...]:
 def _move_text(before: PartitionRegistration, replicas: Sequence[int]) -> str:
     if not before.is_reassigning:
         return f"from {list(before.replicas)} to {list(replicas)}"
-    target = [one for one in before.replicas if one not in before.removing_replicas]
+    target = [broker for broker in before.replicas if broker not in before.removing_replicas]
     return (
         f"its reassignment to {target} is dropped, and it keeps {list(replicas)}. Any throttle stays, "
         "so reassign it again afterwards, or remove the throttle"
@@ -119,7 +119,9 @@ class _Comparison:
                 yield UnregisterBrokerRecord(broker_id=broker.id, broker_epoch=broker.epoch)
                 continue
             log_dirs = tuple(
-                uuid_from_text(one.directory_id) for one in inventory.directories if one.directory_id
+                uuid_from_text(log_dir.directory_id)
+                for log_dir in inventory.directories
+                if log_dir.directory_id
             )
             stopped = attrs.evolve(broker, fenced=True, log_dirs=log_dirs, cordoned_log_dirs=None)
             yield broker_record(stopped, self._image.features.metadata_version)
@@ -149,7 +151,7 @@ class _Comparison:
         holders = self._holders(name, id_text)
         count = self._partition_count(name, known, holders)
         configs = self._configs(name, known, count)
-        stored = [one for of_partition in holders.values() for one in of_partition.values()]
+        stored = [holder for of_partition in holders.values() for holder in of_partition.values()]
         if self._disks.has_tiered_storage and needs_tiering(configs, stored):
             configs = {**configs, TIERED: "true"}
             self._note(Kind.TAKEN_BACK, f"{name} in tiered storage", f"it gets {TIERED}=true")
@@ -178,13 +180,17 @@ class _Comparison:
 
     def _holders(self, name: str, topic_id: str) -> dict[int, _Holders]:
         """Returns the replicas of a topic by partition. One without an id is new, and has no messages."""
-        found: defaultdict[int, dict[int, StoredReplica]] = defaultdict(dict)
-        for one in self._disks.by_topic.get(name, ()):
-            if one.replica.topic_id in (topic_id, None):
-                found[one.replica.partition][one.broker_id] = one
+        holders: defaultdict[int, dict[int, StoredReplica]] = defaultdict(dict)
+        for holder in self._disks.by_topic.get(name, ()):
+            if holder.replica.topic_id in (topic_id, None):
+                holders[holder.replica.partition][holder.broker_id] = holder
             else:
-                self._note(Kind.SET_ASIDE, one.replica.name, f"{one.place} has the id {one.replica.topic_id}")
-        return dict(found)
+                self._note(
+                    Kind.SET_ASIDE,
+                    holder.replica.name,
+                    f"{holder.place} has the id {holder.replica.topic_id}",
+                )
+        return dict(holders)
 
     def _partition_count(self, name: str, known: TopicImage | None, holders: Mapping[int, _Holders]) -> int:
         count = max(holders, default=-1) + 1
@@ -235,13 +241,13 @@ class _Comparison:
             )
         if (leader := holders.get(isr[0])) is not None:
             self._note_cut_replicas(leader, holders)
-        on_disks = max((one.replica.leader_epoch for one in holders.values()), default=0)
+        on_disks = max((holder.replica.leader_epoch for holder in holders.values()), default=0)
         return PartitionRecord(
             version=self._version,
             topic_id=topic_id,
             partition_id=index,
             replicas=replicas,
-            directories=tuple(self._directory(one, before, holders) for one in replicas),
+            directories=tuple(self._directory(broker, before, holders) for broker in replicas),
             isr=isr,
             leader=NO_LEADER,
             leader_epoch=max(on_disks, 0 if before is None else before.leader_epoch),
@@ -262,17 +268,17 @@ class _Comparison:
     ) -> tuple[int, ...]:
         """An absent broker in the first place suspends the partition (`handlers.absence`)."""
         disks = self._disks
-        best = in_sync([one for one in replicas if one not in disks.missing_brokers], holders)
-        absent = tuple(one for one in replicas if one in disks.absent_brokers)
+        best = in_sync([broker for broker in replicas if broker not in disks.missing_brokers], holders)
+        absent = tuple(broker for broker in replicas if broker in disks.absent_brokers)
         if not absent:
             return best
         if before is None:
             return (*absent, *best) if holders else absent
         complete = absence.complete_replicas(before)
-        complete_absent = tuple(one for one in complete if one in absent)
+        complete_absent = tuple(broker for broker in complete if broker in absent)
         if not holders:
             return complete_absent or absent
-        has_later_leader = any(one.has_later_leader_than(self._image) for one in holders.values())
+        has_later_leader = any(holder.has_later_leader_than(self._image) for holder in holders.values())
         if complete_absent and holders.keys().isdisjoint(complete) and not has_later_leader:
             return complete_absent
         if not self._is_current:
@@ -285,7 +291,7 @@ class _Comparison:
         if before is None:
             return replicas
         factor = len(before.replicas) - len(before.adding_replicas)
-        lost = [one for one in before.replicas if one in self._disks.lost_brokers]
+        lost = [broker for broker in before.replicas if broker in self._disks.lost_brokers]
         filled = (*replicas, *lost[: max(factor - len(replicas), 0)])
         return before.replicas if set(filled) == set(before.replicas) else filled
 
@@ -307,16 +313,22 @@ class _Comparison:
     ) -> tuple[int, ...]:
         """Known replicas keep their order, and so the preferred leader."""
         disks = self._disks
-        assigned = [] if before is None else [one for one in before.replicas if one not in disks.lost_brokers]
+        assigned = (
+            []
+            if before is None
+            else [broker for broker in before.replicas if broker not in disks.lost_brokers]
+        )
         if not holders:
             return tuple(assigned)
-        arrived = [one for one in holders if one not in assigned]
+        arrived = [broker for broker in holders if broker not in assigned]
         if before is None:
             return _rotated(arrived, index)
         staying = {*holders, *disks.absent_brokers}
         if arrived:
-            return (*(one for one in assigned if one in staying), *arrived)
-        return tuple(one for one in assigned if one in staying or self._has_yet_to_copy(one, before))
+            return (*(broker for broker in assigned if broker in staying), *arrived)
+        return tuple(
+            broker for broker in assigned if broker in staying or self._has_yet_to_copy(broker, before)
+        )
 
     def _has_yet_to_copy(self, broker_id: int, before: PartitionRegistration) -> bool:
         """Tells a replica that was never made, or whose disk was replaced, from one that was moved away."""
@@ -338,7 +350,7 @@ class _Comparison:
     def _note_strays(self) -> None:
         """An earlier restore may have made a stray of the only copy of a partition."""
         for inventory in self._disks.inventories:
-            served = {replica.name for one in inventory.directories for replica in one.replicas}
+            served = {replica.name for log_dir in inventory.directories for replica in log_dir.replicas}
             for directory in inventory.directories:
                 abandoned = [name for name in directory.futures if replica_of(name) not in served]
                 for name in (*directory.strays, *abandoned):

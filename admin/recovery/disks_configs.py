@@ -141,19 +141,20 @@ class Removals:
     ) -> Iterator[Remark]:
         affected: dict[tuple[Kind, str], set[int]] = {}
         in_force = {
-            broker_id: self._in_force(configs, broker_id) for broker_id in {one.broker_id for one in stored}
+            broker_id: self._in_force(configs, broker_id)
+            for broker_id in {holder.broker_id for holder in stored}
         }
-        for one in stored:
-            values = in_force[one.broker_id]
-            for kind, key in self._causes(one, values):
-                cause = f"{key}={values[key]} from {self._origin(key, configs, one.broker_id)}"
-                affected.setdefault((kind, cause), set()).add(one.replica.partition)
+        for holder in stored:
+            values = in_force[holder.broker_id]
+            for kind, key in self._causes(holder, values):
+                cause = f"{key}={values[key]} from {self._origin(key, configs, holder.broker_id)}"
+                affected.setdefault((kind, cause), set()).add(holder.replica.partition)
         for (kind, cause), indexes in affected.items():
             yield Remark(kind, name, f"{cause}, in {partitions_text(sorted(indexes))}")
 
     def _origin(self, key: str, configs: Mapping[str, str], broker_id: int) -> str:
-        (found,) = effective_topic_configs(configs, self._defaults[broker_id], [key])
-        return _ORIGINS[found.source].format(broker_id=broker_id)
+        (config,) = effective_topic_configs(configs, self._defaults[broker_id], [key])
+        return _ORIGINS[config.source].format(broker_id=broker_id)
 
     def _in_force(self, configs: Mapping[str, str], broker_id: int) -> dict[str, str]:
         return {
@@ -184,4 +185,4 @@ def needs_tiering(configs: Mapping[str, str], stored: Sequence[StoredReplica]) -
     """Tells whether a topic has remote segments but not the config. Its broker would move the log's start past them."""
     if is_true(configs.get(TIERED)) or "compact" in configs.get("cleanup.policy", ""):
         return False
-    return any(one.extent is not None and one.extent.starts_before_its_files for one in stored)
+    return any(holder.extent is not None and holder.extent.starts_before_its_files for holder in stored)

@@ -35,7 +35,8 @@ async def plan_election(
         session=session,
         assignments=assignments,
         comparisons={
-            place: attrs.evolve(comparison, needs_every_log=True) for place, comparison in comparisons.items()
+            topic_partition: attrs.evolve(comparison, needs_every_log=True)
+            for topic_partition, comparison in comparisons.items()
         },
         allows_uncertain=allows_uncertain,
         is_held=True,
@@ -49,9 +50,9 @@ async def _usable_listeners(session: Session, image: MetadataImage, held: Assign
     a client with a certificate is anonymous at a listener without `ssl.client.auth`.
     """
     partitions: defaultdict[int, list[Place]] = defaultdict(list)
-    for place, former_isr in held.items():
+    for topic_partition, former_isr in held.items():
         for broker_id in former_isr:
-            partitions[broker_id].append(place)
+            partitions[broker_id].append(topic_partition)
 
     def probe(broker_id: int) -> ListOffsetsRequest:
         return offsets_request(next(iter(in_parts(partitions[broker_id]))), LATEST)

@@ -19,21 +19,21 @@ def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool
     without_a_disk = _brokers_without_a_disk(copy, disks)
     for topic in copy.topics:
         holders: defaultdict[int, dict[int, StoredReplica]] = defaultdict(dict)
-        for one in disks.by_topic.get(topic.name, ()):
-            if one.replica.topic_id in (uuid_to_text(topic.id), None):
-                holders[one.replica.partition][one.broker_id] = one
+        for holder in disks.by_topic.get(topic.name, ()):
+            if holder.replica.topic_id in (uuid_to_text(topic.id), None):
+                holders[holder.replica.partition][holder.broker_id] = holder
         for index, partition in topic.partitions():
-            found, complete = holders.get(index), _complete(partition)
-            if not found or disks.lost_brokers.issuperset(complete):
+            on_disks, complete = holders.get(index), _complete(partition)
+            if not on_disks or disks.lost_brokers.issuperset(complete):
                 continue
             name = f"{topic.name}-{index}"
             gone = [
-                one
-                for one in partition.replicas
-                if one in without_a_disk and not _has_it(one, partition, found, disks)
+                broker
+                for broker in partition.replicas
+                if broker in without_a_disk and not _has_it(broker, partition, on_disks, disks)
             ]
-            if _lacks_complete_replica(partition, found, disks, has_lost_disk=bool(gone)):
-                best = max(found.values(), key=lambda one: one.position)
+            if _lacks_complete_replica(partition, on_disks, disks, has_lost_disk=bool(gone)):
+                best = max(on_disks.values(), key=lambda holder: holder.position)
                 text = (
                     f"the complete replica of broker {listed(complete)} was not found. "
                     f"Broker {best.broker_id} leads, and ends at offset {best.replica.end_offset}"
@@ -50,12 +50,12 @@ def _unknown_to_the_copy(copy: MetadataImage, disks: Disks, without_a_disk: set[
     holders: defaultdict[str, set[int]] = defaultdict(set)
     for name, stored in disks.by_topic.items():
         topic = copy.topics.by_name(name)
-        for one in stored:
-            is_replaced = topic is not None and one.replica.topic_id not in (uuid_to_text(topic.id), None)
-            if topic is None or is_replaced or topic.partition(one.replica.partition) is None:
-                holders[one.replica.name].add(one.broker_id)
-    for name, found in sorted(holders.items()):
-        if gone := sorted(without_a_disk - found):
+        for holder in stored:
+            is_replaced = topic is not None and holder.replica.topic_id not in (uuid_to_text(topic.id), None)
+            if topic is None or is_replaced or topic.partition(holder.replica.partition) is None:
+                holders[holder.replica.name].add(holder.broker_id)
+    for name, brokers in sorted(holders.items()):
+        if gone := sorted(without_a_disk - brokers):
             text = f"it is newer than this copy, and broker {listed(gone)} may have had a replica"
             yield Remark(Kind.MISSING_DISK, name, text)
     for broker_id in sorted(without_a_disk - disks.lost_brokers):
@@ -64,12 +64,12 @@ def _unknown_to_the_copy(copy: MetadataImage, disks: Disks, without_a_disk: set[
 
 
 def _brokers_without_a_disk(copy: MetadataImage, disks: Disks) -> set[int]:
-    found = set(disks.lost_brokers)
+    brokers = set(disks.lost_brokers)
     for broker_id in disks.broker_ids:
         registered = copy.cluster.broker(broker_id)
         if registered is not None and not disks.directory_ids.issuperset(registered.log_dirs):
-            found.add(broker_id)
-    return found
+            brokers.add(broker_id)
+    return brokers
 
 
 def _complete(partition: PartitionRegistration) -> list[int]:
@@ -100,8 +100,10 @@ def _lacks_complete_replica(
     complete = _complete(partition)
     if not disks.absent_brokers.isdisjoint(complete):  # the partition waits for that broker
         return False
-    if any(_has_it(one, partition, holders, disks) for one in complete):
+    if any(_has_it(broker, partition, holders, disks) for broker in complete):
         return False
     was_moved = not holders.keys() <= set(partition.replicas)
-    had_later_leader = any(one.replica.leader_epoch > partition.leader_epoch for one in holders.values())
+    had_later_leader = any(
+        holder.replica.leader_epoch > partition.leader_epoch for holder in holders.values()
+    )
     return has_lost_disk or not (was_moved and had_later_leader)
