@@ -1,6 +1,7 @@
-"""What the way back must know of the brokers: their disks fit the metadata, and their files fit the release (pure).
+"""Checks for a rollback that the brokers' disks match the metadata, and their configuration the release (pure).
 
-A replica that is ahead of the metadata follows an outdated leader, and cuts its log. Its topic may be unknown.
+A replica that is ahead of the metadata would follow an outdated leader and truncate its log. Its topic may be
+unknown.
 """
 
 import contextlib
@@ -142,7 +143,7 @@ def judge_own_disks(
 
 
 def _outrun(report: int, backup_end: int | None) -> tuple[str, str]:
-    """The code and the words for a broker that knows more than the metadata."""
+    """Returns the issue code and message for a broker that is ahead of the restored metadata."""
     if backup_end is None:
         return "already-started", "The broker has started in KRaft mode, so ZooKeeper's metadata is outdated"
     return (
@@ -227,7 +228,9 @@ def _copies(inventory: Inventory) -> Iterator[tuple[str, Copy]]:
 def _check_unstarted(
     manifest: Manifest, usable: Sequence[tuple[BrokerPlan, Inventory]], issues: IssueCollector
 ) -> None:
-    """The traces of a start may have been removed, so the logs are compared too."""
+    """Checks that no broker has run in KRaft mode. It compares the logs too, since other traces may have been
+    removed.
+    """
     digest = content_digest(manifest)
     longer = {notice.where for notice in manifest.notices if notice.code in ("truncated", "stray")}
     for plan, inventory in usable:
@@ -281,7 +284,9 @@ def _check_backup(
 def _assigned_copies(
     manifest: Manifest, backup: Backup, usable: Sequence[tuple[BrokerPlan, Inventory]], issues: IssueCollector
 ) -> Mapping[tuple[str, int], Mapping[int, Copy]]:
-    """Blocks for each replica that the backup cannot know."""
+    """Returns the replicas that the backup assigns, by partition and broker. Those newer than the backup are
+    blockers.
+    """
     copies: defaultdict[tuple[str, int], dict[int, Copy]] = defaultdict(dict)
     for plan, inventory in usable:
         strays = {name for log_dir in plan.directories for name in log_dir.strays}
@@ -312,9 +317,10 @@ def own_secrets(
     own: Mapping[int, str],
     issues: IssueCollector,
 ) -> dict[str, str]:
-    """By broker with passwords: the secret of its file, or else that of its present passwords, if either is known.
+    """Returns the encoder secret of each broker with passwords: its file's, or the one that decrypts them, if
+    known.
 
-    A broker ignores a password that it cannot decrypt, and uses that of its file: revoked logins then work again.
+    A broker ignores a password that it cannot decrypt and uses its file's, so revoked credentials would work again.
     """
     chosen = {}
     for plan in manifest.brokers:

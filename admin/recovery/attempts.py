@@ -1,4 +1,4 @@
-"""What an earlier recovery means for the next one (pure).
+"""Ranks logs that come from earlier recovery attempts, and tracks the counters that those have used (pure).
 
 A recovery raises the epoch of its log, so by Raft's rule its result beats every older log. That is right once it has
 served. Until then it knows no more than its source did, and ranks as that source. Either way, the next attempt must

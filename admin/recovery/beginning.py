@@ -1,4 +1,4 @@
-"""The metadata that a new quorum begins with, from the image of a log or of a backup (pure).
+"""Builds the initial metadata of a recovered quorum from the image of a log or a backup (pure).
 
 It depends on neither the time nor the machine, so voters that are restored separately get the same bytes.
 Only the epoch of a recovery without a stop, which has one voter, follows the clock.
@@ -29,7 +29,7 @@ _OLD_INVENTORY_MS: Final = 3_600_000
 
 
 class Uncompared(enum.Enum):
-    """What becomes of Kafka's brokers if there are no inventories."""
+    """How a recovery treats Kafka brokers when there are no inventories of their disks."""
 
     HELD = enum.auto()
     SERVED = enum.auto()
@@ -41,6 +41,8 @@ class Uncompared(enum.Enum):
 
 @attrs.frozen(kw_only=True)
 class Beginning:
+    """The initial metadata of a recovered quorum, with the remarks that the operator must confirm."""
+
     image: MetadataImage
     """It lacks only the audit record."""
     snapshot_id: OffsetAndEpoch
@@ -88,7 +90,7 @@ class Beginning:
         return bool(self.image.awaited_brokers) or any(not broker.is_lightweight for broker in registered)
 
     def check_is_no_broker(self, node_id: int) -> None:
-        """Raises: Refused: a broker has the new controller's id, as after Kafka's combined mode."""
+        """Raises `Refused` if a broker has the new controller's id, as it does after Kafka's combined mode."""
         if node_id in self.image.awaited_brokers or self.image.cluster.broker(node_id) is not None:
             raise Refused(
                 f"The new controller has the node id of broker {node_id}.",
@@ -120,7 +122,9 @@ def begin(
     reached: Reached,
     now_ms: int,
 ) -> Beginning:
-    """`end` is where the copy's history ends. `reached` has its counters, and those of other attempts.
+    """Builds the new quorum's initial metadata from a surviving copy whose history ends at `end`.
+
+    `reached` has the counters of that copy and of other attempts.
 
     Raises:
         Refused: the comparison with the disks needs the operator, or a counter is used up.
@@ -207,7 +211,9 @@ def _epochs_on_disks(inventories: Iterable[Inventory]) -> Iterator[int]:
 
 
 def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:
-    """The state of an earlier recovery stays, since the epochs of registered brokers rest on it."""
+    """Clears what an earlier recovery still waits for. The rest of its state stays, since broker epochs depend on
+    it.
+    """
     if copy.recovery_state is None:
         return copy
     state = attrs.evolve(

@@ -1,4 +1,4 @@
-"""Finds the lines in the files of Kafka's brokers that do not lead to the new quorum (pure)."""
+"""Finds the changes that Kafka brokers need in their configuration to reach the new quorum (pure)."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
@@ -18,13 +18,19 @@ def configured_addresses(configs: Configs) -> list[str]:
 
 
 def unknown_addresses(addresses: Iterable[str], known: Iterable[str]) -> list[str]:
-    """Addresses are compared as text, because a name may resolve differently on a broker's host."""
+    """Returns the addresses that are not in `known`. It compares text, since names may resolve differently
+    elsewhere.
+    """
     lowered = {address.lower() for address in known}
     return [address for address in addresses if address.lower() not in lowered]
 
 
 def file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]) -> Iterator[Remark]:
-    """`servers` has HOST:PORT of the new controllers, the first one first. It is empty if they are not known yet."""
+    """Yields a remark for each broker whose configuration must change.
+
+    `servers` has the HOST:PORT of the new controllers, beginning with the first voter. It is empty if they are not
+    known yet.
+    """
     for inventory in inventories:
         if changes := [*_role_changes(inventory.file), *_quorum_changes(inventory.file, servers)]:
             text = f"in {inventory.server_properties} on {inventory.host}, {'; '.join(changes)}"
@@ -36,7 +42,7 @@ def _is_combined(file: Configs) -> bool:
 
 
 def _role_changes(file: Configs) -> Iterator[str]:
-    """Kafka refuses a controller's listener on a node that is only a broker."""
+    """Yields the changes that make a combined node a broker. Kafka rejects a controller listener on such a node."""
     if not _is_combined(file):
         return
     yield "set process.roles=broker, or the combined nodes found an EMPTY cluster"

@@ -24,7 +24,7 @@ Partition = tuple[str, int]
 
 
 def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int | None) -> Iterator[str]:
-    """Yields what `quorum status` tolerates in everyday life, but a finished recovery does not have."""
+    """Yields a message for each unfinished step of a recovery, including states that `quorum status` tolerates."""
     if not image.recoveries and not _was_exported(view, image):
         yield "This quorum was never recovered or restored. Check that --bootstrap names the new controllers."
         return
@@ -96,7 +96,9 @@ def _was_live(image: MetadataImage) -> bool:
 
 
 def _was_exported(view: QuorumView, image: MetadataImage) -> bool:
-    """Kafka's controllers keep no record of a recovery, but they keep its raised counters."""
+    """Detects a recovery that was exported to Kafka controllers, which keep its raised counters but no record of
+    it.
+    """
     return (
         any(voter.kind is Kind.KAFKA for voter in view.voters)
         and image.offset >= OFFSETS_SKIPPED
@@ -110,7 +112,7 @@ def _partitions_with(image: MetadataImage, trait: Trait) -> list[str]:
 
 
 def _lagging_replicas(image: MetadataImage) -> Iterator[str]:
-    """Partitions without a leader are left out, because their replicas have nobody to fetch from."""
+    """Yields a message if replicas are out of sync. Leaderless partitions are skipped, since they cannot catch up."""
     behind = {broker for broker in image.topics.brokers_with_replicas() if _is_behind(image, broker)}
     if not behind:
         return
@@ -152,7 +154,10 @@ def _missing_voters(view: QuorumView, image: MetadataImage, wanted: int | None) 
 
 
 def _absent_brokers(view: QuorumView, image: MetadataImage) -> list[int]:
-    """A copied registration says "unfenced" until its session expires, so only a Fetch shows that a broker is there."""
+    """Returns the expected brokers that are inactive or not fetching.
+
+    A copied registration stays unfenced until its session expires, so only a Fetch proves that a broker is running.
+    """
     fetching = {
         replica.id for replica in view.replicas if replica.id is not None and replica.state == "in step"
     }
@@ -170,7 +175,7 @@ def _is_behind(image: MetadataImage, broker_id: int) -> bool:
 
 @attrs.frozen(kw_only=True)
 class Expected:
-    """How far a partition went on the disks, and who must have that much now."""
+    """A partition's offset range in the inventories, and the current leader, which must still have those messages."""
 
     start_offset: int
     end_offset: int
@@ -179,7 +184,9 @@ class Expected:
 
 
 def expected_ends(image: MetadataImage, disks: Disks) -> dict[Partition, Expected]:
-    """Covers the partitions that had messages. Of two topics with one name, the one that was not chosen is left out."""
+    """Returns the expected offsets of each partition that had messages. Of two topics with one name, the chosen
+    counts.
+    """
     expected: dict[Partition, Expected] = {}
     for name, stored in disks.by_topic.items():
         topic = image.topics.by_name(name)
@@ -220,7 +227,9 @@ def removed_messages(
 def missing_messages(
     expected: Mapping[Partition, Expected], ends: Mapping[Partition, int | ErrorCode]
 ) -> Iterator[str]:
-    """`ends` has the answers of the leaders that could be asked."""
+    """Yields problems for partitions that are missing, shorter than on the disks, or whose leader returned an
+    error.
+    """
     unknown, short, unanswered = [], [], []
     for (name, index), on_disks in expected.items():
         end = ends.get((name, index))

@@ -1,4 +1,4 @@
-"""Asks a recovered cluster for all that `completion` judges (shell). It only reads."""
+"""Queries a recovered cluster for the data that `completion` evaluates (shell). It changes nothing."""
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
@@ -116,7 +116,10 @@ async def ask_old_voters(
 async def _is_of_old_quorum(
     view: QuorumView, address: Address, versions: ApiVersionsResponse, options: RequestOptions
 ) -> bool:
-    """Kafka's controllers cannot join a recovered quorum. One that does not name its cluster counts as old."""
+    """Returns whether a responding node belongs to the old quorum.
+
+    Kafka controllers cannot join a recovered quorum. One that does not name its cluster counts as old.
+    """
     cluster_id = view.cluster_id or ""
     if versions.is_from_kafkas_controller:
         described = await call_node(address, DescribeClusterRequest(endpoint_type=CONTROLLERS), options)

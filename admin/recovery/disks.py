@@ -1,4 +1,4 @@
-"""What the disks of Kafka's brokers hold, by topic and partition, and what the operator says of the rest (pure)."""
+"""Indexes the Kafka brokers' inventories by topic, with the operator's list of lost and absent brokers (pure)."""
 
 import uuid
 from collections import defaultdict
@@ -20,7 +20,7 @@ CLOCKS_DIFFER_MS: Final = 600_000
 
 @attrs.frozen(kw_only=True)
 class StoredReplica:
-    """The directory of one replica."""
+    """One replica on a broker's disk, as its inventory describes it."""
 
     broker_id: int
     log_dir: str
@@ -32,11 +32,13 @@ class StoredReplica:
 
     @property
     def position(self) -> tuple[int, int]:
-        """A leader has every message that was committed before its epoch, so the epoch counts before the length."""
+        """The key that ranks replicas: leader epoch, then end offset. A leader has all that earlier epochs
+        committed.
+        """
         return self.replica.leader_epoch, self.replica.end_offset
 
     def end_of_epoch(self, epoch: int) -> int:
-        """Returns the offset at which Kafka cuts a follower of this replica whose log ends in that epoch.
+        """Returns the offset to which Kafka truncates a follower of this replica whose log ends in that epoch.
 
         It can be too high if the inventory lacks the middle of a long history of epochs.
         """
@@ -112,7 +114,9 @@ class Disks:
         return dict(replicas)
 
     def check_complete(self, image: MetadataImage) -> None:
-        """A broker that is left out may have the only complete replica, and would cut it to follow another one.
+        """Requires an inventory of every broker that is neither absent nor lost.
+
+        An omitted broker may have the only complete replica, and would truncate it to follow another.
 
         Raises:
             Refused: a broker has no inventory and is neither absent nor lost, or is both.
@@ -137,7 +141,7 @@ class Disks:
             )
 
     def check_not_outdated(self, image: MetadataImage) -> None:
-        """Raises: Refused: the metadata shows that a broker has served after its inventory was taken."""
+        """Raises `Refused` if the metadata shows that a broker has served after its inventory was taken."""
         for inventory in self.inventories:
             age_ms = image.provenance.append_time_ms - inventory.taken_at_ms
             if age_ms > CLOCKS_DIFFER_MS and image.cluster.is_active(inventory.broker_id):

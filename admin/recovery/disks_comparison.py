@@ -77,7 +77,7 @@ def in_sync(replicas: Sequence[int], holders: _Holders) -> tuple[int, ...]:
 
 
 def _rotated(brokers: Sequence[int], index: int) -> tuple[int, ...]:
-    """Otherwise the lowest id would be the preferred leader of all partitions."""
+    """Rotates the brokers by the partition index, so that the lowest id is not the preferred leader everywhere."""
     first = index % len(brokers)
     return (*brokers[first:], *brokers[:first])
 
@@ -110,7 +110,9 @@ class _Comparison:
         self._note_strays()
 
     def _registrations(self) -> Iterator[AnyDataRecord]:
-        """An inspected broker stays registered, so that all handlers know it, and its supported feature levels."""
+        """Yields records that fence the inspected brokers. They stay registered, so handlers know their feature
+        levels.
+        """
         for inventory in self._disks.inventories:
             broker = self._image.cluster.broker(inventory.broker_id)
             if broker is None:
@@ -228,7 +230,7 @@ class _Comparison:
         replicas: tuple[int, ...],
         holders: _Holders,
     ) -> PartitionRecord:
-        """A reassignment ends here: its partition keeps every replica that exists."""
+        """Builds a partition's record. An ongoing reassignment is dropped, and every existing replica is kept."""
         isr = self._isr(before, replicas, holders)
         if before is not None and (before.is_reassigning or replicas != before.replicas):
             self._note(Kind.MOVED, f"{name}-{index}", _move_text(before, replicas))
@@ -266,7 +268,7 @@ class _Comparison:
     def _isr(
         self, before: PartitionRegistration | None, replicas: tuple[int, ...], holders: _Holders
     ) -> tuple[int, ...]:
-        """An absent broker in the first place suspends the partition (`handlers.absence`)."""
+        """Chooses a partition's ISR. An absent broker in the first position suspends it (`handlers.absence`)."""
         disks = self._disks
         best = in_sync([broker for broker in replicas if broker not in disks.missing_brokers], holders)
         absent = tuple(broker for broker in replicas if broker in disks.absent_brokers)
@@ -287,7 +289,9 @@ class _Comparison:
         return (leader, *best) if leader in absent else best
 
     def _with_lost(self, replicas: tuple[int, ...], before: PartitionRegistration | None) -> tuple[int, ...]:
-        """Lost brokers fill the replication factor, because Kafka lowers min.insync.replicas to that number."""
+        """Fills the replication factor with lost brokers, because Kafka caps min.insync.replicas at the replica
+        count.
+        """
         if before is None:
             return replicas
         factor = len(before.replicas) - len(before.adding_replicas)
@@ -298,9 +302,9 @@ class _Comparison:
     def _with_absent(
         self, replicas: tuple[int, ...], before: PartitionRegistration | None, holders: _Holders
     ) -> tuple[int, ...]:
-        """A partition that is not where an outdated copy has it may be on any absent broker, so it waits for them.
+        """Adds all absent brokers to a partition that is not where an outdated copy has it, since any may hold it.
 
-        Another leader would begin a later epoch, and so cut the absent replica when the recovery is repeated.
+        Another leader would begin a later epoch, which truncates the absent replica when the recovery is repeated.
         """
         disks = self._disks
         is_in_place = before is not None and holders.keys() == set(before.replicas) - disks.missing_brokers
@@ -311,7 +315,9 @@ class _Comparison:
     def _replicas(
         self, index: int, before: PartitionRegistration | None, holders: _Holders
     ) -> tuple[int, ...]:
-        """Known replicas keep their order, and so the preferred leader."""
+        """Derives a partition's replicas from the disks. Known replicas keep their order, and so the preferred
+        leader.
+        """
         disks = self._disks
         assigned = (
             []
@@ -339,7 +345,7 @@ class _Comparison:
         return is_replaced or broker_id not in before.isr
 
     def _note_cut_replicas(self, leader: StoredReplica, holders: _Holders) -> None:
-        """A shorter replica is cut too, if the leader has written other messages at its offsets in a later epoch."""
+        """Adds a remark for each follower that will be truncated. A shorter log can diverge from the leader's too."""
         for follower in holders.values():
             end = follower.replica.end_offset
             kept_to = leader.end_of_epoch(follower.replica.leader_epoch)
@@ -348,7 +354,7 @@ class _Comparison:
                 self._note(Kind.TRUNCATED, follower.replica.name, text)
 
     def _note_strays(self) -> None:
-        """An earlier restore may have made a stray of the only copy of a partition."""
+        """Adds a remark for each stray or abandoned directory. After an earlier restore, it may be the only copy."""
         for inventory in self._disks.inventories:
             served = {replica.name for log_dir in inventory.directories for replica in log_dir.replicas}
             for directory in inventory.directories:

@@ -1,4 +1,4 @@
-"""Disks hold no configs. This module guesses those of a topic, and finds those that would remove messages (pure)."""
+"""Guesses the configs of topics that exist only on disk, and finds configs that would remove messages (pure)."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
@@ -130,7 +130,7 @@ def _applied_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
 
 
 class Removals:
-    """Foresees a day of retention, and compaction. Each broker applies its own defaults."""
+    """Predicts which partitions lose messages to compaction or to a day of retention, under each broker's defaults."""
 
     def __init__(self, image: MetadataImage, disks: Disks, now_ms: int) -> None:
         self._until_ms = now_ms + _LOOK_AHEAD_MS

@@ -12,7 +12,7 @@ from quorate.metadata.image.partition import PartitionRegistration
 
 
 def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool) -> Iterator[Remark]:
-    """`is_current` tells that the copy's ISRs are the last ones.
+    """Yields a remark for each such partition. `is_current` means that the copy has the latest ISRs.
 
     The comparison itself reports a partition that is on no disk at all, or that only lost brokers had in sync.
     """
@@ -46,7 +46,7 @@ def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool
 
 
 def _unknown_to_the_copy(copy: MetadataImage, disks: Disks, without_a_disk: set[int]) -> Iterator[Remark]:
-    """An outdated copy does not know all that a missing disk held. A lost broker has a remark of its own."""
+    """Yields remarks about partitions that a missing disk may have held, but that an outdated copy does not list."""
     holders: defaultdict[str, set[int]] = defaultdict(set)
     for name, stored in disks.by_topic.items():
         topic = copy.topics.by_name(name)
@@ -79,7 +79,7 @@ def _complete(partition: PartitionRegistration) -> list[int]:
 def _has_it(
     broker_id: int, partition: PartitionRegistration, holders: Mapping[int, StoredReplica], disks: Disks
 ) -> bool:
-    """A broker that has started without one of its disks makes that disk's replicas anew, and empty."""
+    """Returns whether a broker still has its replica's data. After losing a disk, it recreates the replica empty."""
     if broker_id not in holders:
         return False
     directory = partition.directory(broker_id)
