@@ -207,8 +207,8 @@ def membership_conflicts(
 def _differing_members(config: MemberConfig, response: DescribeMemberResponse) -> set[NodeId]:
     """Returns the members that only one of the two files lists, or that have another role in the peer's."""
     own = {(member_id, server.is_observer) for member_id, server in config.settings.servers.items()}
-    theirs = {(member_id, server.is_observer) for member_id, server in servers_of(response).items()}
-    return {member_id for member_id, _is_observer in own ^ theirs}
+    peer_roles = {(member_id, server.is_observer) for member_id, server in servers_of(response).items()}
+    return {member_id for member_id, _is_observer in own ^ peer_roles}
 
 
 def login_failures(config: MemberConfig, answers: Answers) -> Iterator[str]:
@@ -232,13 +232,15 @@ def _address_differences(config: MemberConfig, answers: Answers) -> Iterator[str
     Both lines may be right, because a machine can have several names. So this is logged, but is no problem.
     """
     for peer, response in responses(answers).items():
-        for member_id, theirs in servers_of(response).items():
+        for member_id, peer_server in servers_of(response).items():
             own = config.settings.servers.get(member_id)
             if own is None:
                 continue  # `membership_conflicts` reports it
-            is_same_host = own.host == theirs.host or is_wildcard(own.host) or is_wildcard(theirs.host)
-            if not is_same_host or own.port != theirs.port:
-                yield f"member {peer} has {theirs.line(member_id)}, but this member has {own.line(member_id)}"
+            is_same_host = (
+                own.host == peer_server.host or is_wildcard(own.host) or is_wildcard(peer_server.host)
+            )
+            if not is_same_host or own.port != peer_server.port:
+                yield f"member {peer} has {peer_server.line(member_id)}, but this member has {own.line(member_id)}"
 
 
 def _unlisted_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
@@ -342,8 +344,8 @@ class Rivals:
     def why_replaced(self) -> str | None:
         """The explanation for the operator if this member knows of a successor, and otherwise None."""
         if self._successors.by_place:
-            place, successor = min(self._successors.by_place.items())
-            witness = f"which has answered at {place}"
+            server_key, successor = min(self._successors.by_place.items())
+            witness = f"which has answered at {server_key}"
         elif self._reported_successors:
             peer, successor = min(self._reported_successors.items())
             witness = f"which member {peer} has met"

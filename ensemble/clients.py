@@ -297,17 +297,17 @@ class ClientPorts:
             if not is_open:
                 return None
 
-    async def _answer_word(self, socket: ClientSocket, word: str) -> None:
+    async def _answer_word(self, socket: ClientSocket, command: str) -> None:
         whitelist = self._config.whitelist
-        if word == "stmk" and word in whitelist:
+        if command == "stmk" and command in whitelist:
             is_open = await _receive_at_least(socket, _TRACE_MASK_BYTES)
             if not is_open:
                 return
             self._trace_mask = int.from_bytes(socket.frames.rest()[:_TRACE_MASK_BYTES], "big", signed=True)
-        if word == "dirs" and word in whitelist:
+        if command == "dirs" and command in whitelist:
             await self._directory_sizes.measure()
         text = four_letter_words.response_to(
-            word, whitelist, _environment(), self._status(), self._trace_mask
+            command, whitelist, _environment(), self._status(), self._trace_mask
         )
         socket.send(text.encode(errors="replace"))
 

@@ -95,15 +95,15 @@ def read_whitelist(keys: KeyReader) -> frozenset[str]:
     As in ZooKeeper, `srvr` is always among them. So is `isro` if read-only mode is asked for, whose clients send it.
     """
     key = "4lw.commands.whitelist"
-    words = set(keys.read(key, parse_words, ()))
+    commands = set(keys.read(key, parse_words, ()))
     if keys.read_switch("readonlymode.enabled"):
-        words.add("isro")
-    not_offered = words - four_letter_words.OFFERED - {"*"}
+        commands.add("isro")
+    not_offered = commands - four_letter_words.OFFERED - {"*"}
     if not_offered:
         keys.warn(key, f"these words are not offered: {', '.join(sorted(not_offered)):.200}")
-    if "*" in words:
+    if "*" in commands:
         return four_letter_words.OFFERED
-    return four_letter_words.OFFERED & {"srvr", *words}
+    return four_letter_words.OFFERED & {"srvr", *commands}
 
 
 # ---- sessions and limits -----------------------------------------------------------------------------

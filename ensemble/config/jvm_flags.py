@@ -145,9 +145,9 @@ def _split(name: str, value: str) -> list[str]:
 def _read_flags(name: str, text: Text, properties: dict[str, Text]) -> Iterator[SettingsWarning]:
     """Assigns to `properties`."""
     for flag in _split(name, text.value):
-        if found := _PROPERTY.search(flag):
-            key, _, value = flag[found.start() + 2 :].partition("=")
-            if found.start() or _NEEDS_SHELL.search(value):
+        if match := _PROPERTY.search(flag):
+            key, _, value = flag[match.start() + 2 :].partition("=")
+            if match.start() or _NEEDS_SHELL.search(value):
                 why = _NOT_READ.format(_why_unknown(value))
                 yield SettingsWarning(origin=text.origin, key=key[:200], why=why)
             else:
@@ -200,17 +200,19 @@ def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[Set
         script = files.read_text(path).replace("\r\n", "\n").replace("\r", "\n")
         if len(script) > _MAX_CHARACTERS:
             raise ValueError(f"it has more than {_MAX_CHARACTERS:,} characters")
-        for line, words in _statements(script):
-            origin, first = f"{path}:{line}", words[words[0] in ("then", "do", "else") and len(words) > 1]
-            depth = max(0, depth + _DEPTH.get(first, int(words[-1].endswith("{") or "{" in words)))
-            is_export = words[0] in ("export", "readonly", "declare")
-            rest = [one for one in words[is_export:] if not (is_export and re.fullmatch(r"-x|\w+", one))]
+        for line, tokens in _statements(script):
+            origin, first = f"{path}:{line}", tokens[tokens[0] in ("then", "do", "else") and len(tokens) > 1]
+            depth = max(0, depth + _DEPTH.get(first, int(tokens[-1].endswith("{") or "{" in tokens)))
+            is_export = tokens[0] in ("export", "readonly", "declare")
+            rest = [
+                token for token in tokens[is_export:] if not (is_export and re.fullmatch(r"-x|\w+", token))
+            ]
             assignments = [*filter(None, map(_ASSIGNMENT.fullmatch, rest))]
             if not depth and len(assignments) == len(rest):
-                for name, appends, word in (one.groups() for one in assignments):
-                    value = _value(f"${{{name}}}{word}" if appends else word, variables, room)
+                for name, appends, raw_value in (assignment.groups() for assignment in assignments):
+                    value = _value(f"${{{name}}}{raw_value}" if appends else raw_value, variables, room)
                     variables[name], room = Text(value, origin), room - len(value)
-            elif _may_set_flags(words):
+            elif _may_set_flags(tokens):
                 why = _NOT_READ.format("only plain assignments outside of conditions are read")
                 yield SettingsWarning(origin=origin, key="(this line)", why=why)
     except (InvalidSettings, ValueError) as error:
@@ -219,39 +221,39 @@ def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[Set
         yield SettingsWarning(origin=str(path), key="(the rest of the file)", why=why)
 
 
-def _may_set_flags(words: list[str]) -> bool:
-    commands = [word for before, word in itertools.pairwise(["", *words]) if before in _BEFORE_COMMAND]
+def _may_set_flags(tokens: list[str]) -> bool:
+    commands = [token for before, token in itertools.pairwise(["", *tokens]) if before in _BEFORE_COMMAND]
     if not _RUNS_OTHER_TEXT.isdisjoint(commands):
         return True
-    if "export" in commands and any(map(_OUTPUT_OF_COMMAND.match, words)):
+    if "export" in commands and any(map(_OUTPUT_OF_COMMAND.match, tokens)):
         return True
-    return any(_HOLDS_FLAGS.search(word) or _SAFEGUARD.search(word) for word in words)
+    return any(_HOLDS_FLAGS.search(token) or _SAFEGUARD.search(token) for token in tokens)
 
 
 def _statements(script: str) -> Iterator[tuple[int, list[str]]]:
     """The words of each, with its line. Raises ValueError."""
-    line, first_line, words = 1, 1, list[str]()
+    line, first_line, tokens = 1, 1, list[str]()
     for token in _TOKEN.finditer(script + "\n"):
         if token["unclosed"]:
             raise ValueError(f"a quotation mark in line {line} is not closed")
         if token["word"]:
-            first_line = first_line if words else line
-            words.append(token["word"])
-        elif token["end"] and words:
-            yield first_line, words
-            words = []
+            first_line = first_line if tokens else line
+            tokens.append(token["word"])
+        elif token["end"] and tokens:
+            yield first_line, tokens
+            tokens = []
         line += token[0].count("\n")
 
 
-def _value(word: str, variables: Mapping[str, Text], room: int) -> str:
+def _value(raw_value: str, variables: Mapping[str, Text], room: int) -> str:
     """An unknown variable stays, as `${NAME}`: zkEnv.sh may set it. Raises ValueError."""
 
     def expand(match: re.Match[str]) -> str:
         nonlocal room
         if match[1]:
             return match[1].strip("\n")
-        known = variables.get(name := match[2] or match[3])
-        value = (known and known.value) or match[4] or ("" if known or match[4] == "" else f"${{{name}}}")
+        text = variables.get(name := match[2] or match[3])
+        value = (text and text.value) or match[4] or ("" if text or match[4] == "" else f"${{{name}}}")
         if (room := room - len(value)) < 0:
             raise ValueError(f"its variables have more than {_MAX_CHARACTERS:,} characters")
         return value
@@ -261,4 +263,4 @@ def _value(word: str, variables: Mapping[str, Text], room: int) -> str:
             return part[1:-1] if part[0] == "'" else part[1:].strip("\n")
         return _EXPANDED.sub(expand, part[1:-1] if part[0] == '"' else part)
 
-    return "".join(map(unquoted, _PART.findall(word)))
+    return "".join(map(unquoted, _PART.findall(raw_value)))

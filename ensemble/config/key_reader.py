@@ -99,14 +99,14 @@ class KeyReader:
         self._properties.update({name: flag.value for name, flag in properties.items()})
         of_server = {name: flag for name, flag in properties.items() if is_server_property(name)}
         for key, flag in _without_prefix(of_server).items():
-            given = self.texts.get(key)
+            configured = self.texts.get(key)
             if unused_keys.ONLY_IN_FILE.fullmatch(key):
                 self._warn_at(flag, key, "it is ignored: Apache's server reads it only from zoo.cfg too")
-            elif given is None:
+            elif configured is None:
                 self.texts[key] = flag
                 self._from_flags.add(key)
-            elif given.value.strip() != flag.value:
-                self._warn_at(flag, key, f"it is ignored: {given.origin} has another value")
+            elif configured.value.strip() != flag.value:
+                self._warn_at(flag, key, f"it is ignored: {configured.origin} has another value")
 
     # ---- reading keys --------------------------------------------------------------------------------
 
