@@ -1,4 +1,4 @@
-"""Members ask each other who they are, and report what contradicts their own configuration (shell).
+"""Detects configuration mismatches between members, and rival ensembles at the listed addresses (shell).
 
 Raft keeps a running ensemble safe whatever zoo.cfg says, so a wrong file would show only at the next failure.
 To show it earlier, each member keeps sending DescribeMember to every server in its file, and compares the answers
@@ -45,7 +45,7 @@ _LOG_IN: Final = f"Set {ENABLE}=true and {LEARNER_REQUIRES}=true, with the JAAS 
 
 
 class LoginFailure(str):
-    """The text that says why a member with SASL could not log in to a peer, or that a peer requires a login."""
+    """The reason why this member could not authenticate to a peer, or a note that the peer requires SASL."""
 
 
 Answer = DescribeMemberResponse | str
@@ -212,7 +212,7 @@ def _differing_members(config: MemberConfig, response: DescribeMemberResponse) -
 
 
 def login_failures(config: MemberConfig, answers: Answers) -> Iterator[str]:
-    """Reports each peer that runs, but to which this member cannot log in."""
+    """Reports each running peer to which this member cannot authenticate."""
     for peer, answer in answers.items():
         if isinstance(answer, LoginFailure):
             yield f"member {config.member_id} cannot log in to member {peer}: {answer}"
@@ -398,7 +398,7 @@ class Findings:
         self.problems: tuple[str, ...] = ()
         """The sentences that `quorate quorum status` shows."""
         self.warnings: tuple[str, ...] = ()
-        """It shows these too, but stays healthy: adding, removing or moving a member passes through these states."""
+        """Findings that the status shows without failing: adding, removing or moving a member causes them briefly."""
         self.rivals: Final = Rivals(config, cluster_id)
         self._config = config
         self._cluster_id = cluster_id

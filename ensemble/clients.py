@@ -48,9 +48,9 @@ from quorate.metadata.zookeeper.messages import read_connect
 _CONNECT_S: Final = 10.0
 """The time in which a new connection must finish TLS and send its first message."""
 _ASIDE_S: Final = 5.0
-"""Logins are cut off if no ticket at all is checked in this time. One takes below a millisecond."""
+"""Authenticating clients are disconnected if no ticket check finishes in this time. One takes under 1 ms."""
 _CONNECT_BYTES: Final = 1024
-"""The size limit of that message, which usually has 45 bytes."""
+"""The size limit of a connection's first message, which usually has 45 bytes."""
 _PREFIX_BYTES: Final = 4
 """A connection begins with the length of its first message, or with a four letter word in the length's place."""
 _TRACE_MASK_BYTES: Final = 8
@@ -256,7 +256,7 @@ class ClientPorts:
                     del self._by_host[socket.host]
 
     async def _open(self, socket: ClientSocket, tls: Callable[[], ssl.SSLContext] | None) -> Member | None:
-        """Takes steps 1 and 2. Returns the member that has got the connect request, or None to close the connection."""
+        """Does TLS and reads the first message. Returns the member that got the connect request, or None to close."""
         message = None
         with trio.move_on_after(_CONNECT_S):
             if tls is None and self._config.unifies_client_port:
@@ -344,7 +344,10 @@ class ClientPorts:
 
 
 def _environment() -> dict[str, str]:
-    """Readers of `envi` expect `java.version`. It has the value that Apache's server gives a missing property."""
+    """Returns the properties for `envi`.
+
+    Its readers expect `java.version`, which gets the value that Apache ZooKeeper gives a missing property.
+    """
     return {"host.name": platform.node(), "java.version": "<NA>", "python.version": platform.python_version()}
 
 
@@ -381,7 +384,7 @@ def _configuration(config: MemberConfig, mode: Mode) -> dict[str, object]:
 
 
 async def _read_requests(member: Member, socket: ClientSocket) -> None:
-    """Takes step 3, until the client disconnects."""
+    """Passes the client's requests to the member until the client disconnects."""
     on_data = partial(_pass_frames, member, socket)
     on_data(b"")  # requests may have arrived together with the first message
     is_open = True

@@ -256,7 +256,7 @@ def _read_required_schemes(keys: KeyReader, offered: frozenset[str], *, has_user
 
 
 def _report_missing_users(keys: KeyReader, key: str, *, has_provider: bool) -> None:
-    """Reports that SASL is required, but nobody can log in.
+    """Reports that SASL is required, but no client can authenticate.
 
     Like Apache's server, the member starts all the same if a key names the SASL provider and there is no JAAS file.
     """

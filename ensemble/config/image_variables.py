@@ -1,7 +1,7 @@
-"""Warns of the variables from which container images of Apache's server write their zoo.cfg (pure).
+"""Warns about the variables from which Apache ZooKeeper container images write their zoo.cfg (pure).
 
-A deployment that only changes its image still has them, and would lose its logins or its TLS unnoticed. They are
-those of Docker's and Bitnami's images (`ZOO_*`), and of Confluent's (`ZOOKEEPER_*`). No warning shows a value.
+A deployment that only changes its image still has them, and would silently lose authentication or TLS. They come
+from the Docker and Bitnami images (`ZOO_*`) and the Confluent image (`ZOOKEEPER_*`). No warning shows a value.
 """
 
 import re

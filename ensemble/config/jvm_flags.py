@@ -21,7 +21,7 @@ from quorate.metadata.server.config import files
 from quorate.metadata.server.config.settings import InvalidSettings, SettingsWarning, Text
 
 _VARIABLES: Final = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS")
-"""The later one wins."""
+"""The variables that hold JVM flags. A later one overrides an earlier one."""
 _SPLIT_BY_SHELL: Final = ("SERVER_JVMFLAGS", "JVMFLAGS")
 """Quotation marks in their values reach the server. The JVM splits the other variables itself, and removes them."""
 _JVM_QUOTED: Final = re.compile(r"""'[^']*'|"[^"]*\"""")
@@ -30,7 +30,7 @@ _SCRIPTS: Final = ("zookeeper-env.sh", "java.env")
 _DEBIAN_SCRIPT: Final = "environment"
 """Only the launchers of Debian's package read it, so it is searched but not used."""
 _MAX_CHARACTERS: Final = 256 * 1024
-"""Of a script, and of all that it assigns."""
+"""The size limit of a script, and of all the values that it assigns."""
 _OPTION_FILES: Final = ("jvm.options", "jvm.config")
 """Some launchers pass the lines of such a file as flags. zkServer.sh does not, so they are searched but not used."""
 _OF_SERVER: Final = (
@@ -62,7 +62,7 @@ _DEPTH: Final = {
     **dict.fromkeys(("fi", "esac", "done", "}"), -1),
 }
 _NOT_FOR_SERVERS: Final = ("CLIENT_JVMFLAGS", "SUDO_COMMAND")
-"""The second repeats the command line, whose -D options are used."""
+"""Variables that are not searched. SUDO_COMMAND repeats the command line, whose -D options are used."""
 _MOVE_IT: Final = "If it is meant for this server, move the setting into zoo.cfg"
 _NOT_READ: Final = "it is ignored: {}. Put its security settings and jute.maxbuffer into zoo.cfg"
 
@@ -143,7 +143,7 @@ def _split(name: str, value: str) -> list[str]:
 
 
 def _read_flags(name: str, text: Text, properties: dict[str, Text]) -> Iterator[SettingsWarning]:
-    """Assigns to `properties`."""
+    """Adds the -D flags of one variable to `properties`. Warns of server properties that it cannot evaluate."""
     for flag in _split(name, text.value):
         if match := _PROPERTY.search(flag):
             key, _, value = flag[match.start() + 2 :].partition("=")
@@ -161,7 +161,7 @@ def _read_flags(name: str, text: Text, properties: dict[str, Text]) -> Iterator[
 
 
 def _why_unknown(value: str) -> str:
-    """Only a variable at the start is named: a later `$` may be a part of a password."""
+    """Explains why a flag cannot be evaluated. Names only a leading variable: a later `$` may be in a password."""
     if variable := re.match(r"\$\{([A-Z_]{1,64})\}", value):
         return f"the variable {variable[1]} is not set"
     return "only a shell can work out this flag"
@@ -194,7 +194,7 @@ def _unused(
 
 
 def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[SettingsWarning]:
-    """Assigns to `variables`."""
+    """Applies a script's plain assignments to `variables`. Warns of other statements that may set flags."""
     depth, room = 0, _MAX_CHARACTERS
     try:
         script = files.read_text(path).replace("\r\n", "\n").replace("\r", "\n")
@@ -231,7 +231,7 @@ def _may_set_flags(tokens: list[str]) -> bool:
 
 
 def _statements(script: str) -> Iterator[tuple[int, list[str]]]:
-    """The words of each, with its line. Raises ValueError."""
+    """Yields the line number and the tokens of each statement. Raises ValueError for an unclosed quote."""
     line, first_line, tokens = 1, 1, list[str]()
     for token in _TOKEN.finditer(script + "\n"):
         if token["unclosed"]:
@@ -246,7 +246,10 @@ def _statements(script: str) -> Iterator[tuple[int, list[str]]]:
 
 
 def _value(raw_value: str, variables: Mapping[str, Text], room: int) -> str:
-    """An unknown variable stays, as `${NAME}`: zkEnv.sh may set it. Raises ValueError."""
+    """Unquotes a shell value and expands its variables. Raises ValueError if they exceed `room` characters.
+
+    An unknown variable stays as `${NAME}`, because zkEnv.sh may set it.
+    """
 
     def expand(match: re.Match[str]) -> str:
         nonlocal room

@@ -1,4 +1,4 @@
-"""Gives out the keys of a zoo.cfg, and collects what is wrong with them (shell).
+"""Reads and parses the keys of a zoo.cfg, and collects their problems and warnings (shell).
 
 A bad value does not raise an error. It is noted as a problem, and the caller gets its default and goes on. So the
 operator sees all problems at once. The reader also notes each key that was asked for. No list of the known keys is
