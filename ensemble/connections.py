@@ -38,10 +38,10 @@ from quorate.metadata.zookeeper.tree import Applied
 from quorate.metadata.zookeeper.znodes import ErrorCode, MultiFailed, WatchEvent
 
 Warn = Callable[..., None]
-"""It takes one of a fixed set of texts, and details by name."""
+"""Logs a warning. It takes one of a fixed set of messages, and details by name."""
 
 _FLUSHED_AT_ONCE: Final = 256
-"""One flush writes to at most so many sockets."""
+"""The most sockets that one flush writes to."""
 _FOREIGN_WRITE: Final = (
     "a connection was closed, because the log has a write of its session that it did not send"
 )
@@ -89,7 +89,7 @@ class Connections:
         self._unflushed: dict[Connection, None] = {}
         """This ordered set has the connections with new output. One without a lease leaves it until `_on_renewed`."""
         self._event_count = 0
-        """The transaction that is being applied has caused so many watch events."""
+        """The number of watch events caused by the transaction that is being applied."""
 
     def all(self) -> list[Connection]:
         return [*self._by_ticket.values(), *self._by_session.values()]
@@ -124,7 +124,7 @@ class Connections:
         self.forwarder.add_handshake(connection)
 
     def receive(self, connection: Connection, frames: Iterable[bytes]) -> None:
-        """Queues the client's requests. Each message is a sign of life."""
+        """Queues the client's requests. Each message counts as a heartbeat."""
         now_ms = self._now_ms()
         for frame in frames:
             connection.traffic.received += 1
@@ -143,10 +143,11 @@ class Connections:
             self.leases.on_heard(connection, now_ms)
 
     def answer_at_once(self, connection: Connection, frame: bytes) -> bool:
-        """Answers a short read that waits for nothing, without the queue and the outbox. False: `receive` must take it.
+        """Answers a short read directly, bypassing the queue and the outbox. Returns False if `receive` must take
+        it.
 
-        The connection's touch must be planned already, so that no deadline changes. If many clients send one read at a
-        time, this halves the member's CPU time. A test holds it to the way through the queue.
+        The connection's touch must be planned already, so that no deadline changes. If many clients send one read
+        at a time, this halves the member's CPU time. A test checks that it agrees with the queued path.
         """
         if not connection.is_idle or not self.leases.is_touch_planned(connection):
             return False
@@ -163,7 +164,9 @@ class Connections:
         return True
 
     def _may_answer_ping(self, connection: Connection) -> bool:
-        """A client that takes no responses must queue its pings too, or their answers would fill the memory."""
+        """Tells whether a ping may bypass the queue. Not if the client reads nothing: responses would fill the
+        memory.
+        """
         return bool(connection.session) and self._logins.admits(connection) and not connection.is_congested
 
     def _has_too_many_requests(self, connection: Connection) -> bool:
@@ -187,14 +190,16 @@ class Connections:
         self.serving.wake(connection)
 
     def on_writable(self, connection: Connection) -> None:
-        """Goes on with a client that has taken output."""
+        """Resumes serving a client whose socket has accepted output."""
         if connection.is_full:
-            # Its pings are not read, so taking output is its sign of life.
+            # Its pings are not read, so accepting output counts as its heartbeat.
             self.leases.on_heard(connection, self._now_ms())
         self.serving.wake(connection)
 
     def on_answered(self, connection: Connection, frame: bytes, now_ms: int) -> None:
-        """Draws the consequences of a shorter queue."""
+        """Records a response. Then closes a drained connection whose client has left, or resumes reading a full
+        one.
+        """
         connection.traffic.add_answer(frame[:HEADER_BYTES], self._state.last_zxid, now_ms)
         if connection.is_gone and connection.requests.count == 0:
             self.close(connection)
@@ -394,7 +399,7 @@ def _flush_outbox(connection: Connection) -> None:
 
 
 def _is_result_of(write: Forwarded, entry: Entry) -> bool:
-    """It is False only if another sender than this member has forwarded a write in the connection's name."""
+    """Tells whether the entry belongs to this write. It does, unless another sender used the connection's name."""
     if write.number != entry.number:
         return False
     return len(entry.transaction.changes) == _change_count(write.request) or entry.error is not ErrorCode.OK

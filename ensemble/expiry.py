@@ -1,4 +1,4 @@
-"""When a leader expires a session: after its timeout and the grace, unless the silence is the leader's fault (pure).
+"""Expires sessions on the leader after their timeout and a grace period, allowing for leader stalls (pure).
 
 This is the leader's side of `leases.py`. A leader that was paused, or whose commits were late, has kept clients from
 renewing and reconnecting. That is a *stall*. After a stall of a third of its timeout, a session gets a whole timeout
@@ -48,7 +48,7 @@ class SessionExpiry:
         self._timeouts_ms.pop(session, None)
 
     def on_stall(self, duration_ms: int, now_ms: int) -> None:
-        """Notes that the leader has been unable to serve for so long, up to now."""
+        """Records that the leader has been unable to serve for the last `duration_ms`."""
         if duration_ms < _STALL_STEP_MS:
             return
         duration_ms -= duration_ms % _STALL_STEP_MS

@@ -1,4 +1,4 @@
-"""The variable that gives every kind of node its port for metrics and probes. The image's health check asks there."""
+"""Reads QUORATE_METRICS_LISTENER, which sets any node's port for metrics and the image's health check."""
 
 from collections.abc import Mapping
 from typing import Final

@@ -1,4 +1,4 @@
-"""Reads the keys `quorum.auth.*` and their sections of the JAAS file: how members log in to each other (shell).
+"""Reads the keys `quorum.auth.*` and their JAAS sections: how members authenticate to each other (shell).
 
 Three switches turn SASL on. Each needs the one before it, and a running ensemble takes them in this order:
 
@@ -46,7 +46,10 @@ _DEFAULT_SERVICE_PRINCIPAL: Final = "zkquorum/localhost"
 
 
 def read_peer_logins(keys: KeyReader, *, has_peers: bool) -> PeerLogins | None:
-    """Returns None if the members do not use SASL. A JAAS file that they cannot use stops the start, even as a flag."""
+    """Returns the SASL settings between members, or None if they do not use SASL.
+
+    An unusable JAAS file prevents startup, even if a JVM flag names it.
+    """
     for needed, switch in itertools.pairwise(_SWITCHES):
         if keys.read_switch(switch) and not keys.read_switch(needed):
             keys.problem(switch, f"It needs {needed}=true.")
@@ -73,7 +76,7 @@ def read_peer_logins(keys: KeyReader, *, has_peers: bool) -> PeerLogins | None:
 
 
 def _ignore_unknown_keys(keys: KeyReader, known: tuple[str, ...]) -> None:
-    """Earlier releases ignored these, so a misspelt key of `quorum.auth.*` stops the start only with SASL on."""
+    """Warns of unknown `quorum.auth.*` keys. Earlier releases ignored them, so they are fatal only with SASL on."""
     for key in keys.texts:
         if not key.startswith(_PREFIX) or key in known:
             continue
@@ -91,7 +94,10 @@ def _ignore(keys: KeyReader, names: tuple[str, ...], why: str) -> None:
 
 
 def _read_file(keys: KeyReader, path: str, sections: Sections) -> PeerLogins:
-    """Raises ValueError, like a parser. The learner's section is checked even before it is used, as in ZooKeeper."""
+    """Reads the members' sections of the JAAS file. Raises ValueError, like a parser.
+
+    The learner's section is checked even before it is used, as in ZooKeeper.
+    """
     text = read_named_file(path)
     server = _entry(keys, text, sections.server)
     learner = _entry(keys, text, sections.learner)

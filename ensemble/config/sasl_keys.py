@@ -1,4 +1,4 @@
-"""Reads the JAAS file and the keys of Kerberos: how clients log in by SASL (shell).
+"""Reads the JAAS file and the Kerberos keys: how clients authenticate with SASL (shell).
 
 The file's section for the server has one login module. It decides between DIGEST-MD5 and Kerberos, as in ZooKeeper.
 """
@@ -31,7 +31,7 @@ _log = structlog.get_logger("kerberos")
 
 @attrs.frozen(kw_only=True)
 class SaslLogins:
-    """How clients can log in by SASL. At most one of the fields is set."""
+    """The SASL mechanism for clients: DIGEST-MD5 users or Kerberos. At most one of the fields is set."""
 
     users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     kerberos: KerberosSettings | None = None
@@ -62,7 +62,7 @@ def read_sasl_logins(keys: KeyReader) -> SaslLogins:
 
 
 def _warn_of_default_file(keys: KeyReader) -> None:
-    """Java falls back on a JAAS file in the user's home. That may be meant for another program, so it is not read."""
+    """Warns if Java's fallback JAAS file exists in the user's home. It may be another program's, so it is not read."""
     home = keys.read_property("user.home")
     if home is None or keys.is_given(JAAS_FILE):
         return
@@ -73,7 +73,7 @@ def _warn_of_default_file(keys: KeyReader) -> None:
 
 
 def _read_jaas_file(keys: KeyReader, value: str, section: str) -> SaslLogins:
-    """Raises ValueError, like a parser."""
+    """Reads the JAAS section for client authentication. Raises ValueError, like a parser."""
     text = read_named_file(value)
     if _is_only_for_members(keys, text, section):
         return SaslLogins()
@@ -99,7 +99,7 @@ def _read_jaas_file(keys: KeyReader, value: str, section: str) -> SaslLogins:
 
 
 def _is_only_for_members(keys: KeyReader, text: str, section: str) -> bool:
-    """Tells whether the file lacks the clients' section because it is meant for the logins between members."""
+    """Tells whether the file lacks the clients' section because it is only for authentication between members."""
     if keys.is_given("sasl.serverconfig") or jaas.has_section(text, section):
         return False
     return jaas.has_section(text, keys.read(QUORUM_SERVER_SECTION, str, Sections().server))
@@ -132,13 +132,19 @@ def _is_exactly_true(keys: KeyReader, key: str) -> bool:
 
 
 def _read_rules(keys: KeyReader) -> Rules:
-    """An empty value means no rule, as in Apache's server. With DEFAULT, two principals could share an identity."""
+    """Returns the `auth_to_local` rules.
+
+    An empty value means no rule, as in Apache ZooKeeper. With DEFAULT, two principals could share an identity.
+    """
     rules: Rules = keys.read(_RULES, parse_rules, () if _RULES in keys.texts else DEFAULT_RULES)
     return rules
 
 
 def _warn_of_machine(keys: KeyReader, realm: str, default_realm: str) -> None:
-    """Warns of what Java's Kerberos does not need, so that a machine which has run Apache's server may lack it."""
+    """Warns of a different default realm or an unwritable replay cache.
+
+    Java's Kerberos does not need these, so a machine that has run Apache ZooKeeper may lack them.
+    """
     if realm != default_realm:
         keys.warn(
             JAAS_FILE,

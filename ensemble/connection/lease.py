@@ -1,23 +1,24 @@
-"""The times that decide what a member may tell one client (pure). `ensemble/leases.py` explains them, and owns them."""
+"""The lease timestamps that limit what a member may send to a client (pure). `ensemble/leases.py` owns them."""
 
 from typing import Final
 
 import attrs
 
 NEVER: Final = -1
-"""It is before every time of the member's clock."""
+"""A time before any reading of the member's clock."""
 
 
 @attrs.define
 class Lease:
-    """A client's sign of life passes three stages: the member hears it, the leader confirms it, the tree catches up.
+    """The lease of one connection.
 
-    Each of the first three fields names the latest sign of life that has reached its stage, by the time at which the
-    member *heard* it. So `caught_up_ms <= confirmed_ms <= heard_ms` always holds.
+    A client's heartbeat, which is any sign of activity, passes three stages: the member receives it, the leader
+    confirms it, and the tree catches up. Each of the first three fields is the time at which the member *received*
+    the latest heartbeat that has reached that stage. So `caught_up_ms <= confirmed_ms <= heard_ms` always holds.
     """
 
     heard_ms: int = 0
-    """The client last showed at this time that it lives."""
+    """The time of the client's latest heartbeat."""
     confirmed_ms: int = NEVER
     """The leader has extended the session from this time, so it cannot expire within a timeout after it."""
     caught_up_ms: int = NEVER
@@ -32,4 +33,4 @@ class Lease:
     """The tree has lacked committed records since this time. It is None if `caught_up_ms` equals `confirmed_ms`."""
 
     unread_bytes: int = 0
-    """So many bytes waited in the socket at the last check. They show that a client lives while it is not read."""
+    """The bytes waiting in the socket at the last check. They show that a client is alive while it is not read."""

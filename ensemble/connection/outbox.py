@@ -23,9 +23,9 @@ def is_large(message: bytes) -> bool:
 @attrs.define
 class Outbox:
     pieces: list[bytes] = attrs.Factory(list)
-    """They are in the order in which the client must get them. A long message has several pieces."""
+    """The queued data, in the order in which the client must receive it. A long message has several pieces."""
     size_bytes: int = 0
-    """It counts the pieces' bytes, and an overhead for each message."""
+    """The size of the pieces, plus an overhead for each message."""
 
     @property
     def is_large(self) -> bool:

@@ -47,9 +47,9 @@ class Forwarded:
     frame: bytes
     since_ms: int
     work: int
-    """It costs as much as so many short writes."""
+    """Its cost, as an equivalent number of short writes."""
     passed: PassedReads = NO_READS
-    """They must be answered just before its record is applied."""
+    """The reads that it has overtaken. They must be answered just before its record is applied."""
 
 
 @attrs.define
@@ -59,13 +59,13 @@ class RequestQueue:
     next: Decoded | None = None
     """This request is served next. A read stays here while `forwarded` has writes."""
     forwarded: deque[Forwarded] = attrs.Factory(deque)
-    """Their numbers are consecutive, and end with `last_number`."""
+    """The writes that wait for their records. Their numbers are consecutive, and end with `last_number`."""
     last_number: int = 0
     size_bytes: int = 0
-    """It counts the frames of all three places."""
+    """The total size of the frames in `waiting`, `next` and `forwarded`."""
     passed_count: int = 0
     owed_bytes: int = 0
-    """These two sum up the passed reads of `forwarded`."""
+    """The response size of the reads that `forwarded` has passed. `passed_count` is their number."""
     largest_write_bytes: int = 0
     """No write in `forwarded` is larger."""
 

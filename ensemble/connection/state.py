@@ -14,13 +14,13 @@ from quorate.metadata.zookeeper.acls import SUPER, Identity
 
 
 class SaslLogin(Protocol):
-    """One attempt to log in by SASL, with either mechanism."""
+    """One SASL authentication exchange, with either mechanism."""
 
     user: str | None
     """It is set once the client has proved who it is."""
 
     def respond(self, token: bytes) -> bytes | None:
-        """Returns the token for the client, or raises the mechanism's error if the login has failed."""
+        """Returns the token for the client, or raises the mechanism's error if authentication has failed."""
         ...
 
 
@@ -83,7 +83,7 @@ class Connection:
     skips_acls: bool = False
     """The member has skipACL=yes. That concerns only reads and events, because the leader checks writes."""
     login: SaslLogin | None = None
-    """It is set while a SASL login is under way."""
+    """The SASL exchange in progress, if any."""
 
     opened_ms: int = 0
     """The handshake, which is the client's first message, arrived at this time."""
@@ -96,7 +96,7 @@ class Connection:
     timeout_ms: int = 0
     """The member has granted this session timeout."""
     session: int = 0
-    """It is 0 until the record of the handshake is applied."""
+    """The session id, or 0 until the record of the handshake is applied."""
     attachment: int = 0
     """The zxid of that record tells this connection from the other connections that the session has had."""
 

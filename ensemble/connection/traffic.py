@@ -18,7 +18,7 @@ class Traffic:
 
     writes: int = 0
     last_write_ms: int = 0
-    """The last write took so long, from its forwarding to its response."""
+    """The latency of the last write, from its forwarding to its response."""
     lowest_write_ms: int = 0
     highest_write_ms: int = 0
     all_writes_ms: int = 0
