@@ -119,7 +119,7 @@ def join_storage(printer: Printer, config: ConfigArgument) -> None:
         document,
         *(() if done.kept is None else (f"The old files are in {done.kept}.",)),
         f"{node.metadata_log_dir} {'already' if done.was_prepared else 'now'} belongs to recovery {recovery_id}.",
-        f"At its next start, controller {node.node_id} makes itself a voter, unless it has been one there.",
+        f"At its next start, controller {node.node_id} becomes a voter, unless this quorum has removed it.",
     )
 
 

@@ -1,0 +1,94 @@
+"""The `acls` commands against the real cluster that test_live_commands.py describes."""
+
+import pytest
+
+pytestmark = pytest.mark.e2e
+
+
+def _acls(document):
+    return sorted(
+        (one["principal"], one["operation"], one["resource_type"], one["resource_name"], one["permission"])
+        for one in document["acls"]
+    )
+
+
+def test_acls_are_added_listed_and_removed(ask, settled, topic):
+    line = (
+        f"acls add --topic {topic} --allow-principal User:alice --operation Read --operation describe-configs"
+    )
+    code, added = ask(line)
+    made = [
+        ("User:alice", "DESCRIBE_CONFIGS", "TOPIC", topic, "ALLOW"),
+        ("User:alice", "READ", "TOPIC", topic, "ALLOW"),
+    ]
+    assert (code, _acls(added)) == (0, made)
+    assert {one["error"] for one in added["acls"]} == {None}
+    assert ask(line)[0] == 0  # one that exists is no error
+
+    settled(f"acls list --topic {topic}", lambda document: _acls(document) == made)
+    assert ask(f"acls list --topic {topic} --principal User:bob")[1] == {"acls": []}
+
+    code, gone = ask(f"acls remove --topic {topic} --allow-principal User:alice --operation READ --yes")
+    assert (code, _acls(gone)) == (0, made[1:])
+    settled(f"acls list --topic {topic}", lambda document: _acls(document) == made[:1])
+    assert _acls(ask(f"acls remove --topic {topic} --yes")[1]) == made[:1]
+    settled(f"acls list --topic {topic}", lambda document: document == {"acls": []})
+
+
+def test_producer_and_consumer_options_add_kafkas_operations(ask, topic):
+    code, producer = ask(
+        f"acls add --producer --idempotent --topic {topic} --transactional-id {topic} --allow-principal User:p"
+    )
+    assert code == 0
+    assert [(kind, operation) for _, operation, kind, _, _ in _acls(producer)] == [
+        ("TOPIC", "CREATE"),
+        ("TOPIC", "DESCRIBE"),
+        ("TRANSACTIONAL_ID", "DESCRIBE"),
+        ("CLUSTER", "IDEMPOTENT_WRITE"),
+        ("TOPIC", "WRITE"),
+        ("TRANSACTIONAL_ID", "WRITE"),
+    ]
+    code, consumer = ask(f"acls add --consumer --topic {topic} --group {topic} --allow-principal User:c")
+    assert code == 0
+    assert [(kind, operation) for _, operation, kind, _, _ in _acls(consumer)] == [
+        ("TOPIC", "DESCRIBE"),
+        ("GROUP", "READ"),
+        ("TOPIC", "READ"),
+    ]
+
+
+def test_a_prefixed_acl_is_listed_for_matching_names_and_removed(ask, settled, topic):
+    there = f"--topic {topic} --resource-pattern-type prefixed --deny-principal User:eve --deny-host 10.0.0.1"
+    code, added = ask(f"acls add {there}")
+    assert code == 0
+    (acl,) = added["acls"]
+    assert (acl["pattern_type"], acl["host"], acl["operation"]) == ("PREFIXED", "10.0.0.1", "ALL")
+
+    def is_there(document):
+        return [one["host"] for one in document["acls"]] == ["10.0.0.1"]
+
+    settled(f"acls list --topic {topic}-and-more --resource-pattern-type match", is_there)
+    assert ask(f"acls list --topic {topic}-and-more")[1] == {"acls": []}
+    settled(f"acls remove {there} --dry-run", is_there)
+    assert is_there(ask(f"acls remove {there} --yes")[1])
+
+
+def test_acls_list_warns_of_hosts_that_match_no_client(ask, settled, run, bootstrap, topic):
+    assert ask(f"acls add --topic {topic} --allow-principal User:eve --allow-host example.com")[0] == 0
+    settled(f"acls list --topic {topic}", lambda document: len(document["acls"]) == 1)
+
+    listed = run(*f"acls list --topic {topic} --bootstrap {bootstrap}".split())
+
+    assert listed.err.startswith("warning: ACLs allow nothing for the host 'example.com'")
+    assert ask(f"acls remove --topic {topic} --yes")[0] == 0
+
+
+def test_cluster_acls_are_added_and_removed_by_exact_operation(ask):
+    code, added = ask("acls add --cluster --allow-principal User:ops --operation Alter")
+    assert (code, added["acls"][0]["resource_name"]) == (0, "kafka-cluster")
+    assert ask("acls remove --cluster --allow-principal User:ops --yes")[1] == {
+        "acls": []
+    }  # ALL was not given
+    assert (
+        len(ask("acls remove --cluster --allow-principal User:ops --operation Alter --yes")[1]["acls"]) == 1
+    )
