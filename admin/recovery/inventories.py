@@ -49,7 +49,7 @@ def inspect_kraft_broker(
     broker = _read_broker(config)
     raise_if_any(broker.id, log_dirs.running(broker))
     reader = ReplicaReader(progress, has_started=True, drops_lost_epochs=True, up_since_ms=up_since_ms)
-    directories = tuple(_with_extents(reader.directory(one), one) for one in broker.directories)
+    directories = tuple(_with_extents(reader.directory(log_dir), log_dir) for log_dir in broker.directories)
     raise_if_any(broker.id, log_dirs.running(broker))  # it may have started meanwhile
     raise_if_any(broker.id, _blockers(broker, reader, directories))
     metadata_end, metadata_epoch = _metadata_log_end(broker)
@@ -72,7 +72,7 @@ def _read_broker(config: pathlib.Path) -> Broker:
     """Relative paths count from the working directory, as for the broker. Each disk's identity is checked anyway."""
     settings = log_dirs.read_settings(config)
     for key in settings.keys() & {"log.dirs", "log.dir", "metadata.log.dir"}:
-        paths = [one.strip() for one in settings[key].split(",") if one.strip()]
+        paths = [path.strip() for path in settings[key].split(",") if path.strip()]
         settings[key] = ",".join(map(os.path.abspath, paths))
     return log_dirs.read_broker(config, settings, in_kraft=True)
 
@@ -81,8 +81,8 @@ def _blockers(
     broker: Broker, reader: ReplicaReader, directories: Sequence[DirectoryInventory]
 ) -> Iterator[Blocker]:
     # The broker itself goes on with a move between its log directories.
-    yield from (one for one in log_dirs.unexpected_directories(broker) if one.code != "future")
-    yield from (attrs.evolve(one, remedy=_UNREADABLE) for one in reader.blockers)
+    yield from (blocker for blocker in log_dirs.unexpected_directories(broker) if blocker.code != "future")
+    yield from (attrs.evolve(blocker, remedy=_UNREADABLE) for blocker in reader.blockers)
     for directory in directories:
         for replica in directory.replicas:
             if replica.topic_id is None and replica.end_offset > 0:
@@ -97,7 +97,8 @@ def _blockers(
 def _with_extents(inventory: DirectoryInventory, directory: LogDir) -> DirectoryInventory:
     starts = log_dirs.checkpoint(directory, log_dirs.START_OFFSETS)
     extents = {
-        one.name: _extent(f"{directory.path}/{one.name}", starts.get(one.name)) for one in inventory.replicas
+        replica.name: _extent(f"{directory.path}/{replica.name}", starts.get(replica.name))
+        for replica in inventory.replicas
     }
     with_messages = {name: extent for name, extent in extents.items() if extent is not None}
     return attrs.evolve(inventory, extents=with_messages, futures=directory.futures)
@@ -148,7 +149,7 @@ def _metadata_log_end(broker: Broker) -> tuple[int | None, int | None]:
             # The last segment may be empty, after it was rolled or a snapshot was fetched.
             in_checkpoint = [epoch for epoch, _ in segments.read_epochs(path)]
             of_snapshots = [
-                found.epoch for name in os.listdir(path) if (found := snapshot_id_of(name)) is not None
+                snapshot.epoch for name in os.listdir(path) if (snapshot := snapshot_id_of(name)) is not None
             ]
             return end.end_offset, max([0, end.batch_epoch, *in_checkpoint, *of_snapshots])
     return None, None
@@ -160,14 +161,14 @@ def read_inventories(paths: Sequence[pathlib.Path], cluster_id: str) -> tuple[In
     Raises:
         Refused: a file is not an inventory of this cluster, or a broker has two different ones.
     """
-    found: dict[int, Inventory] = {}
+    by_broker: dict[int, Inventory] = {}
     for path in paths:
         inventory = read_inventory(path, "storage inspect")
-        if not inventory.directories or any(one.extents is None for one in inventory.directories):
+        if not inventory.directories or any(log_dir.extents is None for log_dir in inventory.directories):
             why = "`migrate offline inspect` wrote it, and a recovery needs to know more"
         elif inventory.cluster_id != cluster_id:
             why = f"its broker belongs to cluster {inventory.cluster_id}, and this is cluster {cluster_id}"
-        elif found.setdefault(inventory.broker_id, inventory) != inventory:
+        elif by_broker.setdefault(inventory.broker_id, inventory) != inventory:
             why = f"another inventory of broker {inventory.broker_id} was given too"
         else:
             continue
@@ -177,7 +178,7 @@ def read_inventories(paths: Sequence[pathlib.Path], cluster_id: str) -> tuple[In
             why=why,
             remedy=f"give one for each broker of this cluster, taken after its last stop: {INSPECT}",
         )
-    return tuple(found[broker_id] for broker_id in sorted(found))
+    return tuple(by_broker[broker_id] for broker_id in sorted(by_broker))
 
 
 def check_still_true(inventories: Sequence[Inventory], progress: Progress) -> None:
@@ -187,7 +188,7 @@ def check_still_true(inventories: Sequence[Inventory], progress: Progress) -> No
         Refused: a broker has served since its inventory was taken.
     """
     for inventory in inventories:
-        fingerprints = {one.directory_id: one.fingerprint for one in inventory.directories}
+        fingerprints = {log_dir.directory_id: log_dir.fingerprint for log_dir in inventory.directories}
         for directory in _local_directories(inventory):
             fingerprint = fingerprints.get(directory.meta.directory_id)
             if fingerprint is not None and not log_dirs.is_unchanged(directory, fingerprint, progress):

@@ -53,8 +53,8 @@ async def find_recovered_quorum(config: ControllerConfig) -> Generation:
     answers: dict[Address, Generation] = {}
 
     async def ask(client: ClusterClient, address: Address) -> None:
-        if (found := await generation_at(client, address, config.request_timeout_ms)) is not None:
-            answers[address] = found
+        if (quorum := await generation_at(client, address, config.request_timeout_ms)) is not None:
+            answers[address] = quorum
 
     deadline = trio.current_time() + _WAIT_S
     async with open_client(servers, security=NodeCertificates(config).login()) as client:
@@ -62,13 +62,13 @@ async def find_recovered_quorum(config: ControllerConfig) -> Generation:
             async with trio.open_nursery() as nursery:
                 for address in servers:
                     nursery.start_soon(ask, client, address)
-            recovered = [one for one in answers.values() if split_quorum_name(one.quorum_name)[1]]
+            recovered = [quorum for quorum in answers.values() if split_quorum_name(quorum.quorum_name)[1]]
             if recovered:
                 return _newest(recovered)
             await trio.sleep(_PAUSE_S)
     states = [
-        f"{one} {'was never recovered' if one in answers else 'does not respond, or refuses the login'}"
-        for one in servers
+        f"{server} {'was never recovered' if server in answers else 'does not respond, or refuses the login'}"
+        for server in servers
     ]
     raise _not_found("; ".join(states))
 
@@ -84,10 +84,10 @@ def _not_found(why: str) -> Refused:
 def _newest(quorums: list[Generation]) -> Generation:
     newest = quorums[0]
     cluster_id, _ = split_quorum_name(newest.quorum_name)
-    for one in quorums:
-        _check_cluster(one, cluster_id, "another bootstrap server")
-        if is_successor(one, newest, cluster_id):
-            newest = one
+    for quorum in quorums:
+        _check_cluster(quorum, cluster_id, "another bootstrap server")
+        if is_successor(quorum, newest, cluster_id):
+            newest = quorum
     return newest
 
 

@@ -126,7 +126,7 @@ def write_tree_backup(
 def replay_tree_backup(path: pathlib.Path, file: BackupFile) -> tuple[TreeBackup, ServerState[Any]]:
     """Raises: Refused: it is not the backup of an ensemble, or it is damaged."""
     state = replay_tree(path, file).state
-    headers = [one for one in file.batches[0].records() if isinstance(one, SnapshotHeaderRecord)]
+    headers = [record for record in file.batches[0].records() if isinstance(record, SnapshotHeaderRecord)]
     backup = TreeBackup(
         **attrs.asdict(file, recurse=False),
         tree=TreeSummary.of(state),

@@ -28,7 +28,9 @@ async def ensemble_problems(session: Session, view: QuorumView, wanted_voters: i
     if not is_successor(view.cluster_id or ""):
         return [_NEVER_RECOVERED]
     voters = {
-        NodeId(one.id): parse_server(one.address) for one in view.voters if one.id is not None and one.address
+        NodeId(voter.id): parse_server(voter.address)
+        for voter in view.voters
+        if voter.id is not None and voter.address
     }
     answers = await _describe(session, voters)
     listed: dict[NodeId, Server] = {}
@@ -62,8 +64,8 @@ def _unfinished_members(
     answers: Mapping[NodeId, DescribeMemberResponse | Failure],
 ) -> Iterator[str]:
     participants = {member_id for member_id, server in listed.items() if not server.is_observer}
-    voting = {one.id for one in view.voters}
-    in_sync = {one.id for one in view.replicas if one.state == "in step"}
+    voting = {voter.id for voter in view.voters}
+    in_sync = {replica.id for replica in view.replicas if replica.state == "in step"}
     for member_id, answer in sorted(answers.items()):
         if isinstance(answer, Failure):
             yield (

@@ -41,9 +41,10 @@ def recorded(
     epoch: int,
 ) -> RecoveryStateRecord:
     """Adds the missing brokers to the state. `epoch` is the first one of the new log."""
-    earlier = [one for one in state.lost_brokers if one.broker_id not in absent | lost]
+    earlier = [broker for broker in state.lost_brokers if broker.broker_id not in absent | lost]
     new = [
-        LostBroker(broker_id=one, directories=_directories(copy, one), epoch=epoch) for one in sorted(lost)
+        LostBroker(broker_id=broker, directories=_directories(copy, broker), epoch=epoch)
+        for broker in sorted(lost)
     ]
     return attrs.evolve(
         state,
@@ -55,12 +56,16 @@ def recorded(
 
 def _directories(copy: MetadataImage, broker_id: int) -> tuple[uuid.UUID, ...]:
     """The partitions also remember a directory that has failed, or whose broker was unregistered."""
-    found = {one.directory(broker_id) for topic in copy.topics for _, one in topic.partitions()}
+    directories = {
+        partition.directory(broker_id) for topic in copy.topics for _, partition in topic.partitions()
+    }
     if (registered := copy.cluster.broker(broker_id)) is not None:
-        found.update(registered.log_dirs)
+        directories.update(registered.log_dirs)
     if (earlier := absence.lost_broker(copy, broker_id)) is not None:
-        found.update(earlier.directories)
-    return tuple(sorted(one for one in found if one is not None and one.int >= FIRST_FREE_UUID))
+        directories.update(earlier.directories)
+    return tuple(
+        sorted(log_dir for log_dir in directories if log_dir is not None and log_dir.int >= FIRST_FREE_UUID)
+    )
 
 
 def out_of_service(image: MetadataImage, *, absent: Collection[int], lost: Collection[int]) -> MetadataImage:
@@ -107,7 +112,7 @@ def _what_absence_means(image: MetadataImage, broker_id: int) -> str:
 
 
 def _suspended(image: MetadataImage) -> Iterator[Remark]:
-    for topic in sorted(image.topics, key=lambda one: one.name):
+    for topic in sorted(image.topics, key=lambda topic: topic.name):
         for index, stored in topic.partitions():
             partition = absence.with_safe_isr(image, stored)
             if absence.is_suspended(image, partition):

@@ -54,7 +54,7 @@ class SourceChanged(StorageRefused):
         )
 
 
-def exchange(directory: Path, made: Path, aside: Path, files: Files | None = None) -> None:
+def exchange(directory: Path, recovered: Path, aside: Path, files: Files | None = None) -> None:
     """`directory` becomes `aside`, `made` becomes `directory`; after a crash in between, the names show which is which.
 
     Raises:
@@ -65,7 +65,7 @@ def exchange(directory: Path, made: Path, aside: Path, files: Files | None = Non
         raise occupied(aside, "it exists")
     with failing_storage("Renaming the directories", directory):
         files.rename(directory, aside)
-        files.rename(made, directory)
+        files.rename(recovered, directory)
         files.sync_directory(directory.parent)
 
 
@@ -75,8 +75,8 @@ def undo_interrupted_exchange(directory: Path) -> None:
         return
     home, files = Path(os.path.realpath(directory)), RealFiles()
     prefix = f"{home}.recovered-"
-    for made in glob.glob(f"{glob.escape(prefix)}*"):
-        aside = Path(f"{home}.before-{made.removeprefix(prefix)}")
+    for recovered in glob.glob(f"{glob.escape(prefix)}*"):
+        aside = Path(f"{home}.before-{recovered.removeprefix(prefix)}")
         if aside.is_dir():
             with failing_storage("Renaming the directory", aside):
                 files.rename(aside, home)

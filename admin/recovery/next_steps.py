@@ -55,7 +55,7 @@ def next_steps(
     if command_config is not None:
         reach += ["--command-config", str(command_config)]
     starts_brokers = beginning.has_kafka_brokers and beginning.running is None
-    kinds = {one.kind for one in beginning.remarks}
+    kinds = {remark.kind for remark in beginning.remarks}
     steps: list[Step] = []
     if beginning.running is not None:
         steps += _prepare_addresses(beginning, first)
@@ -71,8 +71,8 @@ def next_steps(
     if starts_brokers:
         steps.append(Step("Start Kafka's brokers, in any order."))
     steps += _missing_brokers(beginning, reach)
-    given = [word for path in inventories for word in ("--inventory", path)]
-    check = _command("quorum check-recovery", "--wait", *reach, *given)
+    options = [arg for path in inventories for arg in ("--inventory", path)]
+    check = _command("quorum check-recovery", "--wait", *reach, *options)
     steps.append(Step("Wait until the recovery is finished, and then take a backup:", (check,)))
     if beginning.running is not None and Kind.BROKER_FILE in kinds:
         steps.append(
@@ -84,12 +84,12 @@ def next_steps(
 def step_lines(steps: Sequence[Step]) -> list[str]:
     lines = ["", "Next:"] if steps else []
     for number, step in enumerate(steps, 1):
-        lines += [f"{number:3}. {step.text}", *(f"       {one}" for one in step.commands)]
+        lines += [f"{number:3}. {step.text}", *(f"       {command}" for command in step.commands)]
     return lines
 
 
-def _command(name: str, *words: object) -> str:
-    return f"quorate {name} {shlex.join(map(str, words))}"
+def _command(name: str, *args: object) -> str:
+    return f"quorate {name} {shlex.join(map(str, args))}"
 
 
 def _prepare_addresses(beginning: Beginning, first: FirstController) -> Iterator[Step]:
@@ -116,15 +116,15 @@ def _prepare_brokers(beginning: Beginning) -> Iterator[Step]:
         commands = [set_aside("SERVER_PROPERTIES")]
     else:
         commands = [
-            f"{set_aside(one.server_properties)}    # broker {one.broker_id}, on {one.host}"
-            for one in beginning.disks.inventories
+            f"{set_aside(broker.server_properties)}    # broker {broker.broker_id}, on {broker.host}"
+            for broker in beginning.disks.inventories
         ]
     yield Step("Prepare each stopped Kafka broker for the new quorum:", tuple(commands))
 
 
 def _start_controllers(beginning: Beginning, first: FirstController) -> Iterator[Step]:
     state = beginning.image.recovery_state
-    former = [] if state is None else [one.partition("@")[::2] for one in state.former_addresses]
+    former = [] if state is None else [voter.partition("@")[::2] for voter in state.former_addresses]
     if first.new_directory is not None:
         yield Step(f"In the file of controller {first.node_id}, set metadata.log.dir={first.new_directory}.")
     if former and first.address not in (address for _, address in former):
@@ -140,10 +140,10 @@ def _start_controllers(beginning: Beginning, first: FirstController) -> Iterator
     )
     missing = 0 if state is None else state.former_voters - 1 - len(first.other_voters)
     if missing > 0:
-        voting = {str(one) for one in (first.node_id, *first.other_voters)}
-        places = ", ".join(f"{node_id} at {address}" for node_id, address in former if node_id not in voting)
+        voting = {str(voter) for voter in (first.node_id, *first.other_voters)}
+        names = ", ".join(f"{node_id} at {address}" for node_id, address in former if node_id not in voting)
         yield Step(
-            f"Add {missing} more of the voters{f' ({places})' if places else ''}, each on its host with its own file:",
+            f"Add {missing} more of the voters{f' ({names})' if names else ''}, each on its host with its own file:",
             ("quorate storage join CONFIG", "quorate controller start CONFIG"),
         )
 

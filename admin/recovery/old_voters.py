@@ -101,16 +101,18 @@ def check_no_unidentified_process(
 def voter_addresses(choice: Choice) -> dict[NodeId, Address]:
     voters = voters_of(choice.shown)
     return choice.static_voters | {
-        node_id: Address(found.host, found.port)
+        node_id: Address(endpoint.host, endpoint.port)
         for node_id in voters.ids
-        if (found := voters.endpoint(node_id)) is not None and found != NO_ENDPOINT
+        if (endpoint := voters.endpoint(node_id)) is not None and endpoint != NO_ENDPOINT
     }
 
 
 def voters_of(shown: Sequence[Source]) -> VoterSet:
     """All voters of any of these logs."""
-    found: dict[NodeId, Voter] = {}
-    for one in sorted((one for one in shown if one.may_be_chosen), key=lambda one: one.rank):
-        if one.info is not None:
-            found |= one.info.voters.voters
-    return VoterSet.of(found.values())
+    voters: dict[NodeId, Voter] = {}
+    for source in sorted(
+        (source for source in shown if source.may_be_chosen), key=lambda source: source.rank
+    ):
+        if source.info is not None:
+            voters |= source.info.voters.voters
+    return VoterSet.of(voters.values())

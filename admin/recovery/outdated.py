@@ -33,7 +33,7 @@ class _Run:
 def check_inventories(inventories: Sequence[Inventory], sources: Iterable[Source]) -> None:
     """Raises: Refused: one of the sources shows that a broker has run after its inventory was taken."""
     for source in sources:
-        suspects = [one for one in inventories if is_later(source.end, _metadata_end(one))]
+        suspects = [inventory for inventory in inventories if is_later(source.end, _metadata_end(inventory))]
         if not suspects:
             continue
         image = source.readable_image()

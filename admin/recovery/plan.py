@@ -49,7 +49,7 @@ def without_inventories(
     if backup is None:
         return Uncompared.HELD if holds_kafka_brokers(choice.image) else Uncompared.SERVED
     brokers = backup.image.cluster.brokers.values()
-    has_only_lightweight = len(brokers) > 0 and all(one.is_lightweight for one in brokers)
+    has_only_lightweight = len(brokers) > 0 and all(broker.is_lightweight for broker in brokers)
     if has_only_lightweight and not backup.image.awaited_brokers:
         return Uncompared.SERVED
     return Uncompared.HELD
@@ -72,9 +72,11 @@ def beginning_of(
     Raises:
         Refused: an inventory is outdated; and as `beginning.begin`.
     """
-    given = {one.directory.resolve() for one in choice.shown}
+    given = {source.directory.resolve() for source in choice.shown}
     unnamed = [
-        one for one in set_aside if one.directory.resolve() not in given and _is_of_cluster(one, choice)
+        source
+        for source in set_aside
+        if source.directory.resolve() not in given and _is_of_cluster(source, choice)
     ]
     if isinstance(disks, Disks):
         outdated.check_inventories(disks.inventories, [*choice.shown, *unnamed])
@@ -84,7 +86,7 @@ def beginning_of(
         choice.image,
         choice.chosen.known_to,
         disks=disks or without_inventories(choice),
-        former_voters=max([voter_count, *(one.former_voters for one in earlier)]),
+        former_voters=max([voter_count, *(attempt.former_voters for attempt in earlier)]),
         known_epochs=[choice.epoch - EPOCHS_SKIPPED],
         reached=reached,
         now_ms=now_ms,
@@ -100,7 +102,9 @@ def beginning_of(
         for node_id, address in voter_addresses(choice).items()
         if _can_be_dialled(address)
     }
-    addresses.update(*(one.former_addresses for one in earlier if one.former_voters > voter_count))
+    addresses.update(
+        *(attempt.former_addresses for attempt in earlier if attempt.former_voters > voter_count)
+    )
     risks = _risks(choice, beginning, remarks, accepts_loss=disks is Uncompared.LOSS_ACCEPTED)
     state = attrs.evolve(state, former_addresses=tuple(sorted(addresses)), accepted_risks=risks)
     return attrs.evolve(
@@ -124,20 +128,24 @@ def _earlier_attempts(choice: Choice, unnamed: Sequence[Source]) -> tuple[Reache
     """Returns the counters of all recent histories, and the states of their recoveries. Kafka's logs lack those."""
     chosen = choice.chosen
     reached, states = [Reached.of(choice.image, chosen.end)], [choice.image.recovery_state]
-    for one in (*choice.shown, *unnamed):
-        is_recent_attempt = one.is_recovered and one.end.epoch + EPOCHS_SKIPPED > chosen.known_to.epoch
-        if one is not chosen and (is_recent_attempt or is_later(one.end, chosen.known_to)):
-            image = one.readable_image()
-            reached.append(Reached.of(image, one.end))
+    for source in (*choice.shown, *unnamed):
+        is_recent_attempt = source.is_recovered and source.end.epoch + EPOCHS_SKIPPED > chosen.known_to.epoch
+        if source is not chosen and (is_recent_attempt or is_later(source.end, chosen.known_to)):
+            image = source.readable_image()
+            reached.append(Reached.of(image, source.end))
             states.append(image.recovery_state)
-    return Reached.highest(reached), [one for one in states if one is not None]
+    return Reached.highest(reached), [attempt for attempt in states if attempt is not None]
 
 
 def _remarks(choice: Choice, beginning: Beginning, servers: Sequence[str]) -> Iterator[Remark]:
     is_current = _is_current(choice, beginning)
-    keeps_configs = is_current and all(one.kind is not Kind.REJECTED_CONFIGS for one in beginning.remarks)
+    keeps_configs = is_current and all(
+        remark.kind is not Kind.REJECTED_CONFIGS for remark in beginning.remarks
+    )
     # With the configs that the brokers had, compaction only goes on as before.
-    yield from (one for one in beginning.remarks if one.kind is not Kind.COMPACTION or not keeps_configs)
+    yield from (
+        remark for remark in beginning.remarks if remark.kind is not Kind.COMPACTION or not keeps_configs
+    )
     if beginning.disks is None:
         yield from _unseen_files(choice, servers)
         if beginning.running is not None:
@@ -145,9 +153,11 @@ def _remarks(choice: Choice, beginning: Beginning, servers: Sequence[str]) -> It
     else:
         yield from incomplete_partitions(choice.image, beginning.disks, is_current=is_current)
         yield from file_remarks(beginning.disks.inventories, servers)
-    for one in choice.comparisons:
-        if one.problem is None and (one.lost_after is not None or _may_have_corrections(one.other, choice)):
-            yield from _other_configs(beginning.image, one.other)
+    for comparison in choice.comparisons:
+        if comparison.problem is None and (
+            comparison.lost_after is not None or _may_have_corrections(comparison.other, choice)
+        ):
+            yield from _other_configs(beginning.image, comparison.other)
     if beginning.has_kafka_brokers:
         yield from throttle_remarks(beginning.image)
     for risk in _earlier_risks(choice):
@@ -157,12 +167,14 @@ def _remarks(choice: Choice, beginning: Beginning, servers: Sequence[str]) -> It
 def _is_current(choice: Choice, beginning: Beginning) -> bool:
     """Tells whether the inventories prove that no broker has known later metadata than the chosen copy."""
     disks = beginning.disks
-    if disks is None or any(one.kind is Kind.NEWER_LOG for one in beginning.remarks):
+    if disks is None or any(remark.kind is Kind.NEWER_LOG for remark in beginning.remarks):
         return False
-    if disks.lost_brokers or any(one.lost_after is not None for one in choice.comparisons):
+    if disks.lost_brokers or any(comparison.lost_after is not None for comparison in choice.comparisons):
         return False
-    with_logs = {one.info.meta.node_id for one in choice.shown if one.info is not None and one.is_kafka}
-    return all(one.metadata_end or one.broker_id in with_logs for one in disks.inventories)
+    with_logs = {
+        source.info.meta.node_id for source in choice.shown if source.info is not None and source.is_kafka
+    }
+    return all(inventory.metadata_end or inventory.broker_id in with_logs for inventory in disks.inventories)
 
 
 def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[Remark]:
@@ -211,23 +223,25 @@ def _other_configs(image: MetadataImage, newer: Source) -> Iterator[Remark]:
             continue
         else:
             subject = name
-        ours, theirs = image.configs.of(kind, name), other.configs.of(kind, name)
+        current, later = image.configs.of(kind, name), other.configs.of(kind, name)
         differences = [
             f"{key} differs"
             if is_sensitive(kind, key)
-            else f"{key} is {ours.get(key, 'unset')}, and was {theirs.get(key, 'unset')}"
-            for key in sorted({*ours, *theirs})
-            if ours.get(key) != theirs.get(key)
+            else f"{key} is {current.get(key, 'unset')}, and was {later.get(key, 'unset')}"
+            for key in sorted({*current, *later})
+            if current.get(key) != later.get(key)
         ]
         if differences:
             yield Remark(Kind.NEWER_CONFIG, subject, "; ".join(differences))
 
 
 def _unnamed_logs(choice: Choice, unnamed: Sequence[Source]) -> Iterator[Remark]:
-    for one in unnamed:
-        if is_later(one.known_to, choice.chosen.known_to):
-            text = f"it was set aside, and ends at {one.known_to}. This copy ends at {choice.chosen.known_to}"
-            yield Remark(Kind.NEWER_LOG, str(one.directory), text)
+    for source in unnamed:
+        if is_later(source.known_to, choice.chosen.known_to):
+            text = (
+                f"it was set aside, and ends at {source.known_to}. This copy ends at {choice.chosen.known_to}"
+            )
+            yield Remark(Kind.NEWER_LOG, str(source.directory), text)
 
 
 def _earlier_risks(choice: Choice) -> tuple[str, ...]:
@@ -240,7 +254,7 @@ def _risks(
     choice: Choice, beginning: Beginning, remarks: Sequence[Remark], *, accepts_loss: bool
 ) -> tuple[str, ...]:
     risks = [*accepted_risks(remarks), *_earlier_risks(choice)]
-    if choice.is_from_backup or any(one.lost_after is not None for one in choice.comparisons):
+    if choice.is_from_backup or any(comparison.lost_after is not None for comparison in choice.comparisons):
         risks.append(f"Changes of configs, credentials and ACLs after {choice.chosen.known_to} are lost.")
     is_uncompared = beginning.disks is None and beginning.running is None
     if is_uncompared and beginning.has_kafka_brokers and not holds_kafka_brokers(beginning.image):

@@ -104,7 +104,9 @@ class Choice:
     @property
     def stray(self) -> dict[str, str]:
         """Topic id -> name: lost topics whose data brokers may still have."""
-        return {topic_id: name for one in self.comparisons for topic_id, name in one.topics.lost.items()}
+        return {
+            topic_id: name for compared in self.comparisons for topic_id, name in compared.topics.lost.items()
+        }
 
     @property
     def static_voters(self) -> dict[NodeId, Address]:
@@ -113,16 +115,20 @@ class Choice:
             return {}
         controllers = self.image.cluster.registered_controllers.values()
         return {
-            one.id: Address(one.listeners[0].host, one.listeners[0].port)
-            for one in controllers
-            if one.listeners
+            controller.id: Address(controller.listeners[0].host, controller.listeners[0].port)
+            for controller in controllers
+            if controller.listeners
         }
 
     @property
     def data_brokers(self) -> list[BrokerRegistration]:
         """Registered Apache Kafka brokers, which do not discard their old metadata log automatically."""
         brokers = self.image.cluster.brokers
-        return [brokers[one] for one in sorted(brokers) if LIGHTWEIGHT not in brokers[one].features]
+        return [
+            brokers[broker_id]
+            for broker_id in sorted(brokers)
+            if LIGHTWEIGHT not in brokers[broker_id].features
+        ]
 
 
 def choose(shown: tuple[Source, ...], wanted: pathlib.Path | None, epoch_above: int) -> Choice:
@@ -141,14 +147,14 @@ def choose(shown: tuple[Source, ...], wanted: pathlib.Path | None, epoch_above: 
         )
     if chosen.salvage is None:
         return _choice_of(chosen, chosen.image(), shown, epoch_above)
-    found = _with_contradictions(chosen.salvage, chosen.source)
-    chosen = attrs.evolve(chosen, salvage=found)
-    shown = tuple(chosen if one.directory == chosen.directory else one for one in shown)
-    if wanted is None and not any(one.is_complete and one.may_be_chosen for one in shown):
-        found.check_complete()  # a backup may be newer than what is left, so the operator decides
+    salvaged = _with_contradictions(chosen.salvage, chosen.source)
+    chosen = attrs.evolve(chosen, salvage=salvaged)
+    shown = tuple(chosen if source.directory == chosen.directory else source for source in shown)
+    if wanted is None and not any(source.is_complete and source.may_be_chosen for source in shown):
+        salvaged.check_complete()  # a backup may be newer than what is left, so the operator decides
     if chosen.is_member:
-        return _choose_member(chosen, found, shown, epoch_above)
-    image = found.built().image()
+        return _choose_member(chosen, salvaged, shown, epoch_above)
+    image = salvaged.built().image()
     _check_has_metadata(chosen.directory, image)
     return _choice_of(chosen, image, shown, epoch_above)
 
@@ -168,9 +174,9 @@ def _choice_of(chosen: Source, image: MetadataImage, shown: tuple[Source, ...], 
         info=info,
         shown=shown,
         comparisons=tuple(
-            _compare(chosen, info, image, one, one.info)
-            for one in shown
-            if one is not chosen and one.info is not None
+            _compare(chosen, info, image, source, source.info)
+            for source in shown
+            if source is not chosen and source.info is not None
         ),
         image=image,
         digest=digest(image) if chosen.backup is None else bytes.fromhex(chosen.backup.image_digest),
@@ -187,20 +193,20 @@ def _check_has_metadata(directory: pathlib.Path, image: MetadataImage) -> None:
         )
 
 
-def _with_contradictions(found: Salvage, directory: pathlib.Path) -> Salvage:
+def _with_contradictions(salvaged: Salvage, directory: pathlib.Path) -> Salvage:
     """Adds what checksums cannot show, such as a snapshot that differs from the log before it."""
-    if found.damage or found.cut_short:
-        return found
+    if salvaged.damage or salvaged.cut_short:
+        return salvaged
     try:
         verify_directory(directory)
     except (Refused, StorageRefused, InvariantViolated, ReplayError, MalformedRecord) as problem:
         summary = str(problem).splitlines()[0]
-        return attrs.evolve(found, damage=(f"`quorate log verify` fails: {summary}",))
-    return found
+        return attrs.evolve(salvaged, damage=(f"`quorate log verify` fails: {summary}",))
+    return salvaged
 
 
-def _choose_member(chosen: Source, found: Salvage, shown: tuple[Source, ...], epoch_above: int) -> Choice:
-    info = found.info
+def _choose_member(chosen: Source, salvaged: Salvage, shown: tuple[Source, ...], epoch_above: int) -> Choice:
+    info = salvaged.info
     if info.meta.node_id == UNKNOWN_NODE:
         raise Refused(
             "The id of this member is unknown.",
@@ -208,18 +214,20 @@ def _choose_member(chosen: Source, found: Salvage, shown: tuple[Source, ...], ep
             why="neither meta.properties nor myid can be read there",
             remedy="write the member's id into a file myid in this directory, and run the command again",
         )
-    tree, no_topics = salvaged_tree(found), TopicChanges(lost={}, back={})
+    tree, no_topics = salvaged_tree(salvaged), TopicChanges(lost={}, back={})
     zxid = first_zxid([epoch_above, tree.state.last_zxid >> 32, *_known_epochs(shown)], wall_ms())
     divergences = [
-        (one, compare_logs(chosen.source, info.log, one.source, one.info.log))
-        for one in shown
-        if one is not chosen and one.info is not None
+        (source, compare_logs(chosen.source, info.log, source.source, source.info.log))
+        for source in shown
+        if source is not chosen and source.info is not None
     ]
     return Choice(
         chosen=chosen,
         info=info,
         shown=shown,
-        comparisons=tuple(Comparison(other=one, divergence=at, topics=no_topics) for one, at in divergences),
+        comparisons=tuple(
+            Comparison(other=source, divergence=at, topics=no_topics) for source, at in divergences
+        ),
         digest=bytes.fromhex(tree.digest()),
         epoch=Epoch(zxid >> 32),
         tree=tree.state,
@@ -227,17 +235,17 @@ def _choose_member(chosen: Source, found: Salvage, shown: tuple[Source, ...], ep
 
 
 def _known_epochs(shown: Sequence[Source]) -> list[int]:
-    return [one.known_epoch for one in shown]
+    return [source.known_epoch for source in shown]
 
 
 def _named(shown: Sequence[Source], wanted: pathlib.Path) -> Source:
-    for one in shown:
-        if one.directory == wanted:
-            return one
+    for source in shown:
+        if source.directory == wanted:
+            return source
     raise WrongUsage(
         "--from names a directory that is not an argument.",
         where=str(wanted),
-        remedy="add it as an argument: " + ", ".join(str(one.directory) for one in shown),
+        remedy="add it as an argument: " + ", ".join(str(source.directory) for source in shown),
     )
 
 

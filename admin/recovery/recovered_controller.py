@@ -63,7 +63,9 @@ class Recovered:
 def new_voter(choice: Choice, config: ControllerConfig | None) -> NewVoter | None:
     """Returns the configured controller, or else the given one with the newest log. None: there is neither."""
     controllers = [
-        one for one in choice.shown if one.is_controller and not one.is_kafka and not one.is_set_aside
+        source
+        for source in choice.shown
+        if source.is_controller and not source.is_kafka and not source.is_set_aside
     ]
     if config is not None:
         endpoint, directory = controller_endpoint(config), config.metadata_log_dir.absolute()
@@ -71,17 +73,21 @@ def new_voter(choice: Choice, config: ControllerConfig | None) -> NewVoter | Non
             node_id=config.node_id,
             endpoints=() if endpoint is None else (endpoint,),
             directory=directory,
-            has_old_directory=any(one.directory.resolve() == directory.resolve() for one in controllers),
+            has_old_directory=any(
+                source.directory.resolve() == directory.resolve() for source in controllers
+            ),
             was_voter=config.node_id in choice.info.voters.ids,
         )
-    for one in sorted(controllers, key=lambda one: (one is choice.chosen, one.rank), reverse=True):
-        if one.info is not None and one.info.meta.node_id != UNKNOWN_NODE:
-            node_id = one.info.meta.node_id
+    for source in sorted(
+        controllers, key=lambda source: (source is choice.chosen, source.rank), reverse=True
+    ):
+        if source.info is not None and source.info.meta.node_id != UNKNOWN_NODE:
+            node_id = source.info.meta.node_id
             endpoints = _logged_endpoints(choice, node_id)
             return NewVoter(
                 node_id=node_id,
                 endpoints=endpoints,
-                directory=one.directory,
+                directory=source.directory,
                 has_old_directory=True,
                 was_voter=node_id in choice.info.voters.ids,
             )
@@ -93,7 +99,7 @@ def _logged_endpoints(choice: Choice, node_id: NodeId) -> tuple[Endpoint, ...]:
         return voter.endpoints
     registered = choice.image.cluster.controllers.get(node_id)
     listeners = () if registered is None else registered.listeners
-    return tuple(Endpoint(one.name, one.host, one.port) for one in listeners)
+    return tuple(Endpoint(listener.name, listener.host, listener.port) for listener in listeners)
 
 
 def checked_voter(voter: NewVoter | None, beginning: Beginning, into: pathlib.Path | None) -> NewVoter:
@@ -236,16 +242,19 @@ def _record(choice: Choice, beginning: Beginning, recovery_id: uuid.UUID) -> Quo
         source_epoch=choice.chosen.known_to.epoch,
         epoch=beginning.snapshot_id.epoch,
         digest=choice.digest,
-        shown=tuple(one.text() for one in choice.shown),
+        shown=tuple(source.text() for source in choice.shown),
     )
 
 
 def _previous_recovery_id(choice: Choice) -> uuid.UUID:
     """An attempt that is given up counts too. The log of Kafka's broker knows of no recovery."""
-    known = [*choice.image.recoveries, *(one.attempt for one in choice.shown if one.attempt is not None)]
-    if not known:
+    records = [
+        *choice.image.recoveries,
+        *(source.attempt for source in choice.shown if source.attempt is not None),
+    ]
+    if not records:
         return choice.info.meta.recovery_id or ZERO_UUID
-    return max(known, key=lambda one: one.epoch).recovery_id
+    return max(records, key=lambda record: record.epoch).recovery_id
 
 
 def _user() -> str:
