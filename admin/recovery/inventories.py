@@ -1,4 +1,4 @@
-"""The inventories of Kafka's brokers for a recovery: `storage inspect` takes them, `recover` and `restore` read them.
+"""Kafka broker inventories for a recovery: `storage inspect` takes them, and `recover` and `restore` read them.
 
 They are the migration's inventories, of a broker in KRaft mode, with the sizes and ages that retention goes by.
 """
@@ -69,7 +69,9 @@ def inspect_kraft_broker(
 
 
 def _read_broker(config: pathlib.Path) -> Broker:
-    """Relative paths count from the working directory, as for the broker. Each disk's identity is checked anyway."""
+    """Reads a broker's configuration and log directories. Like Kafka, it resolves paths against the working
+    directory.
+    """
     settings = log_dirs.read_settings(config)
     for key in settings.keys() & {"log.dirs", "log.dir", "metadata.log.dir"}:
         paths = [path.strip() for path in settings[key].split(",") if path.strip()]
@@ -105,7 +107,7 @@ def _with_extents(inventory: DirectoryInventory, directory: LogDir) -> Directory
 
 
 def _extent(replica: str, start_offset: int | None) -> Extent | None:
-    """Returns None for a replica without messages."""
+    """Reads a replica's sizes, age and epoch history. Returns None if it has no messages."""
     bases = segments.numbered(os.listdir(replica), ".log")
     sizes = [os.path.getsize(segments.segment_path(replica, base)) for base in bases]
     starts_before = start_offset is not None and 0 <= start_offset < min(bases, default=0)
@@ -156,7 +158,7 @@ def _metadata_log_end(broker: Broker) -> tuple[int | None, int | None]:
 
 
 def read_inventories(paths: Sequence[pathlib.Path], cluster_id: str) -> tuple[Inventory, ...]:
-    """Returns them by broker id, so that the order of the options changes no byte of the result.
+    """Reads inventories, and sorts them by broker id, so that the order of the options cannot affect the result.
 
     Raises:
         Refused: a file is not an inventory of this cluster, or a broker has two different ones.

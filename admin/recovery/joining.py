@@ -42,7 +42,8 @@ class Joined:
 
 
 async def find_recovered_quorum(config: ControllerConfig) -> Generation:
-    """Returns the newest one among the bootstrap servers. It waits a little, because that controller may be starting.
+    """Returns the newest recovered quorum among the bootstrap servers. It retries, since a controller may be
+    starting.
 
     Raises:
         Refused: none responds, or the servers belong to several clusters.
@@ -121,7 +122,7 @@ def join(files: Files, config: ControllerConfig, quorum: Generation, rng: random
 
 
 def _belongs_to(files: Files, directory: Path, quorum: Generation) -> bool:
-    """Raises: Refused: the directory must not give way to that quorum."""
+    """Returns whether a directory belongs to the quorum. Raises `Refused` for another cluster or a later recovery."""
     try:
         meta = read_meta(files, directory)
         _check_cluster(quorum, meta.cluster_id, str(directory))

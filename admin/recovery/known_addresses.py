@@ -24,7 +24,7 @@ _BROKERS_AT_ONCE: Final = 100
 
 
 async def address_warnings(view: QuorumView, image: MetadataImage, options: RequestOptions) -> list[str]:
-    """A broker that does not answer is assumed to know the addresses of the old voters."""
+    """Warns of brokers that lack a new voter's address. One that does not respond is assumed to have the old ones."""
     voters = [voter.address for voter in view.voters if voter.address is not None]
     brokers = [broker for _, broker in sorted(image.cluster.brokers.items()) if not broker.is_lightweight]
     # The copy of a cluster has the original's registrations, so only brokers that follow this quorum are asked.

@@ -70,7 +70,7 @@ class TreeSummary:
 
 @attrs.frozen(kw_only=True)
 class TreeBackup(BackupFile):
-    """A backup, replayed."""
+    """An ensemble's backup, with a summary of its replayed tree."""
 
     tree: TreeSummary
     time_ms: int
@@ -124,7 +124,7 @@ def write_tree_backup(
 
 
 def replay_tree_backup(path: pathlib.Path, file: BackupFile) -> tuple[TreeBackup, ServerState[Any]]:
-    """Raises: Refused: it is not the backup of an ensemble, or it is damaged."""
+    """Replays an ensemble's backup. Raises `Refused` if it is damaged or is a backup of cluster metadata."""
     state = replay_tree(path, file).state
     headers = [record for record in file.batches[0].records() if isinstance(record, SnapshotHeaderRecord)]
     backup = TreeBackup(
@@ -182,7 +182,7 @@ class Founded:
 def restore_member(
     backup: TreeBackup, state: ServerState[Any], config: MemberConfig, epoch_above: int
 ) -> Founded:
-    """Raises: StorageRefused, StorageFailed: see `import_tree`."""
+    """Creates the first member's directory of a new ensemble from a backup. Raises the errors of `import_tree`."""
     zxid = first_zxid([backup.snapshot_id.epoch, state.last_zxid >> 32, epoch_above], wall_ms())
     take_over(state, zxid)
     cluster_id = _successor_of(backup.cluster_id)
@@ -222,7 +222,7 @@ def recover_member(
     zxid: int,
     into: pathlib.Path | None,
 ) -> Founded:
-    """`info` and `state` were read from the directory. Without `into`, the new log takes the place of the old one.
+    """Creates a new ensemble from the `info` and `state` of a member's directory, in place unless `into` is given.
 
     Raises:
         Refused: `into` is inside the directory.
@@ -269,7 +269,7 @@ def _check_target(target: pathlib.Path, member_id: NodeId) -> None:
 
 @contextlib.contextmanager
 def _unchanged(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[None]:
-    """Holds the directory's lock."""
+    """Holds the directory's lock, after checking that its log and identity still match `info`."""
     lock = DirectoryLock.take(_FILES, directory)
     try:
         now = salvage(source_of_recovery(directory))

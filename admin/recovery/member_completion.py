@@ -24,7 +24,7 @@ _NEVER_RECOVERED: Final = (
 
 
 async def ensemble_problems(session: Session, view: QuorumView, wanted_voters: int | None) -> list[str]:
-    """Returns what `quorum status` tolerates in everyday life, but a finished recovery does not have."""
+    """Returns the unfinished steps of an ensemble's recovery, including states that `quorum status` tolerates."""
     if not is_successor(view.cluster_id or ""):
         return [_NEVER_RECOVERED]
     voters = {

@@ -17,7 +17,7 @@ from quorate.metadata.records import LostBroker, RecoveryStateRecord, Unregister
 
 
 def check_named_once(copy: MetadataImage, absent: frozenset[int], lost: frozenset[int]) -> None:
-    """Raises: Refused: a broker is both absent and lost, or an absent one stores no messages."""
+    """Raises `Refused` if a broker is named as both absent and lost, or if an absent broker is lightweight."""
     if both := sorted(absent & lost):
         raise Refused(
             f"Broker {both[0]} is named as absent and as lost.",
@@ -55,7 +55,7 @@ def recorded(
 
 
 def _directories(copy: MetadataImage, broker_id: int) -> tuple[uuid.UUID, ...]:
-    """The partitions also remember a directory that has failed, or whose broker was unregistered."""
+    """Returns all known directory ids of a broker. Partitions still name those that failed or were unregistered."""
     directories = {
         partition.directory(broker_id) for topic in copy.topics for _, partition in topic.partitions()
     }
@@ -80,7 +80,7 @@ def out_of_service(image: MetadataImage, *, absent: Collection[int], lost: Colle
 
 
 def remarks_of(image: MetadataImage, lost: Collection[int]) -> Iterator[Remark]:
-    """`image` is the one that the new quorum begins with."""
+    """Yields the remarks about lost and absent brokers, given the new quorum's initial image."""
     for broker_id in sorted(lost):
         count = image.topics.table.count(Trait.REPLICA, broker_id)
         text = "it must have stopped, and its old disks are refused"

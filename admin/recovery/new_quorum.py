@@ -55,7 +55,8 @@ class SourceChanged(StorageRefused):
 
 
 def exchange(directory: Path, recovered: Path, aside: Path, files: Files | None = None) -> None:
-    """`directory` becomes `aside`, `made` becomes `directory`; after a crash in between, the names show which is which.
+    """Renames `directory` to `aside`, and puts the new directory in its place. After a crash, the names tell them
+    apart.
 
     Raises:
         AlreadyFormatted: `aside` exists. StorageFailed: renaming failed.

@@ -63,7 +63,7 @@ def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
 
 
 def _check_no_kafka_controller(responses: Mapping[NodeId, Any], addresses: Mapping[NodeId, Address]) -> None:
-    """Kafka's controllers are the only nodes that do not offer the request for their identity."""
+    """Refuses if a Kafka controller responds. Only those do not support the identity request."""
     running = [
         node_id
         for node_id, response in responses.items()
@@ -82,7 +82,7 @@ def _check_no_kafka_controller(responses: Mapping[NodeId, Any], addresses: Mappi
 def check_no_unidentified_process(
     responses: Mapping[NodeId, Any], addresses: Mapping[NodeId, Address]
 ) -> None:
-    """Raises: Refused: one of them accepted the connection and did not respond."""
+    """Raises `Refused` if a process accepted the connection, but did not identify itself."""
     unidentified = {
         node_id: response.text
         for node_id, response in responses.items()

@@ -23,7 +23,7 @@ from quorate.metadata.records.batch import RecordBatch
 
 @attrs.frozen
 class _Run:
-    """A log proves that a broker has fetched at least this far."""
+    """Evidence from a metadata log that a broker was running, and had fetched at least this far."""
 
     fetched_to: OffsetAndEpoch
     time_ms: int = 0
@@ -31,7 +31,7 @@ class _Run:
 
 
 def check_inventories(inventories: Sequence[Inventory], sources: Iterable[Source]) -> None:
-    """Raises: Refused: one of the sources shows that a broker has run after its inventory was taken."""
+    """Raises `Refused` if a source shows that a broker has run after its inventory was taken."""
     for source in sources:
         suspects = [inventory for inventory in inventories if is_later(source.end, _metadata_end(inventory))]
         if not suspects:
@@ -56,7 +56,7 @@ def _metadata_end(inventory: Inventory) -> OffsetAndEpoch:
 
 
 def _runs(source: Source, image: MetadataImage) -> Iterator[tuple[int, _Run]]:
-    """Yields the weaker proofs first."""
+    """Yields the evidence in a source that brokers have run, weakest first."""
     yield from _runs_in_image(image)
     yield from _runs_in_log(source.batches())
     if source.is_kafka and source.info is not None:
@@ -64,7 +64,7 @@ def _runs(source: Source, image: MetadataImage) -> Iterator[tuple[int, _Run]]:
 
 
 def _runs_in_image(image: MetadataImage) -> Iterator[tuple[int, _Run]]:
-    """A snapshot has no history. But a broker's epoch tells whether it has registered since the last recovery."""
+    """Yields the brokers whose epoch shows that they have registered since the last recovery."""
     state = image.recovery_state
     if state is None or not image.recoveries:
         return
@@ -103,7 +103,10 @@ def _why_outdated(inventory: Inventory, run: _Run, image: MetadataImage) -> str 
 
 
 def _leader_epoch_gaps(inventory: Inventory, image: MetadataImage) -> Iterator[int]:
-    """A leader notes its epoch on its disk at once, even if it gets no message."""
+    """Yields how far the inventory's leader epoch lags, for each partition that the broker leads in the image.
+
+    A leader writes its epoch to disk at once, even if it receives no message.
+    """
     for directory in inventory.directories:
         for replica in directory.replicas:
             topic = image.topics.by_name(replica.topic)

@@ -1,4 +1,4 @@
-"""What `storage recover` and `storage restore` make of the chosen copy, in the light of all other sources."""
+"""Plans the new quorum of `storage recover` and `storage restore`, from the chosen copy and all other sources."""
 
 import itertools
 from collections.abc import Iterator, Sequence
@@ -40,7 +40,10 @@ _MAX_HOST_LENGTH: Final = 255
 def without_inventories(
     choice: Choice, *, accepts_loss: bool = False, new_cluster_id: str | None = None
 ) -> Uncompared:
-    """A log holds nobody back, unless it is that of a restore which did."""
+    """Decides whether Kafka brokers are blocked or served when there are no inventories.
+
+    A recovery from a log blocks them only if that log comes from a restore that blocked them.
+    """
     backup = choice.chosen.backup
     if backup is not None and (backup.is_converted or new_cluster_id not in (None, backup.cluster_id)):
         return Uncompared.NEW
@@ -64,7 +67,9 @@ def beginning_of(
     set_aside: Sequence[Source] = (),
     is_one_of_several: bool = False,
 ) -> Beginning:
-    """`servers` has the addresses of the new controllers, the first one first.
+    """Builds the new quorum's initial metadata and the report's remarks.
+
+    `servers` has the addresses of the new controllers, beginning with the first voter.
 
     The logs that were `set_aside` on this host are not chosen, but they show what earlier attempts have done. Voters
     that are restored as `one of several` need the same bytes, so there they can only lead to a refusal or a remark.
@@ -113,7 +118,7 @@ def beginning_of(
 
 
 def _can_be_dialled(address: Address) -> bool:
-    """A controller may have registered any text as its host."""
+    """Returns whether an address is well-formed. A controller may have registered any text as its host."""
     try:
         return len(parse_server(str(address)).host) <= _MAX_HOST_LENGTH
     except ValueError:
@@ -178,7 +183,7 @@ def _is_current(choice: Choice, beginning: Beginning) -> bool:
 
 
 def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[Remark]:
-    """Without inventories, only the old quorum shows what the brokers' files say."""
+    """Infers the brokers' configuration changes from the old quorum, when there are no inventories."""
     brokers, old = kafka_brokers(choice.image), voter_addresses(choice)
     wanted = f"controller.quorum.bootstrap.servers={','.join(servers) or 'NEW_CONTROLLERS'}"
     new = ", ".join(unknown_addresses(servers, map(str, old.values())))
@@ -195,7 +200,7 @@ def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[Remark]:
 
 
 def _changed_addresses(choice: Choice, servers: Sequence[str]) -> Iterator[Remark]:
-    """Running brokers cannot learn new addresses, and keep their connections to the old ones."""
+    """Yields remarks about new and abandoned controller addresses. Running brokers know only the old ones."""
     old = [str(address) for address in voter_addresses(choice).values()]
     for address in unknown_addresses(servers, old) if old else ():
         if address == servers[0]:
@@ -208,7 +213,9 @@ def _changed_addresses(choice: Choice, servers: Sequence[str]) -> Iterator[Remar
 
 
 def _may_have_corrections(other: Source, choice: Choice) -> bool:
-    """The operator may have changed configs in an attempt that has run, and has the same source."""
+    """Returns whether `other` is an attempt from the same source that has run, so its configs may have been
+    corrected.
+    """
     has_run = other.attempt is not None and other.end.epoch > other.attempt.epoch
     return has_run and other.known_to == choice.chosen.known_to
 
@@ -245,7 +252,9 @@ def _unnamed_logs(choice: Choice, unnamed: Sequence[Source]) -> Iterator[Remark]
 
 
 def _earlier_risks(choice: Choice) -> tuple[str, ...]:
-    """An attempt has replaced the ISRs of its source, so a comparison with it would not find them again."""
+    """Returns the risks that a chosen earlier attempt recorded. It replaced the ISRs, so they cannot be found
+    again.
+    """
     state = choice.image.recovery_state
     return () if state is None or choice.chosen.attempt is None else state.accepted_risks
 

@@ -84,7 +84,7 @@ class Comparison:
 
 @attrs.frozen(kw_only=True)
 class Choice:
-    """The chosen log, and the consequences."""
+    """The source that a recovery continues from, and its comparison with each of the others."""
 
     chosen: Source
     info: DirectoryInfo
@@ -94,7 +94,7 @@ class Choice:
     epoch: Epoch
     image: MetadataImage = MetadataImage.EMPTY
     tree: ServerState[Any] | None = None
-    """That of a member, which has no image."""
+    """The state of an ensemble member, which has no metadata image."""
 
     @property
     def is_from_backup(self) -> bool:
@@ -132,7 +132,7 @@ class Choice:
 
 
 def choose(shown: tuple[Source, ...], wanted: pathlib.Path | None, epoch_above: int) -> Choice:
-    """The requested directory, or the one with the longest log. Replays its records.
+    """Chooses the requested directory, or else the one with the longest log, and replays its records.
 
     Raises:
         WrongUsage: the requested one was not given. Refused: it is unusable.

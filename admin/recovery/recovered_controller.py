@@ -49,7 +49,7 @@ class NewVoter:
     has_old_directory: bool
     """The directory is among the given ones, so the new one is made beside it and then takes its name."""
     was_voter: bool
-    """If not, as for a standby, nothing has compared its id with those of the brokers yet."""
+    """Whether it was a voter. If not, as for a standby, its id has not been compared with the brokers' ids yet."""
 
 
 @attrs.frozen(kw_only=True)
@@ -136,7 +136,7 @@ def checked_voter(voter: NewVoter | None, beginning: Beginning, into: pathlib.Pa
 def recover(
     choice: Choice, beginning: Beginning, voter: NewVoter, into: pathlib.Path | None, rng: random.Random
 ) -> Recovered:
-    """Creates the directory.
+    """Creates the recovered controller's directory. An old directory that it replaces is renamed and kept.
 
     Raises:
         StorageRefused, StorageFailed: see `new_quorum`; an old directory has its old or its new name.
@@ -176,7 +176,10 @@ def _locked(directory: pathlib.Path) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _unchanged(source: Source) -> Iterator[None]:
-    """A log that has grown while the operator read the report shows that the old quorum has run again."""
+    """Checks that the source log is unchanged, and locks it if it is a Quorate controller's.
+
+    A log that grew while the operator read the report shows that the old quorum has run again.
+    """
     if source.backup is not None:
         yield
         return
@@ -196,7 +199,9 @@ def _restoration(
     target: pathlib.Path,
     directory_id: uuid.UUID,
 ) -> Restoration:
-    """The directory id is new, so that no old copy passes for this voter."""
+    """Describes the only voter's new directory. It gets a new directory id, so that no old copy can act as that
+    voter.
+    """
     only = Voter(
         voter_id=voter.node_id,
         voter_directory_id=directory_id,
@@ -247,7 +252,7 @@ def _record(choice: Choice, beginning: Beginning, recovery_id: uuid.UUID) -> Quo
 
 
 def _previous_recovery_id(choice: Choice) -> uuid.UUID:
-    """An attempt that is given up counts too. The log of Kafka's broker knows of no recovery."""
+    """Returns the id of the latest earlier recovery, even an abandoned one. A Kafka broker's log records none."""
     records = [
         *choice.image.recoveries,
         *(source.attempt for source in choice.shown if source.attempt is not None),
