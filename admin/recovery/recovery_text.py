@@ -26,12 +26,15 @@ def choice_document(choice: Choice, *, dry_run: bool, done: Recovered | None) ->
         "cluster_id": choice.info.meta.cluster_id,
         "chosen": str(choice.chosen.directory),
         "reason": _reason(choice),
-        "shown": [one.document() for one in choice.shown],
-        "comparisons": [one.document() for one in choice.comparisons],
+        "shown": [source.document() for source in choice.shown],
+        "comparisons": [compared.document() for compared in choice.comparisons],
         "would_be_stray": choice.stray,
         "kafka_brokers": [
-            {"id": one.id, "listeners": [f"{each.host}:{each.port}" for each in one.listeners]}
-            for one in choice.data_brokers
+            {
+                "id": broker.id,
+                "listeners": [f"{listener.host}:{listener.port}" for listener in broker.listeners],
+            }
+            for broker in choice.data_brokers
         ],
         "image_digest": choice.digest.hex(),
         "epoch": choice.epoch,
@@ -47,44 +50,44 @@ def choice_lines(choice: Choice) -> list[str | Table]:
     """The report, before anything is changed."""
     rows = [
         (
-            "chosen" if one is choice.chosen else "",
-            None if one.salvage is None else one.salvage.info.meta.node_id,
-            one.role,
-            None if one.info is None else one.info.log.end.epoch,
-            None if one.info is None else one.info.log.end.offset,
-            None if one.info is None or one.is_kafka else one.info.log.flushed_to,
-            str(one.directory),
+            "chosen" if source is choice.chosen else "",
+            None if source.salvage is None else source.salvage.info.meta.node_id,
+            source.role,
+            None if source.info is None else source.info.log.end.epoch,
+            None if source.info is None else source.info.log.end.offset,
+            None if source.info is None or source.is_kafka else source.info.log.flushed_to,
+            str(source.directory),
         )
-        for one in choice.shown
+        for source in choice.shown
     ]
     lines: list[str | Table] = [
         f"Cluster {choice.info.meta.cluster_id or 'unknown'}: {plural(len(rows), 'source')} read.",
         Table(("", "NODE", "ROLE", "LAST EPOCH", "LOG END", "FLUSHED TO", "SOURCE"), rows),
     ]
-    for one in choice.shown:
-        if one.problem is not None:
-            lines.append(f"UNREADABLE: {one.directory}: {one.problem.what}. {one.problem.why}")
-        lines += [f"Note on {one.directory}: {text}" for text in one.findings()]
-        if one.is_set_aside:
+    for source in choice.shown:
+        if source.problem is not None:
+            lines.append(f"UNREADABLE: {source.directory}: {source.problem.what}. {source.problem.why}")
+        lines += [f"Note on {source.directory}: {text}" for text in source.findings()]
+        if source.is_set_aside:
             lines.append(
-                f"Note on {one.directory}: an earlier command has moved this log out of its directory"
+                f"Note on {source.directory}: an earlier command has moved this log out of its directory"
             )
-        if one.attempt is not None:
+        if source.attempt is not None:
             lines.append(
-                f"Note on {one.directory}: this attempt never served, so it ranks as its source: {one.known_to}"
+                f"Note on {source.directory}: this attempt never served, so it ranks as its source: {source.known_to}"
             )
     held = log_range_text(choice.info) if choice.chosen.backup is None else f"snapshot {choice.chosen.end}"
     lines += ["", f"Chosen: {choice.chosen.directory}: {held}.", f"Reason: {_reason(choice)}."]
     if choice.tree is not None:
         lines.append(f"Its tree has {TreeSummary.of(choice.tree).text()}, which a recovery ends.")
-    lines += [text for one in choice.comparisons for text in _comparison_lines(one)]
+    lines += [text for compared in choice.comparisons for text in _comparison_lines(compared)]
     lines += _unknown_loss(choice)
     return lines
 
 
 def _reason(choice: Choice) -> str:
     own = choice.chosen.known_to
-    others = [one for one in choice.shown if one is not choice.chosen and one.may_be_chosen]
+    others = [source for source in choice.shown if source is not choice.chosen and source.may_be_chosen]
     if not others:
         return "it is the only usable source"
     best = longest(others)
@@ -97,17 +100,19 @@ def _reason(choice: Choice) -> str:
     return f"no source is newer. It ends at {own}, like {best.directory}"
 
 
-def _comparison_lines(one: Comparison) -> list[str]:
-    divergence, start = one.divergence, f"Compared with {one.other.directory}:"
-    if one.lost_after is not None and (divergence.compared_from is None or not divergence.right.count):
+def _comparison_lines(compared: Comparison) -> list[str]:
+    divergence, start = compared.divergence, f"Compared with {compared.other.directory}:"
+    if compared.lost_after is not None and (divergence.compared_from is None or not divergence.right.count):
         lines = [
-            f"{start} its records from {one.lost_after} to {one.other.known_to} are LOST.",
+            f"{start} its records from {compared.lost_after} to {compared.other.known_to} are LOST.",
             "  Credentials and ACLs that they have REVOKED are valid again.",
         ]
-    elif one.other.attempt is not None:
+    elif compared.other.attempt is not None:
         return [f"{start} that attempt is given up, with any change that was made in it."]
     elif divergence.compared_from is None:
-        lines = [f"{start} it ends earlier, at {one.other.end}, and cannot be compared record by record."]
+        lines = [
+            f"{start} it ends earlier, at {compared.other.end}, and cannot be compared record by record."
+        ]
     elif divergence.same:
         return [f"{start} the same log, nothing is lost."]
     elif not divergence.right.count:
@@ -115,18 +120,18 @@ def _comparison_lines(one: Comparison) -> list[str]:
     else:
         lines = [f"{start} the logs diverge at offset {divergence.at.offset} (epoch {divergence.at.epoch})."]
         lost = divergence.right.text()
-        if one.acknowledged:
+        if compared.acknowledged:
             lines.append(f"  LOST, certainly acknowledged (brokers only get committed records): {lost}")
         else:
             lines.append(f"  lost, acknowledged if a majority had them: {lost}")
         lines.append(f"  kept, only in the chosen log: {divergence.left.text()}")
-    if one.problem is not None:
-        lines.append(f"  its topics are unknown: {one.problem.what}: {one.problem.why}")
-    if one.topics.lost:
-        lines.append(f"  lost topics: {_named(one.topics.lost.values())}")
-    if one.topics.back:
+    if compared.problem is not None:
+        lines.append(f"  its topics are unknown: {compared.problem.what}: {compared.problem.why}")
+    if compared.topics.lost:
+        lines.append(f"  lost topics: {_named(compared.topics.lost.values())}")
+    if compared.topics.back:
         lines.append(
-            f"  topics that are unknown or deleted in the other log: {_named(one.topics.back.values())}"
+            f"  topics that are unknown or deleted in the other log: {_named(compared.topics.back.values())}"
         )
     return lines
 
@@ -134,7 +139,8 @@ def _comparison_lines(one: Comparison) -> list[str]:
 def loss_warnings(choice: Choice) -> list[str]:
     """Empty only if the chosen log certainly has every acknowledged record."""
     has_lost = any(
-        one.divergence.right.count or one.divergence.compared_from is None for one in choice.comparisons
+        compared.divergence.right.count or compared.divergence.compared_from is None
+        for compared in choice.comparisons
     )
     if not has_lost and len(_missing_voters(choice)) < choice.info.voters.majority:
         return []
@@ -144,11 +150,11 @@ def loss_warnings(choice: Choice) -> list[str]:
 def _missing_voters(choice: Choice) -> list[NodeId]:
     voters = choice.info.voters
     seen = {
-        one.info.meta.node_id
-        for one in choice.shown
-        if one.info is not None
-        and one.is_complete
-        and voters.contains(ReplicaKey(one.info.meta.node_id, one.info.meta.directory_id))
+        source.info.meta.node_id
+        for source in choice.shown
+        if source.info is not None
+        and source.is_complete
+        and voters.contains(ReplicaKey(source.info.meta.node_id, source.info.meta.directory_id))
     }
     return [node_id for node_id in voters.ids if node_id not in seen]
 
@@ -218,9 +224,9 @@ def _strays(choice: Choice, beginning: Beginning) -> dict[str, str]:
 
 
 def _named(names: Iterable[str]) -> str:
-    found = sorted(names)
-    more = f" and {len(found) - _TOPICS_NAMED} more" if len(found) > _TOPICS_NAMED else ""
-    return ", ".join(found[:_TOPICS_NAMED]) + more
+    ordered = sorted(names)
+    more = f" and {len(ordered) - _TOPICS_NAMED} more" if len(ordered) > _TOPICS_NAMED else ""
+    return ", ".join(ordered[:_TOPICS_NAMED]) + more
 
 
 def done_lines(choice: Choice, voter: NewVoter, done: Recovered) -> list[str]:

@@ -112,7 +112,7 @@ def remark_lines(remarks: Sequence[Remark]) -> list[str]:
     """Lists every remark, because the operator confirms them all."""
     lines: list[str] = []
     for kind in Kind:
-        if own := [f"  {one.subject}: {one.text}" for one in remarks if one.kind is kind]:
+        if own := [f"  {remark.subject}: {remark.text}" for remark in remarks if remark.kind is kind]:
             lines += ["", kind.value, *own]
     return lines
 
@@ -121,7 +121,7 @@ def accepted_risks(remarks: Sequence[Remark]) -> list[str]:
     """Returns one sentence of bounded length for each kind of loss."""
     risks = []
     for kind, sentence in _RISKS.items():
-        if subjects := sorted({one.subject for one in remarks if one.kind is kind}):
+        if subjects := sorted({remark.subject for remark in remarks if remark.kind is kind}):
             risks.append(sentence.format(listed(subjects)))
     return risks
 
@@ -129,8 +129,8 @@ def accepted_risks(remarks: Sequence[Remark]) -> list[str]:
 def partitions_text(indexes: Sequence[int]) -> str:
     """Names ascending numbers in ranges, such as "partitions 0-2, 5"."""
     known = set(indexes)
-    firsts = [one for one in indexes if one - 1 not in known]
-    lasts = [one for one in indexes if one + 1 not in known]
+    firsts = [index for index in indexes if index - 1 not in known]
+    lasts = [index for index in indexes if index + 1 not in known]
     ranges = [
         str(first) if first == last else f"{first}-{last}" for first, last in zip(firsts, lasts, strict=True)
     ]

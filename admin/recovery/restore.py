@@ -140,25 +140,25 @@ def _record(
 
 def _derived_id(text: str) -> uuid.UUID:
     """A deterministic id, the same for every voter."""
-    drawn = uuid.UUID(bytes=hashlib.sha256(text.encode()).digest()[:16])
-    while drawn.int < FIRST_FREE_UUID or uuid_to_text(drawn).startswith("-"):
-        drawn = uuid.UUID(bytes=hashlib.sha256(drawn.bytes).digest()[:16])
-    return drawn
+    candidate = uuid.UUID(bytes=hashlib.sha256(text.encode()).digest()[:16])
+    while candidate.int < FIRST_FREE_UUID or uuid_to_text(candidate).startswith("-"):
+        candidate = uuid.UUID(bytes=hashlib.sha256(candidate.bytes).digest()[:16])
+    return candidate
 
 
-def document(done: Restored) -> dict[str, Any]:
+def document(restored: Restored) -> dict[str, Any]:
     return {
-        "directory": str(done.directory),
-        "cluster_id": done.meta.cluster_id,
-        "node_id": done.meta.node_id,
-        "directory_id": uuid_to_text(done.meta.directory_id),
-        "recovery_id": uuid_to_text(done.record.recovery_id),
-        "snapshot_id": str(done.snapshot_id),
+        "directory": str(restored.directory),
+        "cluster_id": restored.meta.cluster_id,
+        "node_id": restored.meta.node_id,
+        "directory_id": uuid_to_text(restored.meta.directory_id),
+        "recovery_id": uuid_to_text(restored.record.recovery_id),
+        "snapshot_id": str(restored.snapshot_id),
         "voters": [
-            {"id": one.voter_id, "directory_id": uuid_to_text(one.voter_directory_id)}
-            for one in done.voters.voters
+            {"id": voter.voter_id, "directory_id": uuid_to_text(voter.voter_directory_id)}
+            for voter in restored.voters.voters
         ],
-        "backup": done.backup.document(),
+        "backup": restored.backup.document(),
     }
 
 
@@ -169,13 +169,13 @@ def report(backup: Backup, beginning: Beginning, now_ms: int) -> list[str | Tabl
     return [*backup.lines(), *beginning.lines(now_ms), "", *LOST_SINCE]
 
 
-def lines(done: Restored) -> list[str]:
-    voters = ", ".join(str(one.voter_id) for one in done.voters.voters)
+def lines(restored: Restored) -> list[str]:
+    voters = ", ".join(str(voter.voter_id) for voter in restored.voters.voters)
     return [
         "",
-        f"Restored {done.directory} for controller {done.meta.node_id} of cluster {done.meta.cluster_id}.",
-        f"Voters {voters}; the log continues after snapshot {done.snapshot_id}.",
-        f"Recovery id {uuid_to_text(done.record.recovery_id)}. Quorate's brokers and observers with that",
+        f"Restored {restored.directory} for controller {restored.meta.node_id} of cluster {restored.meta.cluster_id}.",
+        f"Voters {voters}; the log continues after snapshot {restored.snapshot_id}.",
+        f"Recovery id {uuid_to_text(restored.record.recovery_id)}. Quorate's brokers and observers with that",
         "cluster id discard their old log when they find it.",
-        *(_RESTORE_ONCE if len(done.voters.voters) > 1 else ()),
+        *(_RESTORE_ONCE if len(restored.voters.voters) > 1 else ()),
     ]

@@ -123,9 +123,9 @@ class Rotation:
     def _files(self, suffix_pattern: str) -> list[pathlib.Path]:
         """Newest first. Later ones belong to a concurrent run, or to a wrong clock."""
         pattern = re.compile(f"({re.escape(self._name)}-{_TIME}){suffix_pattern}")
-        found = []
+        matches = []
         for path in self._folder.iterdir():
             named = pattern.fullmatch(path.name)
             if named and named[1] <= self.path.stem and path.is_file() and not path.is_symlink():
-                found.append(path)
-        return sorted(found, reverse=True)
+                matches.append(path)
+        return sorted(matches, reverse=True)

@@ -49,7 +49,7 @@ class Running:
         check_named_once(copy, self.absent_brokers, self.lost_brokers)
         _check_may_be_served(copy)
         running = sorted(_serving(copy) - self.absent_brokers - self.lost_brokers)
-        if missing := [one for one in running if one not in self.log_ends]:
+        if missing := [broker for broker in running if broker not in self.log_ends]:
             raise Refused(
                 f"There is no readable metadata log of broker {listed(missing)}.",
                 why="it was serving, and may have acted on records that the given logs lack",
@@ -106,19 +106,19 @@ def _check_may_be_served(copy: MetadataImage) -> None:
 def _serving(copy: MetadataImage) -> set[int]:
     """A fenced broker counts too if it still leads, or if an earlier recovery has suspended its partitions."""
     registered = copy.cluster.brokers.values()
-    serving = {*copy.absent_brokers, *(one.id for one in registered if not one.fenced)}
+    serving = {*copy.absent_brokers, *(broker.id for broker in registered if not broker.fenced)}
     for topic in copy.topics:
         for _, partition in topic.partitions():
             if partition.leader != NO_LEADER or awaits_any_member(partition):
                 serving.add(absence.last_leader(partition))
-    return serving - {one.id for one in registered if one.is_lightweight}
+    return serving - {broker.id for broker in registered if broker.is_lightweight}
 
 
 def running_remarks(image: MetadataImage, running: Running) -> Iterator[Remark]:
     """Says what the first controller will make of this image."""
     for subject, text in _WHILE_LEADERS_ARE_ALONE.items():
         yield Remark(Kind.LEADER_ALONE, subject, text)
-    for topic in sorted(image.topics, key=lambda one: one.name):
+    for topic in sorted(image.topics, key=lambda topic: topic.name):
         for index, before in topic.partitions():
             name = f"{topic.name}-{index}"
             complete = absence.complete_replicas(before)

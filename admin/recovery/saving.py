@@ -67,13 +67,13 @@ def read_directory(directory: pathlib.Path, cluster_id: str | None) -> ReadState
     """Raises: Refused, StorageRefused: the log is empty, damage has cost records, or the cluster is unknown."""
 
     def read() -> tuple[Salvage, ImageBuilder | TreeBuilder]:
-        found = salvage(directory)
-        found.check_complete()
-        return found, salvaged_tree(found) if found.is_member else found.built()
+        salvaged = salvage(directory)
+        salvaged.check_complete()
+        return salvaged, salvaged_tree(salvaged) if salvaged.is_member else salvaged.built()
 
-    found, builder = read_consistently(directory, read)
-    found.check_cluster(cluster_id)
-    info = found.info
+    salvaged, builder = read_consistently(directory, read)
+    salvaged.check_cluster(cluster_id)
+    info = salvaged.info
     if not info.log.end.offset:
         raise Refused(
             "This node's log is empty.",
@@ -82,20 +82,20 @@ def read_directory(directory: pathlib.Path, cluster_id: str | None) -> ReadState
             remedy="name the directory of another node, or the running quorum with --bootstrap",
         )
     cluster_id = cluster_id or info.meta.cluster_id
-    if not cluster_id and not found.is_member:
+    if not cluster_id and not salvaged.is_member:
         raise cluster_unknown(directory)
     is_voter = info.voters.contains(ReplicaKey(info.meta.node_id, info.meta.directory_id))
     is_own_majority = is_voter and len(info.voters) == 1
     gets_uncommitted = (
-        found.files.is_kafka or (directory / BOOTSTRAP).exists()
+        salvaged.files.is_kafka or (directory / BOOTSTRAP).exists()
     )  # all but a lightweight broker
     return ReadState(
         cluster_id=cluster_id,
         builder=builder,
         voters=info.voters if info.kraft_version else VoterSet.empty(),
         leader_confirmed=is_own_majority and info.process is not None,  # a stopped one may be an old copy
-        may_have_uncommitted=gets_uncommitted and not is_own_majority and not found.is_member,
-        damage=found.damage,
+        may_have_uncommitted=gets_uncommitted and not is_own_majority and not salvaged.is_member,
+        damage=salvaged.damage,
     )
 
 
@@ -152,7 +152,7 @@ class _Replay:
         if isinstance(piece, LoadedSnapshot):
             self.builder.load_snapshot(piece.id, piece.batches)
             control = [batch for batch in piece.batches if batch.is_control]
-            self.history = VoterHistory.of(one for batch in control for one in quorum_records(batch))
+            self.history = VoterHistory.of(entry for batch in control for entry in quorum_records(batch))
         else:
             self.builder.add(piece)
             for offset, record in quorum_records(piece) if piece.is_control else ():

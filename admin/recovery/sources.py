@@ -130,14 +130,14 @@ class Source:
         return self.backup is not None if self.salvage is None else self.salvage.cut_short is None
 
     def findings(self) -> list[str]:
-        found = self.salvage
-        if found is None:
+        salvaged = self.salvage
+        if salvaged is None:
             return []
-        lines = [*found.info.log.lines()[1:], *found.damage]
-        if not found.has_identity:
+        lines = [*salvaged.info.log.lines()[1:], *salvaged.damage]
+        if not salvaged.has_identity:
             lines.append("nothing in the directory proves which cluster it belongs to")
-        if found.cut_short is not None:
-            lines.append(f"RECORDS LOST TO DAMAGE: {found.cut_short}")
+        if salvaged.cut_short is not None:
+            lines.append(f"RECORDS LOST TO DAMAGE: {salvaged.cut_short}")
         return lines
 
     @property
@@ -201,7 +201,7 @@ class Source:
 
 def _as_directory(backup: Backup) -> DirectoryInfo:
     """A backup is like the directory of no node, with one snapshot and an empty log."""
-    named = [one for one in backup.batches[0].records() if isinstance(one, VotersRecord)]
+    named = [record for record in backup.batches[0].records() if isinstance(record, VotersRecord)]
     end = backup.snapshot_id
     return DirectoryInfo(
         meta=MetaProperties(cluster_id=backup.cluster_id, node_id=UNKNOWN_NODE, directory_id=ZERO_UUID),
@@ -218,7 +218,7 @@ def _as_directory(backup: Backup) -> DirectoryInfo:
             removed_parts=(),
         ),
         kraft_version=1 if named else 0,
-        voters=VoterSet.of(voter for one in named for voter in one.voters),
+        voters=VoterSet.of(voter for record in named for voter in record.voters),
         process=None,
     )
 
@@ -247,59 +247,63 @@ def read_sources(
     Raises:
         Refused: several clusters, or no usable log.
     """
-    shown = _with_logs_set_aside([_read(path) for path in dict.fromkeys(path.absolute() for path in paths)])
-    clusters = {one.info.meta.cluster_id for one in shown if one.info is not None and one.has_identity}
-    for one in shown:
-        if one.salvage is not None:
-            one.salvage.check_cluster(cluster_id)
+    sources = _with_logs_set_aside([_read(path) for path in dict.fromkeys(path.absolute() for path in paths)])
+    clusters = {
+        source.info.meta.cluster_id for source in sources if source.info is not None and source.has_identity
+    }
+    for source in sources:
+        if source.salvage is not None:
+            source.salvage.check_cluster(cluster_id)
     if cluster_id is not None:
         check_cluster_id(cluster_id, warn)
         clusters.add(cluster_id)
     if not clusters and inspected_cluster is not None:
         clusters.add(inspected_cluster)
-    if len({one.is_member for one in shown if one.may_be_chosen}) > 1:
+    if len({source.is_member for source in sources if source.may_be_chosen}) > 1:
         raise Refused(
             "These directories belong to different clusters.",
-            where=", ".join(str(one.directory) for one in shown),
+            where=", ".join(str(source.directory) for source in sources),
             why="some have the tree of a ZooKeeper ensemble, and others Kafka's metadata",
             remedy="name the directories of one cluster",
         )
     if len(clusters) > 1:
         raise Refused(
             "These directories belong to different clusters.",
-            where=", ".join(str(one.directory) for one in shown),
+            where=", ".join(str(source.directory) for source in sources),
             why="their cluster ids are " + ", ".join(sorted(clusters)),
             remedy="name the directories of one cluster. If a meta.properties is garbled, move that file away",
         )
-    if not any(one.may_be_chosen for one in shown):
-        problems = [f"{one.directory}: {one.problem.why}" for one in shown if one.problem is not None]
-        problems += [f"{one.directory}: its log is empty" for one in shown if one.info is not None]
-        kind = "member's" if any(one.is_member for one in shown) else "metadata"
+    if not any(source.may_be_chosen for source in sources):
+        problems = [
+            f"{source.directory}: {source.problem.why}" for source in sources if source.problem is not None
+        ]
+        problems += [f"{source.directory}: its log is empty" for source in sources if source.info is not None]
+        kind = "member's" if any(source.is_member for source in sources) else "metadata"
         raise Refused(
             f"There is no {kind} log to recover from.",
-            where=", ".join(str(one.directory) for one in shown),
+            where=", ".join(str(source.directory) for source in sources),
             why="\n".join(problems),
             remedy="name the metadata.log.dir of a controller or a broker, or a member's dataDir (its dataLogDir,\n"
             "if it has one). If it is damaged, restore a copy of it, or a backup (`quorate storage restore`)",
         )
-    if not clusters and not longest(shown).is_member:  # a recovered ensemble gets a new id anyway
-        raise cluster_unknown(longest(shown).directory)
-    return tuple(_identified(one, min(clusters, default=UNKNOWN_CLUSTER)) for one in shown)
+    if not clusters and not longest(sources).is_member:  # a recovered ensemble gets a new id anyway
+        raise cluster_unknown(longest(sources).directory)
+    return tuple(_identified(source, min(clusters, default=UNKNOWN_CLUSTER)) for source in sources)
 
 
 def _with_logs_set_aside(given: Sequence[Source]) -> tuple[Source, ...]:
     """A step that was done too early, interrupted or repeated may have moved the wanted log out of its directory."""
-    found = {one.directory: one for one in given}
-    for one in given:
-        for kept in _stand_ins(one):
-            found.setdefault(kept.directory, kept)
-    return tuple(found.values())
+    sources = {source.directory: source for source in given}
+    for source in given:
+        for kept in _stand_ins(source):
+            sources.setdefault(kept.directory, kept)
+    return tuple(sources.values())
 
 
 def _stand_ins(given: Source) -> list[Source]:
     if given.attempt is not None:
         kept = logs_set_aside([given.directory])
-        return [one for one in kept if one.end == given.known_to]
+        return [source for source in kept if source.end == given.known_to]
     if given.may_be_chosen or given.is_member:
         return []
     kept = logs_set_aside([given.directory])
@@ -313,9 +317,9 @@ def logs_set_aside(directories: Iterable[pathlib.Path]) -> list[Source]:
         home = directory.resolve()
         renamed = sorted(home.parent.glob(f"{glob.escape(home.name)}.before-{'?' * _ID_LENGTH}"))
         paths += renamed
-        paths += [kept for one in (*renamed, directory) for kept in set_aside.kept_folders(one)]
-    found = (attrs.evolve(_read(path), is_set_aside=True) for path in dict.fromkeys(paths))
-    return [one for one in found if one.may_be_chosen and not one.is_member]
+        paths += [kept for parent in (*renamed, directory) for kept in set_aside.kept_folders(parent)]
+    sources = (attrs.evolve(_read(path), is_set_aside=True) for path in dict.fromkeys(paths))
+    return [source for source in sources if source.may_be_chosen and not source.is_member]
 
 
 def holds_a_recovery(directory: pathlib.Path) -> bool:
@@ -338,10 +342,10 @@ def _read(path: pathlib.Path) -> Source:
             remedy="repeat that command with the same sources",
         )
         return Source(directory=path, is_controller=False, problem=problem)
-    found = _read_directory(path)
-    if not found.is_recovered:
-        return found
-    return attrs.evolve(found, attempt=unserved_attempt(found.readable_image(), found.end))
+    source = _read_directory(path)
+    if not source.is_recovered:
+        return source
+    return attrs.evolve(source, attempt=unserved_attempt(source.readable_image(), source.end))
 
 
 def _read_backup(path: pathlib.Path) -> Source:
@@ -372,14 +376,14 @@ def _read_directory(directory: pathlib.Path) -> Source:
     except StorageRefused:
         pass
     try:
-        found = salvage(given.source)
+        salvaged = salvage(given.source)
     except StorageRefused as problem:
         return attrs.evolve(given, problem=_kafkas_without_log(directory) or problem)
-    if found.is_member:
+    if salvaged.is_member:
         given = attrs.evolve(given, is_controller=True, is_member=True)
-    elif found.files.is_kafka:  # Kafka formats its brokers with a bootstrap file too
-        given = attrs.evolve(given, is_controller=found.info.meta.node_id in found.info.voters.ids)
-    return attrs.evolve(given, salvage=found, process=running_on(directory))
+    elif salvaged.files.is_kafka:  # Kafka formats its brokers with a bootstrap file too
+        given = attrs.evolve(given, is_controller=salvaged.info.meta.node_id in salvaged.info.voters.ids)
+    return attrs.evolve(given, salvage=salvaged, process=running_on(directory))
 
 
 def _kafkas_without_log(directory: pathlib.Path) -> StorageRefused | None:
@@ -398,36 +402,36 @@ def _kafkas_without_log(directory: pathlib.Path) -> StorageRefused | None:
 
 def _identified(given: Source, cluster_id: str) -> Source:
     """Completes the identity of a directory that has lost meta.properties."""
-    found = given.salvage
-    if found is None or found.has_identity:
+    salvaged = given.salvage
+    if salvaged is None or salvaged.has_identity:
         return given
-    meta = attrs.evolve(found.info.meta, cluster_id=cluster_id)
+    meta = attrs.evolve(salvaged.info.meta, cluster_id=cluster_id)
     if given.is_member:  # the copy that an interrupted recovery has left has no myid
         meta = attrs.evolve(meta, node_id=read_myid(given.directory, otherwise=meta.node_id))
-    return attrs.evolve(given, salvage=attrs.evolve(found, info=attrs.evolve(found.info, meta=meta)))
+    return attrs.evolve(given, salvage=attrs.evolve(salvaged, info=attrs.evolve(salvaged.info, meta=meta)))
 
 
-def longest(shown: Sequence[Source]) -> Source:
+def longest(sources: Sequence[Source]) -> Source:
     """The directory with the longest log by Raft's rule; of equal ones the first."""
-    return max((one for one in shown if one.may_be_chosen), key=lambda one: one.rank)
+    return max((source for source in sources if source.may_be_chosen), key=lambda source: source.rank)
 
 
-def missing_paths(shown: Sequence[Source]) -> list[str]:
+def missing_paths(sources: Sequence[Source]) -> list[str]:
     """Returns a warning for each path that does not exist. It is no error, because its disk may be lost."""
     return [
-        f"{one.directory} does not exist. If that is a typing error, the newest log may have been left out"
-        for one in shown
-        if not one.directory.exists()
+        f"{source.directory} does not exist. If that is a typing error, the newest log may have been left out"
+        for source in sources
+        if not source.directory.exists()
     ]
 
 
-def check_all_stopped(shown: Sequence[Source]) -> None:
+def check_all_stopped(sources: Sequence[Source]) -> None:
     """Raises: Refused: a process uses a controller's directory. Brokers may keep running."""
-    for one in shown:
-        if one.process is not None and one.is_controller:
+    for source in sources:
+        if source.process is not None and source.is_controller:
             raise Refused(
-                f"A {one.role} is using one of these directories.",
-                where=str(one.directory),
-                why=f"its lock is held by process {one.process}",
-                remedy=f"stop all {one.role}s first: a running one may append to its log, and may form a quorum",
+                f"A {source.role} is using one of these directories.",
+                where=str(source.directory),
+                why=f"its lock is held by process {source.process}",
+                remedy=f"stop all {source.role}s first: a running one may append to its log, and may form a quorum",
             )

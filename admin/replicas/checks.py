@@ -68,16 +68,16 @@ def lag_warnings(view: View, moves: Iterable[Move]) -> list[str]:
     return [f"the move of {partition_names(waiting)} keeps a replica that is not in sync, and waits for it"]
 
 
-def stays_writable(view: View, place: Place, kept: Iterable[int]) -> bool:
-    topic, _ = place
-    in_sync = set(view.in_sync(place)).intersection(kept)
-    return view.leader(place) >= 0 and len(in_sync) >= view.min_isr.get(topic, 1)
+def stays_writable(view: View, topic_partition: Place, kept: Iterable[int]) -> bool:
+    topic, _ = topic_partition
+    in_sync = set(view.in_sync(topic_partition)).intersection(kept)
+    return view.leader(topic_partition) >= 0 and len(in_sync) >= view.min_isr.get(topic, 1)
 
 
-def too_few_in_sync(places: Sequence[Place]) -> Refused:
+def too_few_in_sync(partitions: Sequence[Place]) -> Refused:
     return Refused(
-        f"The replication factor of {plural(len(places), 'partition')} cannot be lowered now.",
-        where=partition_names(places),
+        f"The replication factor of {plural(len(partitions), 'partition')} cannot be lowered now.",
+        where=partition_names(partitions),
         why="there would be no leader, or fewer replicas in sync than min.insync.replicas",
         remedy="start the brokers that are down, wait until their replicas are in sync, and try again",
     )
@@ -112,11 +112,11 @@ def refill_warnings(moves: Iterable[Move], assignments: Assignments) -> list[str
     ]
 
 
-def partition_names(places: Sequence[Place]) -> str:
+def partition_names(partitions: Sequence[Place]) -> str:
     """Names the first partitions, and counts the others."""
-    names = ", ".join(f"{topic}-{partition}" for topic, partition in places[:_MAX_NAMES])
-    if len(places) > _MAX_NAMES:
-        return f"{names} and {len(places) - _MAX_NAMES:,} more"
+    names = ", ".join(f"{topic}-{partition}" for topic, partition in partitions[:_MAX_NAMES])
+    if len(partitions) > _MAX_NAMES:
+        return f"{names} and {len(partitions) - _MAX_NAMES:,} more"
     return names
 
 
@@ -127,9 +127,9 @@ def broker_names(brokers: Iterable[int]) -> str:
 def grouped_reasons(reasons: Mapping[Place, str]) -> str:
     """Returns a line for each of the first reasons, with the partitions to which it applies."""
     groups: dict[str, list[Place]] = {}
-    for place, reason in sorted(reasons.items()):
-        groups.setdefault(reason, []).append(place)
-    lines = [f"{partition_names(places)}: {reason}" for reason, places in groups.items()]
+    for topic_partition, reason in sorted(reasons.items()):
+        groups.setdefault(reason, []).append(topic_partition)
+    lines = [f"{partition_names(partitions)}: {reason}" for reason, partitions in groups.items()]
     if len(lines) > _MAX_NAMES:
         lines[_MAX_NAMES:] = [f"and {plural(len(lines) - _MAX_NAMES, 'other reason')}"]
     return "\n".join(lines)

@@ -66,8 +66,8 @@ class Demoter:
         failures = await predict_failures(self.session, plan.orders)
         failures = _drop_failed(plan, cluster, failures)
         expected = dict(cluster.partitions)
-        for place, leader in plan.leaders.items():
-            expected[place] = attrs.evolve(expected[place], leader_id=leader)
+        for topic_partition, leader in plan.leaders.items():
+            expected[topic_partition] = attrs.evolve(expected[topic_partition], leader_id=leader)
         result = self._result(cluster, plan, failures, expected)
         self.session.reporter.warn(
             await read_rights_warnings(self.session, result.changes, is_throttled=False)
@@ -81,20 +81,22 @@ class Demoter:
             self.file.save(Demotions(brokers=plan.demoted | self.brokers, saved=plan.saved))
             failures = await reorder(self.session, plan.orders)
             failures = _drop_failed(plan, cluster, failures)
-            for place, error in (await elections.elect_preferred(self.session, [*plan.leaders])).items():
-                failures[place] = error.text()
-                del plan.leaders[place]
+            for topic_partition, error in (
+                await elections.elect_preferred(self.session, [*plan.leaders])
+            ).items():
+                failures[topic_partition] = error.text()
+                del plan.leaders[topic_partition]
 
-            def is_visible(place: Place, partition: MetadataResponsePartition) -> bool:
-                has_order = plan.orders.get(place) in (None, partition.replica_nodes)
-                return has_order and plan.leaders.get(place) in (None, *possible_leaders(partition))
+            def is_visible(topic_partition: Place, partition: MetadataResponsePartition) -> bool:
+                has_order = plan.orders.get(topic_partition) in (None, partition.replica_nodes)
+                return has_order and plan.leaders.get(topic_partition) in (None, *possible_leaders(partition))
 
             await wait_until_visible(self.session, {*plan.orders, *plan.leaders}, is_visible)
             result = self._result(cluster, plan, failures, await read_partitions(self.session))
             if self.undo:
                 needed = {
-                    place: saved
-                    for place, saved in plan.saved.items()
+                    topic_partition: saved
+                    for topic_partition, saved in plan.saved.items()
                     if not result.demoted.isdisjoint(saved.original)
                 }
                 self.file.save(Demotions(brokers=result.demoted, saved=needed))
@@ -133,7 +135,9 @@ class Demoter:
                 "because of a reassignment or a new topic with the same name"
             )
         for broker in sorted(self.brokers - plan.demoted):
-            preferred = {place for place, order in plan.orders.items() if order[0] == broker}
+            preferred = {
+                topic_partition for topic_partition, order in plan.orders.items() if order[0] == broker
+            }
             if lagging := sorted(preferred - plan.leaders.keys()):
                 warnings.append(
                     f"broker {broker} is not in sync in {partition_names(lagging)}, and cannot lead there yet: "
@@ -150,12 +154,16 @@ class Demoter:
     ) -> DemotionResult:
         must_not_lead = self.brokers & plan.demoted
         left = {
-            place: why_still_leader(partition, plan.demoted)
-            for place, partition in afterwards.items()
+            topic_partition: why_still_leader(partition, plan.demoted)
+            for topic_partition, partition in afterwards.items()
             if must_not_lead & possible_leaders(partition)
         }
         left |= dict.fromkeys(plan.postponed, REASSIGNING)
-        left |= {place: reason for place, reason in failures.items() if place in afterwards}
+        left |= {
+            topic_partition: reason
+            for topic_partition, reason in failures.items()
+            if topic_partition in afterwards
+        }
         return DemotionResult(
             changes=_changes(cluster, plan),
             left=dict(sorted(left.items())),
@@ -169,24 +177,24 @@ def _drop_failed(
 ) -> dict[Place, str]:
     """Removes the failed orders from the plan. Returns the failures, except where the order was already right."""
     relevant = {}
-    for place, reason in failures.items():
-        if plan.orders.pop(place) != cluster.partitions[place].replica_nodes:
-            plan.leaders.pop(place, None)
-            relevant[place] = reason
+    for topic_partition, reason in failures.items():
+        if plan.orders.pop(topic_partition) != cluster.partitions[topic_partition].replica_nodes:
+            plan.leaders.pop(topic_partition, None)
+            relevant[topic_partition] = reason
     return relevant
 
 
 def _changes(cluster: ClusterPartitions, plan: DemotionPlan) -> list[Change]:
     changes = []
-    for place in sorted({*plan.orders, *plan.leaders}):
-        partition = cluster.partitions[place]
+    for topic_partition in sorted({*plan.orders, *plan.leaders}):
+        partition = cluster.partitions[topic_partition]
         change = Change(
-            topic=place[0],
-            partition=place[1],
+            topic=topic_partition[0],
+            partition=topic_partition[1],
             before=partition.replica_nodes,
-            after=plan.orders.get(place, partition.replica_nodes),
+            after=plan.orders.get(topic_partition, partition.replica_nodes),
             leader_before=partition.leader_id,
-            leader_after=plan.leaders.get(place, partition.leader_id),
+            leader_after=plan.leaders.get(topic_partition, partition.leader_id),
         )
         if change.before != change.after or change.leader_before != change.leader_after:
             changes.append(change)

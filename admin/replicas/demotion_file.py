@@ -77,8 +77,8 @@ class DemotionFile:
 
 
 def _parse_partition(entry: Any) -> tuple[Place, SavedOrder]:
-    place = (_typed(entry["topic"], str), _typed(entry["partition"], int))
-    return place, SavedOrder(
+    topic_partition = (_typed(entry["topic"], str), _typed(entry["partition"], int))
+    return topic_partition, SavedOrder(
         topic_id=_typed(entry["topic_id"], str),
         original=_broker_ids(entry["original"]),
         requested=frozenset(map(_broker_ids, _typed(entry["requested"], list))),

@@ -67,20 +67,20 @@ def plan_demotion(
 ) -> DemotionPlan:
     """Plans to demote these brokers, or to undo their demotion."""
     plan = DemotionPlan(demoted=state.brokers - brokers if undo else state.brokers | brokers, saved={})
-    for place, partition in cluster.partitions.items():
-        topic_id = cluster.topic_ids[place[0]]
-        if saved := state.saved.get(place):
-            if place in cluster.reassigning or saved.applies_to(topic_id, partition.replica_nodes):
-                plan.saved[place] = saved
+    for topic_partition, partition in cluster.partitions.items():
+        topic_id = cluster.topic_ids[topic_partition[0]]
+        if saved := state.saved.get(topic_partition):
+            if topic_partition in cluster.reassigning or saved.applies_to(topic_id, partition.replica_nodes):
+                plan.saved[topic_partition] = saved
             else:
-                plan.superseded.append(place)
-        needs_order = place in plan.saved or not plan.demoted.isdisjoint(partition.replica_nodes)
+                plan.superseded.append(topic_partition)
+        needs_order = topic_partition in plan.saved or not plan.demoted.isdisjoint(partition.replica_nodes)
         if brokers.isdisjoint(partition.replica_nodes) or not needs_order:
             continue
-        if place in cluster.reassigning:
-            plan.postponed.append(place)
+        if topic_partition in cluster.reassigning:
+            plan.postponed.append(topic_partition)
         else:
-            _plan_partition(plan, place, partition, topic_id, brokers)
+            _plan_partition(plan, topic_partition, partition, topic_id, brokers)
     return plan
 
 
@@ -113,24 +113,24 @@ def why_still_leader(partition: MetadataResponsePartition, demoted: AbstractSet[
 
 def _plan_partition(
     plan: DemotionPlan,
-    place: Place,
+    topic_partition: Place,
     partition: MetadataResponsePartition,
     topic_id: str,
     brokers: AbstractSet[int],
 ) -> None:
     current = partition.replica_nodes
-    saved = plan.saved.get(place) or SavedOrder(topic_id=topic_id, original=current)
+    saved = plan.saved.get(topic_partition) or SavedOrder(topic_id=topic_id, original=current)
     order = _order(saved.original, partition, plan.demoted)
     # An order that seems to be in place is requested again, because the metadata may predate the last command.
-    if order != current or place in plan.saved:
-        plan.orders[place] = order
-        plan.saved[place] = attrs.evolve(saved, requested=saved.requested | {order})
+    if order != current or topic_partition in plan.saved:
+        plan.orders[topic_partition] = order
+        plan.saved[topic_partition] = attrs.evolve(saved, requested=saved.requested | {order})
     preferred = order[0]
     leaders = possible_leaders(partition)
     can_take_over = preferred in partition.isr_nodes and bool(leaders)
     is_affected = not leaders.isdisjoint(plan.demoted) or preferred in brokers or preferred != current[0]
     if can_take_over and is_affected and preferred not in plan.demoted:
-        plan.leaders[place] = preferred
+        plan.leaders[topic_partition] = preferred
 
 
 def _order(
