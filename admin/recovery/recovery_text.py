@@ -137,7 +137,7 @@ def _comparison_lines(compared: Comparison) -> list[str]:
 
 
 def loss_warnings(choice: Choice) -> list[str]:
-    """Empty only if the chosen log certainly has every acknowledged record."""
+    """Returns a warning, unless the chosen log certainly has every acknowledged record."""
     has_lost = any(
         compared.divergence.right.count or compared.divergence.compared_from is None
         for compared in choice.comparisons
@@ -197,7 +197,7 @@ def controller_report(choice: Choice, beginning: Beginning, now_ms: int) -> list
 
 
 def _age_lines(written_ms: int, now_ms: int) -> list[str]:
-    """The only log that has survived may be that of a broker which was down for weeks."""
+    """Warns if the chosen log is old. The only surviving log may belong to a broker that was down for weeks."""
     if written_ms <= 0 or now_ms - written_ms <= _OLD_LOG_MS:
         return []
     return [
@@ -219,7 +219,7 @@ def controller_document(
 
 
 def _strays(choice: Choice, beginning: Beginning) -> dict[str, str]:
-    """The comparison with the disks takes back every topic that has data."""
+    """Returns the topics whose data would be orphaned. With inventories there are none, because all are restored."""
     return choice.stray if beginning.disks is None else {}
 
 
@@ -230,7 +230,7 @@ def _named(names: Iterable[str]) -> str:
 
 
 def done_lines(choice: Choice, voter: NewVoter, done: Recovered) -> list[str]:
-    """The result."""
+    """Returns the lines that describe the created quorum."""
     return [
         "",
         f"Created a single-voter quorum: controller {voter.node_id}, epoch {done.record.epoch}, in {done.directory}.",

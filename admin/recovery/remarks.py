@@ -1,4 +1,4 @@
-"""What the operator must read before outdated metadata meets the brokers' disks (pure)."""
+"""The remarks in a recovery's report: the risks of applying outdated metadata to the brokers' disks (pure)."""
 
 import enum
 from collections.abc import Sequence

@@ -113,7 +113,7 @@ def restore(
 def _record(
     backup: Backup, cluster_id: str, voters: VotersRecord, beginning: Beginning
 ) -> QuorumRecoveryRecord:
-    """The same for every voter of the new quorum: independent of time and machine.
+    """Builds the restore's audit record. It depends on neither time nor machine, so every voter gets the same one.
 
     The history id tells two restores apart. A restore by a release without history ids has another recovery id.
     """

@@ -1,4 +1,4 @@
-"""A folder of backups that a timer fills: their names, which ones may go, and a file of metrics about the newest.
+"""Rotates scheduled backups in a folder: names them, removes old ones, and writes metrics about the newest.
 
 Safety rule: a backup is removed only after a verified one has been stored that supersedes it. Otherwise a cluster that
 has lost its data, and runs on empty, would push out the very backups that are needed to restore it.
@@ -42,12 +42,15 @@ def supersedes(new: BackupHeader, old: BackupHeader) -> bool:
 
 
 def _has_shrunk(new: pathlib.Path, old: pathlib.Path) -> bool:
-    """Controllers that were formatted again keep their cluster id, and their idle log passes any offset in time."""
+    """Returns whether the new backup is less than half the size of the old one.
+
+    Offsets cannot detect reformatted controllers: they keep the cluster id, and even an idle log grows.
+    """
     return 2 * new.stat().st_size < old.stat().st_size
 
 
 class Rotation:
-    """One run of the timer. It touches only regular files whose names it could have chosen at an earlier time."""
+    """One scheduled backup run. It touches only regular files with names that an earlier run could have chosen."""
 
     def __init__(self, folder: pathlib.Path, name: str, now_ms: int) -> None:
         if not _NAME.fullmatch(name):
@@ -121,7 +124,9 @@ class Rotation:
             path.unlink(missing_ok=True)
 
     def _files(self, suffix_pattern: str) -> list[pathlib.Path]:
-        """Newest first. Later ones belong to a concurrent run, or to a wrong clock."""
+        """Lists the matching files up to this run's time, newest first. Later ones mean a concurrent run or a wrong
+        clock.
+        """
         pattern = re.compile(f"({re.escape(self._name)}-{_TIME}){suffix_pattern}")
         matches = []
         for path in self._folder.iterdir():

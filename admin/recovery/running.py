@@ -1,4 +1,4 @@
-"""The recovery without a stop: which brokers run, and what that means for their partitions (pure).
+"""Plans a recovery while the brokers keep running: which brokers serve, and the effect on their partitions (pure).
 
 The command changes no partition. The first controller does, once it knows who really runs (`handlers.absence`).
 """
@@ -31,7 +31,7 @@ _WHILE_LEADERS_ARE_ALONE = {
 
 @attrs.frozen(kw_only=True)
 class Running:
-    """What the operator has shown of brokers that were not stopped."""
+    """The inputs of a recovery with running brokers: their metadata log ends, and which are absent or lost."""
 
     chosen_start: int
     """The first offset of the chosen log."""
@@ -41,7 +41,7 @@ class Running:
     lost_brokers: frozenset[int] = frozenset()
 
     def checked_brokers(self, copy: MetadataImage, end: OffsetAndEpoch) -> tuple[int, ...]:
-        """Returns those of Kafka's brokers that go on serving.
+        """Returns the Kafka brokers that keep serving.
 
         Raises:
             Refused: the copy, which ends at `end`, may lack what one of them has acted on.
@@ -88,7 +88,9 @@ class Running:
             )
 
     def _ends_in_gap(self, own: OffsetAndEpoch, end: OffsetAndEpoch) -> bool:
-        """A log in Kafka's form has no record of a recovery. Only the skipped epochs and offsets show one."""
+        """Detects a log that ends in the offsets skipped by an earlier recovery, of which Kafka's format has no
+        record.
+        """
         source_end = self.chosen_start - OFFSETS_SKIPPED
         return end.epoch - own.epoch >= EPOCHS_SKIPPED and 0 < source_end < own.offset < self.chosen_start
 
@@ -104,7 +106,7 @@ def _check_may_be_served(copy: MetadataImage) -> None:
 
 
 def _serving(copy: MetadataImage) -> set[int]:
-    """A fenced broker counts too if it still leads, or if an earlier recovery has suspended its partitions."""
+    """Returns the Kafka brokers that are unfenced, still lead a partition, or were absent in an earlier recovery."""
     registered = copy.cluster.brokers.values()
     serving = {*copy.absent_brokers, *(broker.id for broker in registered if not broker.fenced)}
     for topic in copy.topics:

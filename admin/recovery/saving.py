@@ -64,7 +64,10 @@ class ReadState:
 
 
 def read_directory(directory: pathlib.Path, cluster_id: str | None) -> ReadState:
-    """Raises: Refused, StorageRefused: the log is empty, damage has cost records, or the cluster is unknown."""
+    """Reads the state for a backup from a node's directory.
+
+    Raises `Refused` or `StorageRefused` if the log is empty, records are lost to damage, or the cluster is unknown.
+    """
 
     def read() -> tuple[Salvage, ImageBuilder | TreeBuilder]:
         salvaged = salvage(directory)
@@ -100,7 +103,7 @@ def read_directory(directory: pathlib.Path, cluster_id: str | None) -> ReadState
 
 
 async def read_from_leader(session: Session) -> ReadState:
-    """Reads first and confirms afterwards, so that there is a backup even if the quorum is just falling apart."""
+    """Reads the committed state, and only then confirms the leader, so that even a failing quorum yields a backup."""
     cluster_id = await session.cluster_id() or ""
     replay = _Replay(LiveLog(session))
     await replay.read_to_end()

@@ -52,9 +52,9 @@ class Source:
     """A directory or a backup. If it cannot be read, `problem` has the reason."""
 
     directory: pathlib.Path
-    """Or the file of a backup."""
+    """The node's directory, or the backup file."""
     is_controller: bool
-    """Or a member of an ensemble."""
+    """Whether it belongs to a controller or to an ensemble member."""
     is_member: bool = False
     salvage: Salvage | None = None
     problem: StorageRefused | None = None
@@ -106,7 +106,7 @@ class Source:
         return read_consistently(self.directory, lambda: salvage(self.directory).built()).image()
 
     def readable_image(self) -> MetadataImage:
-        """Returns an empty image for a log that cannot be replayed."""
+        """Like `image`, but returns an empty image if the log cannot be replayed."""
         try:
             return self.image()
         except StorageRefused:
@@ -157,10 +157,11 @@ class Source:
 
     @property
     def rank(self) -> tuple[int, ...]:
-        """Raft's rule: the last epoch, then the length.
+        """The key that ranks sources by Raft's rule: the last epoch, then the length.
 
-        Of equal ones, an original comes before an attempt that was made from it, and a log before a backup. Then come
-        ours, because Kafka's form lacks our own records, those of controllers, and the one that is flushed furthest.
+        Ties prefer, in this order: an original over an attempt made from it, a log over a backup, a Quorate log
+        over a Kafka log (which lacks Quorate's own records), a controller's log, and the log that is flushed
+        furthest.
         """
         if self.info is None:
             return (-1,)
@@ -200,7 +201,7 @@ class Source:
 
 
 def _as_directory(backup: Backup) -> DirectoryInfo:
-    """A backup is like the directory of no node, with one snapshot and an empty log."""
+    """Describes a backup as a directory with no node identity, one snapshot and an empty log."""
     named = [record for record in backup.batches[0].records() if isinstance(record, VotersRecord)]
     end = backup.snapshot_id
     return DirectoryInfo(
@@ -292,7 +293,7 @@ def read_sources(
 
 
 def _with_logs_set_aside(given: Sequence[Source]) -> tuple[Source, ...]:
-    """A step that was done too early, interrupted or repeated may have moved the wanted log out of its directory."""
+    """Adds logs that a premature, interrupted or repeated step has moved out of the given directories."""
     sources = {source.directory: source for source in given}
     for source in given:
         for kept in _stand_ins(source):
@@ -426,7 +427,7 @@ def missing_paths(sources: Sequence[Source]) -> list[str]:
 
 
 def check_all_stopped(sources: Sequence[Source]) -> None:
-    """Raises: Refused: a process uses a controller's directory. Brokers may keep running."""
+    """Raises `Refused` if a process uses a controller's directory. Brokers may keep running."""
     for source in sources:
         if source.process is not None and source.is_controller:
             raise Refused(

@@ -163,7 +163,7 @@ class TakeoverCheck:
 
 
 async def check_member_takeover(config: MemberConfig, cluster_id: str, answers: Answers) -> None:
-    """Raises: Refused: running members of the backup's ensemble list this member's address."""
+    """Raises `Refused` if running members of the backup's ensemble list this member's address."""
     reasons = []
     for peer, response in responses(answers).items():
         if not are_related(response.cluster_id, cluster_id):

@@ -1,4 +1,4 @@
-"""What forbids a move, and what deserves a warning (pure)."""
+"""Validates planned replica moves, and warns about risky ones (pure)."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
@@ -57,7 +57,7 @@ def _lowered(view: View, moves: Iterable[Move]) -> list[Move]:
 
 
 def lag_warnings(view: View, moves: Iterable[Move]) -> list[str]:
-    """The controller lowers a replication factor only when all replicas that stay are in sync."""
+    """Warns about moves that keep a lagging replica. A replication factor drops only once those are in sync."""
     waiting = [
         move.place
         for move in _lowered(view, moves)

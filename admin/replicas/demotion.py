@@ -41,7 +41,7 @@ class Change(Move):
 
 @attrs.frozen(kw_only=True)
 class DemotionResult:
-    """What a command has done, or would do."""
+    """The outcome of a demotion or an undo, or its expected outcome in a preview."""
 
     changes: Sequence[Change]
     left: Mapping[Place, str]
@@ -53,7 +53,7 @@ class DemotionResult:
 
 @attrs.frozen(kw_only=True)
 class Demoter:
-    """One demotion, or one undo."""
+    """Previews or runs one demotion of brokers, or one undo."""
 
     session: Session
     file: DemotionFile

@@ -47,7 +47,7 @@ class ClusterPartitions:
 
 @attrs.define(kw_only=True)
 class DemotionPlan:
-    """The changes of one command."""
+    """The replica orders and leader elections that one demotion or undo needs."""
 
     demoted: frozenset[int]
     """All brokers that are demoted afterwards."""
