@@ -158,7 +158,8 @@ def _changed_znodes(after: MetadataImage, changes: Changes, limit: int) -> Itera
         # The assignment as JSON is slow to make. A partition has three keys at most, and its brokers.
         rows = Counter(topic.patterns() if topic else ()).items()
         numbers = sum(
-            n * (3 + one.size + len(one.positions.adding + one.positions.removing)) for one, n in rows
+            n * (3 + pattern.size + len(pattern.positions.adding + pattern.positions.removing))
+            for pattern, n in rows
         )
         if topic is not None and _JSON_NUMBER_BYTES * numbers + REQUEST_OVERHEAD > limit:
             yield paths.topic(topic.name), partial(_topic_data, topic.name)
@@ -238,7 +239,10 @@ def _listings(
         folder = (node.resource_type, Pattern(node.pattern_type))
         if node.name not in before.acls.index.names(*folder):
             folders[paths.parent(node.path)] = after.acls.index.names(*folder)
-    if any(one in after.tokens.by_id and one not in before.tokens.by_id for one in changes.changed_tokens):
+    if any(
+        token_id in after.tokens.by_id and token_id not in before.tokens.by_id
+        for token_id in changes.changed_tokens
+    ):
         folders[paths.TOKENS] = after.tokens.by_id
     for path, names in folders.items():
         yield path, _listing_bytes(names)
@@ -253,17 +257,19 @@ def _client_listings(
 ) -> Iterator[tuple[str, int]]:
     """The same of new users, client ids and IPs."""
     changed = _changed_entities(changes)
-    new = [one for one in changed if client_settings(after, one) and not client_settings(before, one)]
+    new = [
+        entity for entity in changed if client_settings(after, entity) and not client_settings(before, entity)
+    ]
     if not new:
         return
     users = [(("user", user),) for user, _ in after.credentials.by_user]
     sizes: Counter[tuple[str, QuotaKey]] = Counter()
     for (kind, name), *above in {
-        node for one in chain(after.quotas.unordered(), users) for node in _nodes(one)
+        node for entity in chain(after.quotas.unordered(), users) for node in _nodes(entity)
     }:
         size = len(paths.DEFAULT_ENTITY) if name is None else paths.sanitized_length(name)
         sizes[kind, tuple(above)] += _NAME_OVERHEAD + size
-    for node in dict.fromkeys(node for one in new for node in _nodes(one)):
+    for node in dict.fromkeys(node for entity in new for node in _nodes(entity)):
         yield paths.parent(client_path(node)), sizes[node[0][0], node[1:]]
 
 

@@ -150,13 +150,19 @@ def _settings(member: object) -> Mapping[str, str | None] | None:
 
 def encode_broker(broker: BrokerZnode) -> bytes:
     """Version 5."""
-    plain = next((one for one in broker.listeners if one.security_protocol == "PLAINTEXT"), None)
+    plain = next(
+        (listener for listener in broker.listeners if listener.security_protocol == "PLAINTEXT"), None
+    )
     members: dict[str, Any] = {
         "features": {
             name: {"min_version": low, "max_version": high} for name, (low, high) in broker.features.items()
         },
-        "listener_security_protocol_map": {one.name: one.security_protocol for one in broker.listeners},
-        "endpoints": [f"{one.name}://{_bracketed(one.host)}:{one.port}" for one in broker.listeners],
+        "listener_security_protocol_map": {
+            listener.name: listener.security_protocol for listener in broker.listeners
+        },
+        "endpoints": [
+            f"{listener.name}://{_bracketed(listener.host)}:{listener.port}" for listener in broker.listeners
+        ],
     }
     if broker.rack is not None:
         members["rack"] = broker.rack

@@ -173,5 +173,5 @@ def why_no_node(name: str) -> str | None:
         return f"the name {name!r}"
     if "/" in name:
         return "a name with a slash in it"
-    found = FORBIDDEN.search(name)
-    return None if found is None else f"a name with the character U+{ord(found.group()):04X} in it"
+    forbidden = FORBIDDEN.search(name)
+    return None if forbidden is None else f"a name with the character U+{ord(forbidden.group()):04X} in it"

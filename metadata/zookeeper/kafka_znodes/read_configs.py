@@ -37,8 +37,8 @@ _NO_BROKER_EPOCH = -1
 
 def is_password(key: str) -> bool:
     """Whether a broker's config is encrypted in ZooKeeper."""
-    known = key_for(ResourceType.BROKER, key)
-    return known is not None and known.sensitive
+    definition = key_for(ResourceType.BROKER, key)
+    return definition is not None and definition.sensitive
 
 
 def decrypted(value: str, secrets: Iterable[str]) -> str:
@@ -121,16 +121,16 @@ class ConfigsReader:
 
     def clients(self) -> Iterator[Batch]:
         """The quotas and credentials of all entities."""
-        found = find_clients(self.child_index)
-        for path, error in found.malformed:
+        clients = find_clients(self.child_index)
+        for path, error in clients.malformed:
             self.issues.undecodable(Category.QUOTAS, path, error)
-        for path, effective in found.duplicates.items():
+        for path, effective in clients.duplicates.items():
             name = paths.name(effective)
             message = f"Duplicate of {name}, which takes effect. It is not copied, and stays in ZooKeeper"
             remedy = "Set its values with kafka-configs, if intended, then remove it"
             self.issues.warn(Category.QUOTAS, path, "second-znode", message, remedy)
-        self.kept = kept_in(self.child_index, found)
-        for entity in found.entities:
+        self.kept = kept_in(self.child_index, clients)
+        for entity in clients.entities:
             records = tuple(self._client(entity))
             if records:
                 yield Batch(category=Category.QUOTAS, path=entity.path, records=records)

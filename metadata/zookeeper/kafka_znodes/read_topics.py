@@ -154,8 +154,10 @@ class TopicsReader:
                 f"A reassignment names partitions {unknown[:10]} that {name} does not have; it is left out"
             )
             warn(Category.PARTITIONS, path, "stray-reassignment", message, "")
-        known = {str(index) for index in topic.partitions}
-        extra = [one for one in self.child_index.children(paths.partitions(name)) if one not in known]
+        assigned = {str(index) for index in topic.partitions}
+        extra = [
+            child for child in self.child_index.children(paths.partitions(name)) if child not in assigned
+        ]
         if extra:
             message = (
                 f"There are znodes of partitions {extra[:10]} that the assignment of {name} does not have"
@@ -176,9 +178,9 @@ class TopicsReader:
             yield ConfigRecord(resource_type=TOPIC, resource_name=name, name=key, value=settings[key])
 
     def _check_orphan_configs(self) -> None:
-        known = set(self.child_index.children(paths.TOPICS))
+        topic_names = set(self.child_index.children(paths.TOPICS))
         for name in self.child_index.children(paths.TOPIC_CONFIGS):
-            if name in known:
+            if name in topic_names:
                 continue
             path = paths.topic_config(name)
             try:
@@ -251,10 +253,10 @@ class TopicsReader:
             "added": topic.adding.get(index, ()),
             "removed": topic.removing.get(index, ()),
         }
-        for word, replicas in reassigned.items():
+        for action, replicas in reassigned.items():
             stray = sorted(set(replicas).difference(topic.partitions[index]))
             if stray:
-                message = f"Replicas {stray} are being {word} and are not among its replicas"
+                message = f"Replicas {stray} are being {action} and are not among its replicas"
                 self.issues.warn(
                     Category.PARTITIONS, path, "stray-reassignment", message, "Cancel the reassignment"
                 )

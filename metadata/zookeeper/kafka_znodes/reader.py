@@ -134,7 +134,7 @@ class _ClusterReader:
         return self._optional(paths.MIGRATION, decode_migration)
 
     def brokers(self) -> dict[int, BrokerNode]:
-        found: dict[int, BrokerNode] = {}
+        by_id: dict[int, BrokerNode] = {}
         for name in self.child_index.children(paths.BROKER_IDS):
             path = f"{paths.BROKER_IDS}/{name}"
             if not name.isdecimal():
@@ -147,8 +147,8 @@ class _ClusterReader:
             except ZnodeFormatError as error:
                 self.issues.undecodable(Category.BROKERS, path, error, "The broker registers by itself")
                 znode = None
-            found[int(name)] = BrokerNode(id=int(name), epoch=node.stat.czxid, znode=znode)
-        return dict(sorted(found.items()))
+            by_id[int(name)] = BrokerNode(id=int(name), epoch=node.stat.czxid, znode=znode)
+        return dict(sorted(by_id.items()))
 
     def check_placement(self, brokers: dict[int, BrokerNode], topics: TopicsReader) -> None:
         for broker_id in sorted(topics.assigned):
@@ -166,9 +166,9 @@ class _ClusterReader:
             path = f"{paths.BROKER_IDS}/{broker_id}"
             self.issues.warn(Category.BROKERS, path, "missing-broker", message, remedy)
 
-        known = {str(broker_id) for broker_id in (*brokers, *topics.assigned)}
+        broker_ids = {str(broker_id) for broker_id in (*brokers, *topics.assigned)}
         for name in self.child_index.children(paths.BROKER_CONFIGS):
-            if name.isdecimal() and name not in known:
+            if name.isdecimal() and name not in broker_ids:
                 message = f"Broker {name} does not exist, but has configs: they are copied"
                 path = paths.broker_config(name)
                 self.issues.note(Category.BROKER_CONFIGS, path, "no-such-broker", message)
@@ -178,16 +178,18 @@ class _ClusterReader:
         self._requests(paths.REASSIGN_PARTITIONS, decode_reassignment, "reassignments")
         self._requests(paths.PREFERRED_ELECTION, decode_partitions, "elections")
 
-    def _requests(self, path: str, decode: Callable[[bytes | None], object], what: str) -> None:
+    def _requests(self, path: str, decode: Callable[[bytes | None], object], request_kind: str) -> None:
         node = self.child_index.get(path)
         if node is None:
             return
         remedy = "Wait until the controller has started them, or request them again after the migration"
         try:
             decode(node.data)
-            message = f"There are requested {what} that were not started: they are not copied"
+            message = f"There are requested {request_kind} that were not started: they are not copied"
         except ZnodeFormatError as error:
-            message = f"There are requested {what} that cannot be decoded: {error}. They are not copied"
+            message = (
+                f"There are requested {request_kind} that cannot be decoded: {error}. They are not copied"
+            )
         self.issues.warn(Category.CLUSTER, path, "request-dropped", message, remedy)
 
     def check_sizes(self) -> None:

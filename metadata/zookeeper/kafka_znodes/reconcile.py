@@ -117,9 +117,9 @@ class _Reconciler:
     def _is_gone(self, name: str) -> bool:
         """The topic was deleted, or recreated with another topic id."""
         topic = self._image.topics.by_name(name)
-        there = self._decoded(paths.topic(name), decode_topic)
+        stored = self._decoded(paths.topic(name), decode_topic)
         return topic is None or (
-            there is not None and there.topic_id is not None and there.topic_id != topic.id
+            stored is not None and stored.topic_id is not None and stored.topic_id != topic.id
         )
 
     def _removal(self, name: str) -> Iterator[Step]:
@@ -131,33 +131,33 @@ class _Reconciler:
 
     def _topic(self, topic: TopicImage) -> Iterator[Write]:
         path = paths.topic(topic.name)
-        there = self._decoded(path, decode_topic)
+        stored = self._decoded(path, decode_topic)
         if not self._child_index.exists(path) or self._is_gone(topic.name):
             steps = topic_creation(self._image, topic, self._options)
             yield from self._writer.write(Category.TOPICS, steps)
             return
-        wanted = topic_znode(topic)
-        if there is None or not _same_assignment(there, wanted):
-            yield from self._writer.write(Category.TOPICS, [Put(path, encode_topic(wanted))])
+        desired = topic_znode(topic)
+        if stored is None or not _same_assignment(stored, desired):
+            yield from self._writer.write(Category.TOPICS, [Put(path, encode_topic(desired))])
         yield from self._writer.write(Category.PARTITIONS, self._partitions(topic))
 
     def _partitions(self, topic: TopicImage) -> Iterator[Step]:
         below = paths.partitions(topic.name)
-        known: set[str] = set()
+        indexes: set[str] = set()
         for index, partition in topic.partitions():
-            known.add(str(index))
+            indexes.add(str(index))
             if not self._has_state(paths.state(topic.name, index), partition):
                 yield state_step(topic.name, index, partition, self._options)
         for name in self._child_index.children(below):
-            if name not in known:
+            if name not in indexes:
                 yield Remove(f"{below}/{name}")
 
     def _has_state(self, path: str, partition: PartitionRegistration) -> bool:
-        there = self._decoded(path, decode_state)
+        stored = self._decoded(path, decode_state)
         return (
-            there is not None
-            and there.controller_epoch <= self._options.controller_epoch
-            and partition_state(partition, there.controller_epoch) == there
+            stored is not None
+            and stored.controller_epoch <= self._options.controller_epoch
+            and partition_state(partition, stored.controller_epoch) == stored
         )
 
     # ---- configs
@@ -175,9 +175,13 @@ class _Reconciler:
             path = paths.topic_config(topic.name)
             is_new = not self._child_index.exists(paths.topic(topic.name)) or self._is_gone(topic.name)
             settings = self._image.configs.of(TOPIC, topic.name)
-            there = self._decoded(path, decode_config)
+            stored = self._decoded(path, decode_config)
             missing = not self._child_index.exists(path)
-            if is_new or (missing and not settings) or (there is not None and dict(there) == dict(settings)):
+            if (
+                is_new
+                or (missing and not settings)
+                or (stored is not None and dict(stored) == dict(settings))
+            ):
                 continue
             yield from self._writer.write(Category.TOPIC_CONFIGS, config_steps(path, settings))
 
@@ -189,28 +193,28 @@ class _Reconciler:
         return self._writer.write(category, steps)
 
     def _broker_configs(self) -> Iterator[Write]:
-        wanted = {name: dict(s) for (kind, name), s in self._image.configs.resources() if kind == BROKER}
-        there = {
+        desired = {name: dict(s) for (kind, name), s in self._image.configs.resources() if kind == BROKER}
+        stored = {
             "" if name == paths.DEFAULT_ENTITY else name
             for name in self._child_index.children(paths.BROKER_CONFIGS)
         }
-        for name in sorted(there | wanted.keys()):
+        for name in sorted(stored | desired.keys()):
             path = paths.broker_config(name)
-            settings, options = wanted.get(name, {}), self._options.for_broker(name)
+            settings, options = desired.get(name, {}), self._options.for_broker(name)
             if self._has_broker_config(path, settings, options.secret):
                 continue
             steps = config_steps(path, broker_settings(settings, options))
             yield from self._writer.write(Category.BROKER_CONFIGS, steps)
 
-    def _has_broker_config(self, path: str, wanted: Mapping[str, str], secret: str | None) -> bool:
+    def _has_broker_config(self, path: str, desired: Mapping[str, str], secret: str | None) -> bool:
         """Compares with passwords decrypted, or without passwords if there is no secret."""
-        there = self._decoded(path, decode_config)
-        if there is None:
-            return not self._child_index.exists(path) and not wanted
+        stored = self._decoded(path, decode_config)
+        if stored is None:
+            return not self._child_index.exists(path) and not desired
         if secret is None:
-            wanted = {key: value for key, value in wanted.items() if not is_password(key)}
-            return {key: value for key, value in there.items() if not is_password(key)} == wanted
-        return {key: self._clear(value, secret) for key, value in there.items()} == dict(wanted)
+            desired = {key: value for key, value in desired.items() if not is_password(key)}
+            return {key: value for key, value in stored.items() if not is_password(key)} == desired
+        return {key: self._clear(value, secret) for key, value in stored.items()} == dict(desired)
 
     def _clear(self, value: str, secret: str) -> str | None:
         if not looks_encrypted(value):
@@ -223,88 +227,93 @@ class _Reconciler:
     # ---- quotas, credentials, producer ids
 
     def _clients(self) -> Iterator[Write]:
-        wanted: dict[str, None] = {}
+        desired: dict[str, None] = {}
         for entity in filter(is_storable, client_entities(self._image)):
             path = client_path(entity)
             settings = client_settings(self._image, entity)
             if settings:
-                wanted[path] = None
+                desired[path] = None
                 if not self._has_client_config(path, settings):
                     steps = client_steps(self._image, entity, self._kept)
                     yield from self._writer.write(Category.QUOTAS, steps)
-        yield from self._obsolete_entities(wanted)
+        yield from self._obsolete_entities(desired)
 
-    def _has_client_config(self, path: str, wanted: Mapping[str, str]) -> bool:
-        there = self._decoded(path, decode_config)
-        there = None if there is None else self._kept.without(path, there)
-        if there is None or there.keys() != wanted.keys():
+    def _has_client_config(self, path: str, desired: Mapping[str, str]) -> bool:
+        stored = self._decoded(path, decode_config)
+        stored = None if stored is None else self._kept.without(path, stored)
+        if stored is None or stored.keys() != desired.keys():
             return False
         kind = "ip" if path.startswith(f"{paths.IPS}/") else "user"
-        ours, theirs = (client_config(settings, kind, is_named_user=True) for settings in (wanted, there))
-        return not theirs.bad and (ours.quotas, ours.credentials) == (theirs.quotas, theirs.credentials)
+        expected, actual = (
+            client_config(settings, kind, is_named_user=True) for settings in (desired, stored)
+        )
+        return not actual.bad and (expected.quotas, expected.credentials) == (
+            actual.quotas,
+            actual.credentials,
+        )
 
-    def _obsolete_entities(self, wanted: Mapping[str, None]) -> Iterator[Write]:
+    def _obsolete_entities(self, desired: Mapping[str, None]) -> Iterator[Write]:
         """Removes entities that the image does not have."""
-        keeping = {paths.parent(paths.parent(path)) for path in wanted if path.count("/") == _PAIR_DEPTH}
+        keeping = {paths.parent(paths.parent(path)) for path in desired if path.count("/") == _PAIR_DEPTH}
         for name in self._child_index.children(paths.USERS):
             user = f"{paths.USERS}/{name}"
             if user not in self._duplicates:
                 keeps = user in keeping or self._kept.holds(user)
-                yield from self._obsolete_user(user, wanted, keeps_clients=keeps)
+                yield from self._obsolete_user(user, desired, keeps_clients=keeps)
         for folder in (paths.CLIENTS, paths.IPS):
             for name in self._child_index.children(folder):
-                yield from self._removed(f"{folder}/{name}", [f"{folder}/{name}"], wanted)
+                yield from self._removed(f"{folder}/{name}", [f"{folder}/{name}"], desired)
 
     def _obsolete_user(
-        self, user: str, wanted: Mapping[str, None], *, keeps_clients: bool
+        self, user: str, desired: Mapping[str, None], *, keeps_clients: bool
     ) -> Iterator[Write]:
         """Removes parents that would be left empty, too."""
         pairs = [f"{user}/clients/{name}" for name in self._child_index.children(f"{user}/clients")]
         if keeps_clients:
             for pair in pairs:
-                yield from self._removed(pair, [pair], wanted)
-            if self._is_obsolete(user, wanted):
+                yield from self._removed(pair, [pair], desired)
+            if self._is_obsolete(user, desired):
                 emptied = Put(user, encode_config(self._kept.merged(user, {})))
                 yield from self._write(Category.QUOTAS, emptied, config_notification(user))
-        elif user in wanted:
-            yield from self._removed(f"{user}/clients", pairs, wanted)
+        elif user in desired:
+            yield from self._removed(f"{user}/clients", pairs, desired)
         else:
-            yield from self._removed(user, [user, *pairs], wanted)
+            yield from self._removed(user, [user, *pairs], desired)
 
-    def _removed(self, path: str, entities: list[str], wanted: Mapping[str, None]) -> Iterator[Write]:
+    def _removed(self, path: str, entities: list[str], desired: Mapping[str, None]) -> Iterator[Write]:
         """Removes `path`, if any of its entities is obsolete."""
-        obsolete = [one for one in entities if self._is_obsolete(one, wanted)]
+        obsolete = [entity for entity in entities if self._is_obsolete(entity, desired)]
         if obsolete:
             announced = map(config_notification, obsolete)
             yield from self._write(Category.QUOTAS, removal(path, self._kept), *announced)
 
-    def _is_obsolete(self, path: str, wanted: Mapping[str, None]) -> bool:
+    def _is_obsolete(self, path: str, desired: Mapping[str, None]) -> bool:
         """Whether it has settings that brokers apply, and is not in the image."""
-        if path in wanted or path in self._duplicates or not self._child_index.exists(path):
+        if path in desired or path in self._duplicates or not self._child_index.exists(path):
             return False
-        there = self._decoded(path, decode_config)
-        return there is None or self._kept.without(path, there) != {}
+        stored = self._decoded(path, decode_config)
+        return stored is None or self._kept.without(path, stored) != {}
 
     def _producer_ids(self) -> Iterator[Write]:
-        following = max(self._image.producer_ids.next_producer_id, 0)
+        next_id = max(self._image.producer_ids.next_producer_id, 0)
         node = self._child_index.get(paths.PRODUCER_IDS)
         if node is not None:
             try:
                 block = decode_producer_ids(node.data)
-                if (0 if block is None else block.last + 1) == following:
+                if (0 if block is None else block.last + 1) == next_id:
                     return
             except ZnodeFormatError:
                 pass
-        elif following == 0:
+        elif next_id == 0:
             return
         yield from self._writer.write(Category.PRODUCER_IDS, [producer_ids_step(self._image)])
 
     # ---- ACLs and tokens
 
     def _acls(self) -> Iterator[Write]:
-        wanted = acls_by_node(self._image.acls.by_id.values())
-        for node in sorted({*wanted, *self._acl_nodes()}):
-            acls = wanted.get(node, [])
+        desired = acls_by_node(self._image.acls.by_id.values())
+        for node in sorted({*desired, *self._acl_nodes()}):
+            acls = desired.get(node, [])
             try:
                 entries = decode_acls(node, self._child_index.data(node.path))
                 if {entry.acl for entry in entries} == set(acls):
@@ -322,29 +331,29 @@ class _Reconciler:
                     yield AclNode(number, pattern, name)
 
     def _tokens(self) -> Iterator[Write]:
-        there = {
+        stored = {
             name
             for name in self._child_index.children(paths.TOKENS)
             if self._child_index.data(paths.token(name))
         }
-        for token_id in sorted(there | set(self._image.tokens.by_id)):
+        for token_id in sorted(stored | set(self._image.tokens.by_id)):
             if paths.why_no_node(token_id) is not None:
                 continue
-            wanted = self._image.tokens.by_id.get(token_id)
+            desired = self._image.tokens.by_id.get(token_id)
             decoded = self._decoded(paths.token(token_id), decode_token)
-            if wanted is None or decoded != (token_id, wanted):
+            if desired is None or decoded != (token_id, desired):
                 yield from self._writer.write(Category.TOKENS, token_steps(self._image, token_id))
 
 
-def _same_assignment(there: TopicZnode, wanted: TopicZnode) -> bool:
+def _same_assignment(stored: TopicZnode, desired: TopicZnode) -> bool:
     """Treats empty and missing lists of a reassignment as equal."""
 
     def moving(replicas: Mapping[int, tuple[int, ...]]) -> dict[int, tuple[int, ...]]:
         return {index: ids for index, ids in replicas.items() if ids}
 
     return (
-        there.topic_id == wanted.topic_id
-        and dict(there.partitions) == dict(wanted.partitions)
-        and moving(there.adding) == moving(wanted.adding)
-        and moving(there.removing) == moving(wanted.removing)
+        stored.topic_id == desired.topic_id
+        and dict(stored.partitions) == dict(desired.partitions)
+        and moving(stored.adding) == moving(desired.adding)
+        and moving(stored.removing) == moving(desired.removing)
     )

@@ -104,7 +104,9 @@ def encode_secret(clear: str, secret: str, settings: EncoderSettings, entropy: E
 
 
 def _parts(value: str) -> Mapping[str, str]:
-    return {name.strip(): part.strip() for name, _, part in (one.rpartition(":") for one in value.split(","))}
+    return {
+        name.strip(): part.strip() for name, _, part in (pair.rpartition(":") for pair in value.split(","))
+    }
 
 
 def _key(parts: Mapping[str, str], secret: str) -> bytes:

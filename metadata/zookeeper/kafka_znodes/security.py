@@ -26,18 +26,20 @@ ACL_VERSION: Final = 1
 TOKEN_VERSION: Final = 3
 
 
-def pascal(word: str) -> str:
+def pascal(name: str) -> str:
     """`DESCRIBE_CONFIGS` -> `DescribeConfigs`."""
-    return "".join(part.capitalize() for part in word.split("_"))
+    return "".join(part.capitalize() for part in name.split("_"))
 
 
 RESOURCE_NODES: Final[Mapping[str, int]] = {pascal(kind.name): kind.value for kind in Resource}
 """`Topic` -> its number: the nodes below `/kafka-acl`."""
 _NODE_OF_RESOURCE: Final = {number: node for node, number in RESOURCE_NODES.items()}
-_OPERATIONS: Final = {pascal(one.name).lower(): one.value for one in Operation}
-_OPERATION_NAMES: Final = {one.value: pascal(one.name) for one in Operation} | {UNKNOWN: "Unknown"}
-_PERMISSIONS: Final = {pascal(one.name).lower(): one.value for one in Permission}
-_PERMISSION_NAMES: Final = {one.value: pascal(one.name) for one in Permission}
+_OPERATIONS: Final = {pascal(operation.name).lower(): operation.value for operation in Operation}
+_OPERATION_NAMES: Final = {operation.value: pascal(operation.name) for operation in Operation} | {
+    UNKNOWN: "Unknown"
+}
+_PERMISSIONS: Final = {pascal(permission.name).lower(): permission.value for permission in Permission}
+_PERMISSION_NAMES: Final = {permission.value: pascal(permission.name) for permission in Permission}
 _STORES: Final = {Pattern.LITERAL.value: paths.LITERAL_ACLS, Pattern.PREFIXED.value: paths.PREFIXED_ACLS}
 
 
@@ -97,7 +99,7 @@ def decode_acls(node: AclNode, data: bytes | None) -> list[AclEntry]:
         return []
     members = decoded(data)
     version_of(members, ACL_VERSION, ACL_VERSION)
-    return [_entry(node, one) for one in objects(members, "acls")]
+    return [_entry(node, entry) for entry in objects(members, "acls")]
 
 
 def _entry(node: AclNode, members: Mapping[str, Any]) -> AclEntry:

@@ -123,13 +123,15 @@ def _uuid(value: str) -> uuid.UUID:
 
 
 def _replicas(members: Mapping[str, Any], name: str) -> Replicas:
-    found = {
+    by_partition = {
         decimal(index, f"a partition in {name!r}", _INT32): brokers(value, f"partition {index} in {name!r}")
         for index, value in submap(members, name).items()
     }
-    if any(index < 0 for index in found):
-        raise ZnodeFormatError("wrong-value", f"a partition in {name!r} has the negative number {min(found)}")
-    return dict(sorted(found.items()))
+    if any(index < 0 for index in by_partition):
+        raise ZnodeFormatError(
+            "wrong-value", f"a partition in {name!r} has the negative number {min(by_partition)}"
+        )
+    return dict(sorted(by_partition.items()))
 
 
 def _replicas_map(replicas: Replicas) -> dict[str, tuple[int, ...]]:
