@@ -59,7 +59,7 @@ _Data = Callable[[MetadataImage], bytes]
 
 @attrs.frozen
 class ZnodeLimits:
-    """What an ensemble can store."""
+    """The settings that limit what can be written to an ensemble."""
 
     secret: str | None = attrs.field(repr=False)
     """password.encoder.secret, without which no password can be written."""
@@ -77,7 +77,7 @@ class ZnodeLimits:
 def reject_unwritable(
     before: MetadataImage, after: MetadataImage, changes: Changes, *, limits: ZnodeLimits, when: str
 ) -> None:
-    """`when`: begins the message, and says why ZooKeeper matters.
+    """Rejects a change that ZooKeeper cannot store. `when` begins the message, and says why ZooKeeper matters.
 
     Raises:
         RequestRejected: INVALID_REQUEST; ZooKeeper cannot store part of the change.
@@ -190,7 +190,7 @@ def _topic_data(name: str, image: MetadataImage) -> bytes:
 
 
 def _config_data(kind: int, name: str, image: MetadataImage) -> bytes:
-    """An encrypted password is as long as its placeholder at most."""
+    """Encodes configs to measure them. Each password gets a placeholder at least as long as its ciphertext."""
     settings = dict(image.configs.of(kind, name))
     for key in filter(is_password, settings if kind == ResourceType.BROKER else ()):
         settings[key] = "*" * (len(settings[key].encode()) * 4 // 3 + _PASSWORD_OVERHEAD)
@@ -231,7 +231,7 @@ def _long_listings(
 def _listings(
     before: MetadataImage, after: MetadataImage, changes: Changes, limit: int
 ) -> Iterator[tuple[str, int]]:
-    """(path, size of its list) of the znodes that get a new topic, resource or token as their child."""
+    """Yields the path and child list size of each znode that gains a topic, an ACL resource or a token."""
     if changes.created_topics and after.topics.topic_count * (_NAME_OVERHEAD + MAX_NAME_LENGTH) > limit:
         yield paths.TOPICS, _listing_bytes(after.topics.names())
     folders: dict[str, Collection[str]] = {}
@@ -255,7 +255,7 @@ def _listing_bytes(names: Collection[str]) -> int:
 def _client_listings(
     before: MetadataImage, after: MetadataImage, changes: Changes
 ) -> Iterator[tuple[str, int]]:
-    """The same of new users, client ids and IPs."""
+    """Yields the path and child list size of each znode that gains a user, a client id or an IP."""
     changed = _changed_entities(changes)
     new = [
         entity for entity in changed if client_settings(after, entity) and not client_settings(before, entity)
@@ -274,5 +274,5 @@ def _client_listings(
 
 
 def _nodes(entity: QuotaKey) -> tuple[QuotaKey, ...]:
-    """The entities whose znodes it needs. A pair, which is sorted as (client id, user), lies below its user."""
+    """Returns the entities whose znodes this one needs. A pair, sorted as (client id, user), lies below its user."""
     return (entity,) if len(entity) < 2 else (entity, entity[1:])

@@ -1,4 +1,4 @@
-"""Znodes of the cluster id, controller, brokers, features, producer ids and migration state."""
+"""Encodes and decodes the znodes of the cluster id, controller, brokers, producer ids and migration state."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -21,7 +21,7 @@ from quorate.metadata.zookeeper.kafka_znodes.formats import (
 )
 
 NO_KRAFT_EPOCH: Final = -1
-"""Of `/controller`: a broker in ZooKeeper mode is the controller."""
+"""The KRaft epoch in `/controller` while a broker in ZooKeeper mode is the controller."""
 NEVER_MIGRATED: Final = -1
 """All fields of `/migration` before the migration."""
 
@@ -29,10 +29,7 @@ _SECURITY_PROTOCOLS: Final = frozenset({"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "S
 
 
 def decode_cluster_id(data: bytes | None) -> str:
-    """
-    Raises:
-        ZnodeFormatError
-    """
+    """Decodes `/cluster/id`. Raises ZnodeFormatError."""
     return text(decoded(data), "id")
 
 
@@ -42,7 +39,7 @@ def encode_cluster_id(cluster_id: str) -> bytes:
 
 @attrs.frozen(kw_only=True)
 class ControllerZnode:
-    """`/controller`."""
+    """The content of `/controller`, which names the current controller."""
 
     broker_id: int
     timestamp_ms: int
@@ -51,7 +48,7 @@ class ControllerZnode:
 
 
 def decode_controller(data: bytes | None) -> ControllerZnode:
-    """Versions 1 and 2.
+    """Decodes `/controller`, versions 1 and 2.
 
     Raises:
         ZnodeFormatError
@@ -77,10 +74,7 @@ def encode_controller(controller: ControllerZnode) -> bytes:
 
 
 def decode_controller_epoch(data: bytes | None) -> int:
-    """
-    Raises:
-        ZnodeFormatError
-    """
+    """Decodes `/controller_epoch`. Raises ZnodeFormatError."""
     if data is None:
         raise ZnodeFormatError("no-data", "it has no data")
     try:
@@ -105,7 +99,7 @@ class BrokerListener:
 
 @attrs.frozen(kw_only=True)
 class BrokerZnode:
-    """`/brokers/ids/<id>`. The broker's epoch is the czxid of the znode."""
+    """A broker's registration in `/brokers/ids/<id>`. The broker's epoch is the czxid of the znode."""
 
     listeners: tuple[BrokerListener, ...]
     rack: str | None
@@ -114,11 +108,11 @@ class BrokerZnode:
     timestamp_ms: int
     jmx_port: int = -1
     settings: Mapping[str, str | None] | None = None
-    """Only Quorate's brokers have them: the keys by which they decide as the controller. None hides a value."""
+    """The settings that a Quorate broker applies as the controller. Kafka brokers have none. None hides a value."""
 
 
 def decode_broker(data: bytes | None) -> BrokerZnode:
-    """Versions 1 to 5, and compatible newer ones.
+    """Decodes a broker registration of versions 1 to 5, or of a compatible newer one.
 
     Raises:
         ZnodeFormatError
@@ -142,14 +136,14 @@ def decode_broker(data: bytes | None) -> BrokerZnode:
 
 
 def _settings(member: object) -> Mapping[str, str | None] | None:
-    """Kafka ignores this member, so a malformed one counts as missing."""
+    """Parses the member `quorate_settings`. Kafka ignores it, so a malformed one counts as missing."""
     if not isinstance(member, Mapping):
         return None
     return {key: value if isinstance(value, str) else None for key, value in member.items()}
 
 
 def encode_broker(broker: BrokerZnode) -> bytes:
-    """Version 5."""
+    """Encodes a broker registration in version 5."""
     plain = next(
         (listener for listener in broker.listeners if listener.security_protocol == "PLAINTEXT"), None
     )
@@ -238,7 +232,7 @@ _MIGRATION_MEMBERS: Final = {
 
 
 def decode_migration(data: bytes | None) -> MigrationZnode:
-    """Version 0.
+    """Decodes `/migration`, version 0.
 
     Raises:
         ZnodeFormatError
@@ -274,7 +268,7 @@ class ProducerIdBlock:
 
 
 def decode_producer_ids(data: bytes | None) -> ProducerIdBlock | None:
-    """None: no block was allocated yet (null data).
+    """Decodes `/latest_producer_id_block`. Returns None for null data, which means that no block was allocated.
 
     Raises:
         ZnodeFormatError

@@ -132,7 +132,7 @@ def topic_config(name: str) -> str:
 
 
 def broker_config(name: str) -> str:
-    """`name`: a broker's id as text, or "" for the default of all brokers, as records have it."""
+    """Returns the path of a broker's configs. As in records, `name` is its id, or "" for the cluster default."""
     return f"{BROKER_CONFIGS}/{name or DEFAULT_ENTITY}"
 
 
@@ -157,7 +157,7 @@ def token(token_id: str) -> str:
 
 
 def parent(path: str) -> str:
-    """ "/" for top-level paths."""
+    """Returns the parent's path, which is "/" for a top-level path."""
     return path.rpartition("/")[0] or "/"
 
 

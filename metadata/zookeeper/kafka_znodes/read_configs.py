@@ -67,7 +67,7 @@ class ConfigsReader:
     """Set after `clients` is exhausted."""
 
     def brokers(self) -> Iterator[Batch]:
-        """By id, the default of all brokers first."""
+        """Yields the configs of each broker by id, after the defaults of all brokers."""
         names = self.child_index.children(paths.BROKER_CONFIGS)
         numbered = sorted((name for name in names if name.isdecimal()), key=int)
         default = [name for name in names if name == paths.DEFAULT_ENTITY]
@@ -169,7 +169,7 @@ class ConfigsReader:
             self.issues.warn(Category.QUOTAS, entity.path, code, message, remedy)
 
     def producer_ids(self) -> Iterator[Batch]:
-        """Empty if no block was allocated yet."""
+        """Yields the record of the last allocated producer id block, if there is one."""
         path = paths.PRODUCER_IDS
         try:
             block = decode_producer_ids(self.child_index.data(path))

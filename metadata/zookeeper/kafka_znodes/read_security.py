@@ -45,7 +45,9 @@ class SecurityReader:
     cluster_id: str | None
 
     def acls(self) -> Iterator[Batch]:
-        """Literal ones first, by resource type and name; batches are as large as in Kafka's migration."""
+        """Yields the ACLs, literal ones first, by resource type and name. Batches are as large as in Kafka's
+        migration.
+        """
         waiting: list[AnyDataRecord] = []
         seen: set[Acl] = set()
         for node in self._nodes():
@@ -93,7 +95,7 @@ class SecurityReader:
             yield entry.acl
 
     def tokens(self) -> Iterator[Batch]:
-        """By id. Null or empty data: the token was deleted."""
+        """Yields the delegation tokens by id. A znode with null or empty data is a deleted token."""
         for name in self.child_index.children(paths.TOKENS):
             path = paths.token(name)
             data = self.child_index.data(path)

@@ -51,7 +51,7 @@ class TopicsReader:
     options: ReadOptions
     issues: IssueCollector
     controller_epoch: int | None
-    """Of `/controller_epoch`."""
+    """The value of `/controller_epoch`."""
     pending: list[str] = attrs.Factory(list)
     defaulted: list[tuple[str, int]] = attrs.Factory(list)
     assigned: Counter[int] = attrs.Factory(Counter)
@@ -61,7 +61,7 @@ class TopicsReader:
     _ids: dict[uuid.UUID, str] = attrs.Factory(dict)
 
     def batches(self) -> Iterator[Batch]:
-        """One for each topic that is not being deleted, by name."""
+        """Yields a batch for each topic that is not being deleted, ordered by name."""
         names = self.child_index.children(paths.TOPICS)
         marked = set(self.child_index.children(paths.DELETE_TOPICS))
         self.pending = sorted(marked.intersection(names))
@@ -265,7 +265,7 @@ class TopicsReader:
 def _inconsistencies(
     replicas: tuple[int, ...], state: PartitionState, controller_epoch: int | None
 ) -> Iterator[tuple[str, str, str]]:
-    """(code, message, remedy) of each inconsistency."""
+    """Yields the code, message and remedy of each inconsistency in a partition's state."""
     if not replicas:
         yield "no-replicas", "It has no replicas", "Reassign the partition"
     if len(set(replicas)) != len(replicas):

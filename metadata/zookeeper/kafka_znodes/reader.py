@@ -97,7 +97,7 @@ class _ClusterReader:
         remedy: str,
         missing: tuple[str, str],
     ) -> T | None:
-        """`missing`: message and remedy if the znode does not exist."""
+        """Decodes a required znode, or adds a blocker. `missing` has the message and remedy for an absent znode."""
         node = self.child_index.get(path)
         if node is None:
             self.issues.block(Category.CLUSTER, path, "no-znode", *missing)
@@ -120,7 +120,9 @@ class _ClusterReader:
         return self._decoded(paths.CONTROLLER_EPOCH, decode_controller_epoch, _EPOCH, missing)
 
     def _optional(self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
-        """None: missing or undecodable; `controller.migration.ownership` evaluates these znodes."""
+        """Decodes a znode, or returns None if it is missing or invalid. `controller.migration.ownership` judges
+        that.
+        """
         node = self.child_index.get(path)
         try:
             return decode(node.data) if node is not None and node.data else None
@@ -174,7 +176,7 @@ class _ClusterReader:
                 self.issues.note(Category.BROKER_CONFIGS, path, "no-such-broker", message)
 
     def check_requests(self) -> None:
-        """Requests of old tools that no controller has started: Kafka's migration drops them too."""
+        """Warns of requests from old tools that no controller has started. Kafka's migration drops them too."""
         self._requests(paths.REASSIGN_PARTITIONS, decode_reassignment, "reassignments")
         self._requests(paths.PREFERRED_ELECTION, decode_partitions, "elections")
 

@@ -53,7 +53,7 @@ class Reading:
     """True: a broker is the controller. The `/controller` of a quorum is persistent."""
     controller_epoch: int | None
     highest_controller_epoch: int
-    """Of all partition states; a controller with a smaller epoch may not update that partition."""
+    """The highest in any partition state. A controller with a smaller epoch may not update that partition."""
     brokers: Mapping[int, BrokerNode]
     assigned: Mapping[int, int]
     """Broker, live or not -> number of its replicas."""

@@ -81,7 +81,7 @@ class _Reconciler:
         self._writer = Writer(child_index)
 
     def writes(self) -> Iterator[Write]:
-        """In the order of the dual write."""
+        """Yields the writes that remove the differences, in the order of the dual write."""
         yield from self._deletions()
         for topic in self._image.topics:
             yield from self._topic(topic)
@@ -93,7 +93,7 @@ class _Reconciler:
         yield from self._tokens()
 
     def _decoded(self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
-        """None: missing or undecodable."""
+        """Decodes a znode. Returns None if it is missing or undecodable."""
         node = self._child_index.get(path)
         if node is None:
             return None
@@ -115,7 +115,7 @@ class _Reconciler:
                 yield from self._writer.write(Category.TOPICS, self._removal(name))
 
     def _is_gone(self, name: str) -> bool:
-        """The topic was deleted, or recreated with another topic id."""
+        """Whether the topic was deleted, or recreated with another topic id."""
         topic = self._image.topics.by_name(name)
         stored = self._decoded(paths.topic(name), decode_topic)
         return topic is None or (
@@ -207,7 +207,7 @@ class _Reconciler:
             yield from self._writer.write(Category.BROKER_CONFIGS, steps)
 
     def _has_broker_config(self, path: str, desired: Mapping[str, str], secret: str | None) -> bool:
-        """Compares with passwords decrypted, or without passwords if there is no secret."""
+        """Whether the znode has these configs. Passwords are decrypted, or ignored if there is no secret."""
         stored = self._decoded(path, decode_config)
         if stored is None:
             return not self._child_index.exists(path) and not desired
@@ -267,7 +267,7 @@ class _Reconciler:
     def _obsolete_user(
         self, user: str, desired: Mapping[str, None], *, keeps_clients: bool
     ) -> Iterator[Write]:
-        """Removes parents that would be left empty, too."""
+        """Removes a user's obsolete settings and (user, client) pairs, and parents that would be left empty."""
         pairs = [f"{user}/clients/{name}" for name in self._child_index.children(f"{user}/clients")]
         if keeps_clients:
             for pair in pairs:
@@ -288,7 +288,7 @@ class _Reconciler:
             yield from self._write(Category.QUOTAS, removal(path, self._kept), *announced)
 
     def _is_obsolete(self, path: str, desired: Mapping[str, None]) -> bool:
-        """Whether it has settings that brokers apply, and is not in the image."""
+        """Whether the znode has settings that brokers apply, but its entity is not in the image."""
         if path in desired or path in self._duplicates or not self._child_index.exists(path):
             return False
         stored = self._decoded(path, decode_config)
@@ -346,7 +346,7 @@ class _Reconciler:
 
 
 def _same_assignment(stored: TopicZnode, desired: TopicZnode) -> bool:
-    """Treats empty and missing lists of a reassignment as equal."""
+    """Whether two topic znodes are equivalent. An empty reassignment list equals a missing one."""
 
     def moving(replicas: Mapping[int, tuple[int, ...]]) -> dict[int, tuple[int, ...]]:
         return {index: ids for index, ids in replicas.items() if ids}

@@ -37,7 +37,7 @@ _MAX_ITERATIONS: Final = 10_000_000
 
 @attrs.frozen(kw_only=True)
 class EncoderSettings:
-    """Encryption of new values; Kafka's defaults."""
+    """The parameters for encrypting new values, with Kafka's defaults."""
 
     cipher: str = CBC
     derivation: str = "PBKDF2WithHmacSHA512"
@@ -56,7 +56,7 @@ def cipher_of(value: str) -> str:
 
 
 def decode_secret(value: str, secret: str) -> str:
-    """The clear text.
+    """Decrypts a password that Kafka or `encode_secret` has encrypted.
 
     Raises:
         ZnodeFormatError: not the form of an encrypted value, an unknown cipher, or the wrong secret. No message
@@ -146,7 +146,7 @@ _DECIPHER: Final[Mapping[str, Callable[[bytes, bytes, bytes, Mapping[str, str]],
 
 
 def _checked(clear: bytes, parts: Mapping[str, str]) -> str:
-    """Also checks the length: with CBC and a wrong secret, the padding is valid once in 256 times."""
+    """Decodes a decrypted password and checks its length. With CBC, one wrong secret in 256 gives valid padding."""
     try:
         password = clear.decode()
     except UnicodeDecodeError:
@@ -157,7 +157,7 @@ def _checked(clear: bytes, parts: Mapping[str, str]) -> str:
 
 
 def _utf16_length(text: str) -> int:
-    """In UTF-16 units, like Java's String.length."""
+    """Returns the length in UTF-16 units, like Java's String.length."""
     return len(text.encode("utf-16-le")) // 2
 
 

@@ -132,7 +132,7 @@ def _entry(node: AclNode, members: Mapping[str, Any]) -> AclEntry:
 
 
 def encode_acls(acls: Iterable[Acl]) -> bytes:
-    """In the order given; Kafka keeps a set."""
+    """Encodes a resource's ACLs in the given order. Kafka treats them as a set."""
     entries = [
         {
             "principal": acl.principal,
@@ -146,7 +146,9 @@ def encode_acls(acls: Iterable[Acl]) -> bytes:
 
 
 def decode_token(data: bytes | None) -> tuple[str, DelegationToken]:
-    """(id, token); versions 1 to 3. The HMAC is not stored: each node computes it from the id and the shared secret.
+    """Decodes a token znode of versions 1 to 3, and returns the id and the token.
+
+    The HMAC is not stored: each node computes it from the id and the shared secret.
 
     Raises:
         ZnodeFormatError
@@ -166,7 +168,7 @@ def decode_token(data: bytes | None) -> tuple[str, DelegationToken]:
 
 
 def encode_token(token_id: str, token: DelegationToken) -> bytes:
-    """Version 3."""
+    """Encodes a delegation token in version 3."""
     return encoded(
         {
             "issueTimestamp": token.issue_timestamp,

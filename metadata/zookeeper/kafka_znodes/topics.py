@@ -31,7 +31,7 @@ _INT32: Final = 2**31 - 1
 
 @attrs.frozen(kw_only=True)
 class TopicZnode:
-    """`/brokers/topics/<topic>`; `adding` and `removing` have only partitions that are being reassigned."""
+    """The assignment in `/brokers/topics/<topic>`. `adding` and `removing` list only partitions being reassigned."""
 
     topic_id: uuid.UUID | None
     partitions: Replicas
@@ -41,21 +41,18 @@ class TopicZnode:
 
 @attrs.frozen(kw_only=True)
 class PartitionState:
-    """`/brokers/topics/<topic>/partitions/<n>/state`."""
+    """A partition's leader and ISR, as stored in `/brokers/topics/<topic>/partitions/<n>/state`."""
 
     leader: int
     leader_epoch: int
     isr: tuple[int, ...]
     controller_epoch: int
-    """Of the controller that wrote it; a controller with a smaller epoch does not update the partition."""
+    """The epoch of the controller that wrote the state. One with a smaller epoch does not update the partition."""
     leader_recovery_state: int = RECOVERED
 
 
 def decode_topic(data: bytes | None) -> TopicZnode:
-    """
-    Raises:
-        ZnodeFormatError
-    """
+    """Decodes a topic's znode. Raises ZnodeFormatError."""
     members = decoded(data)
     topic_id = members.get("topic_id")
     if topic_id is not None and not isinstance(topic_id, str):
@@ -69,7 +66,7 @@ def decode_topic(data: bytes | None) -> TopicZnode:
 
 
 def encode_topic(topic: TopicZnode) -> bytes:
-    """Version 3, as Kafka 2.8 and newer write it."""
+    """Encodes a topic's znode in version 3, as Kafka 2.8 and newer write it."""
     named = {} if topic.topic_id is None else {"topic_id": uuid_to_text(topic.topic_id)}
     return encoded(
         {
@@ -83,10 +80,7 @@ def encode_topic(topic: TopicZnode) -> bytes:
 
 
 def decode_state(data: bytes | None) -> PartitionState:
-    """
-    Raises:
-        ZnodeFormatError
-    """
+    """Decodes a partition's state znode. Raises ZnodeFormatError."""
     members = decoded(data)
     version_of(members, 1, 1)
     recovery = integer(members, "leader_recovery_state", RECOVERED)
@@ -102,7 +96,7 @@ def decode_state(data: bytes | None) -> PartitionState:
 
 
 def encode_state(state: PartitionState) -> bytes:
-    """Version 1; `leader_recovery_state` is written only while recovering."""
+    """Encodes a partition's state in version 1. `leader_recovery_state` is written only while recovering."""
     members: dict[str, Any] = {
         "controller_epoch": state.controller_epoch,
         "leader": state.leader,
