@@ -40,10 +40,10 @@ def successor_id(source_id: str, now_ms: int, rng: random.Random) -> str:
 
 def replaces(cluster_id: str, other_id: str) -> bool:
     """Whether the first ensemble is a successor of the other one."""
-    one, other = _lineage(cluster_id), _lineage(other_id)
-    if one is None or other is None:
+    lineage, other = _lineage(cluster_id), _lineage(other_id)
+    if lineage is None or other is None:
         return False
-    return one.family == other.family and one.generation > other.generation
+    return lineage.family == other.family and lineage.generation > other.generation
 
 
 def are_related(cluster_id: str, other_id: str) -> bool:

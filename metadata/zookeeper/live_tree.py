@@ -69,7 +69,7 @@ async def read_tree(zookeeper: ZooKeeper, *, progress: Progress = no_progress) -
 def differences(first: Tree, second: Tree) -> tuple[str, ...]:
     """The paths that were written between two reads. A parent is listed for its children only if no other difference
     explains their change: a child was created and deleted in between."""
-    found: list[str] = []
+    changed: list[str] = []
     explained: set[str] = set()
     for path in sorted({*first, *second}):
         before, after = first.get(path), second.get(path)
@@ -78,10 +78,10 @@ def differences(first: Tree, second: Tree) -> tuple[str, ...]:
                 explained.add(path)
             elif before.stat.mzxid == after.stat.mzxid:
                 continue
-        found.append(path)
+        changed.append(path)
         explained.add(paths.parent(path))
     others = sorted((first.keys() & second.keys()) - explained)
-    return (*found, *(path for path in others if first[path].stat.pzxid != second[path].stat.pzxid))
+    return (*changed, *(path for path in others if first[path].stat.pzxid != second[path].stat.pzxid))
 
 
 @attrs.define(kw_only=True)
@@ -101,13 +101,13 @@ class _Traversal:
                 path for path in parents if self.tree[path].stat.num_children and path != paths.CONSUMERS
             ]
             lists = await _in_pieces(self.zookeeper.children_many, with_children)
-            found = [
+            children = [
                 f"{path}/{name}"
                 for path, names in zip(with_children, lists, strict=True)
                 for name in sorted(names or ())
             ]
-            await self.level(found)
-            parents = [path for path in found if path in self.tree]
+            await self.level(children)
+            parents = [path for path in children if path in self.tree]
 
     async def level(self, level: Sequence[str]) -> None:
         """Reads these znodes."""
@@ -130,8 +130,10 @@ class _Traversal:
             self.progress(category, self._done[category], self._total[category])
 
 
-async def _in_pieces(read: Callable[[Sequence[str]], Awaitable[list[T]]], wanted: Sequence[str]) -> list[T]:
-    found: list[T] = []
-    for start in range(0, len(wanted), PROGRESS_INTERVAL):
-        found += await read(wanted[start : start + PROGRESS_INTERVAL])
-    return found
+async def _in_pieces(
+    read: Callable[[Sequence[str]], Awaitable[list[T]]], znode_paths: Sequence[str]
+) -> list[T]:
+    responses: list[T] = []
+    for start in range(0, len(znode_paths), PROGRESS_INTERVAL):
+        responses += await read(znode_paths[start : start + PROGRESS_INTERVAL])
+    return responses

@@ -158,14 +158,14 @@ class Contender:
         self.behind = None
         while True:
             self.alarm = self._alarms.new()
-            place = await self._place_in_this_session()
+            position = await self._place_in_this_session()
             queue = await queue_at(self._zookeeper, self._path, self._naming, self._on_foreign)
             own = [znode for znode in queue if znode.startswith(self._prefix)]
-            if own != [place.znode]:  # its znode was deleted, or a create that it gave up has arrived late
+            if own != [position.znode]:  # its znode was deleted, or a create that it gave up has arrived late
                 self._forget_place()
-            elif queue[0] == place.znode:
-                return place
-            elif await self._watch_predecessor(queue[queue.index(place.znode) - 1]):
+            elif queue[0] == position.znode:
+                return position
+            elif await self._watch_predecessor(queue[queue.index(position.znode) - 1]):
                 self.behind = queue[0]
                 return None
 
@@ -198,10 +198,10 @@ class Contender:
     async def _watch(self, znode: str) -> bool:
         """Returns False if it is missing. `exists` would then leave a watch that never fires."""
         self.alarm.paths.add(znode)
-        found = None
+        content = None
         with unless_missing():
-            found = await self._zookeeper.get(znode, self._alarms.watcher)
-        return found is not None
+            content = await self._zookeeper.get(znode, self._alarms.watcher)
+        return content is not None
 
     async def _place_in_this_session(self) -> Place:
         while self.place is None or self.place.session != current_session(self._zookeeper):

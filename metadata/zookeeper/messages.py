@@ -524,10 +524,10 @@ def write_acl(xid: int, zxid: int, acl: tuple[Acl, ...], stat: Stat) -> bytes:
 def write_synced(xid: int, zxid: int, path: str) -> Steps[list[bytes]]:
     """The path of `sync` is not checked, so it may be as long as a request, and have any character."""
     parts: list[bytes] = []
-    for at in range(0, len(path), _STEP_CHARACTERS):
-        if at:
+    for start in range(0, len(path), _STEP_CHARACTERS):
+        if start:
             yield
-        parts.append(java_text.encoded(path[at : at + _STEP_CHARACTERS]))
+        parts.append(java_text.encoded(path[start : start + _STEP_CHARACTERS]))
     return [framed(_header(xid, zxid).buffer(b"".join(parts)))]
 
 
@@ -547,8 +547,8 @@ def write_refused_login(xid: int, code: ErrorCode) -> bytes:
 def write_identities(xid: int, zxid: int, identities: Collection[Identity]) -> bytes:
     shown = without_aliases(identities)
     writer = _header(xid, zxid).i32(len(shown))
-    for one in shown:
-        writer.text(one.scheme).text(shown_name(one))
+    for identity in shown:
+        writer.text(identity.scheme).text(shown_name(identity))
     return framed(writer)
 
 

@@ -34,8 +34,8 @@ def why_invalid(path: str) -> str | None:
         return "a name is empty"
     if "/." in path and any(name in (".", "..") for name in path.split("/")):
         return "relative paths are not allowed"
-    if found := FORBIDDEN.search(path):
-        return f"character U+{ord(found.group()):04X} is not allowed"
+    if forbidden := FORBIDDEN.search(path):
+        return f"character U+{ord(forbidden.group()):04X} is not allowed"
     return None
 
 

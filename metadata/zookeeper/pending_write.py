@@ -197,28 +197,28 @@ class PendingWrite:
 
     def find(self, path: str) -> PendingNode | None:
         """The znode as this write sees it."""
-        found = self.pending.get(path)
-        if found is None:
-            if (one := self._overlay.get(path)) is not None:
-                found = PendingNode(
-                    one.version,
-                    one.aversion,
-                    one.children,
-                    one.creates,
-                    one.owner,
-                    one.acl,
-                    one.data_bytes,
-                    one.exists,
+        pending = self.pending.get(path)
+        if pending is None:
+            if (earlier := self._overlay.get(path)) is not None:
+                pending = PendingNode(
+                    earlier.version,
+                    earlier.aversion,
+                    earlier.children,
+                    earlier.creates,
+                    earlier.owner,
+                    earlier.acl,
+                    earlier.data_bytes,
+                    earlier.exists,
                 )
             elif (node := self._nodes.get(path)) is not None:
                 count, size = len(node.children or ()), len(node.data or b"")
-                found = PendingNode(
+                pending = PendingNode(
                     node.version, node.aversion, count, node.creates, node.owner, node.stored_acl, size
                 )
             else:
                 return None
-            self.pending[path] = found
-        return found if found.exists else None
+            self.pending[path] = pending
+        return pending if pending.exists else None
 
     def _check_growth(self, grows: bool, path: str) -> None:
         if grows and self._is_full:
@@ -242,10 +242,10 @@ class PendingWrite:
         return changes
 
     def _node(self, path: str) -> PendingNode:
-        found = self.find(path)
-        if found is None:
+        node = self.find(path)
+        if node is None:
             raise ZooKeeperError(ErrorCode.NO_NODE, path)
-        return found
+        return node
 
     def _valid_node(self, path: str) -> PendingNode:
         _check_path(path)
@@ -257,13 +257,13 @@ class PendingWrite:
             raise ZooKeeperError(ErrorCode.NO_AUTH, path)
 
     def _expanded(self, acl: tuple[Acl, ...], path: str) -> tuple[Acl, ...]:
-        found = expanded(acl, self._identities, self._schemes)
-        if found is not None and found is not OPEN:
-            self._acl_bytes += acl_bytes(found)
-            self._acl_entries += len(acl) + len(found)
-        if found is None or self._acl_bytes > MAX_WRITE_ACL_BYTES:
+        stored = expanded(acl, self._identities, self._schemes)
+        if stored is not None and stored is not OPEN:
+            self._acl_bytes += acl_bytes(stored)
+            self._acl_entries += len(acl) + len(stored)
+        if stored is None or self._acl_bytes > MAX_WRITE_ACL_BYTES:
             raise ZooKeeperError(ErrorCode.INVALID_ACL, path)
-        return found
+        return stored
 
 
 def _is_too_long(path: str) -> bool:

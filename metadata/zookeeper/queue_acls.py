@@ -63,7 +63,9 @@ class QueueAcls:
 
 def lets_creators_delete(acl: tuple[Acl, ...]) -> bool:
     """Tells whether that is certain for every client. If not, only the server knows it for this one."""
-    return all(one.permissions & Permission.DELETE for one in acl if one.permissions & Permission.CREATE)
+    return all(
+        entry.permissions & Permission.DELETE for entry in acl if entry.permissions & Permission.CREATE
+    )
 
 
 def _is_hidden(entry: Acl) -> bool:

@@ -20,10 +20,12 @@ async def oldest_first(
     zookeeper: ZooKeeper, parent: str, names: Iterable[str], pattern: re.Pattern[str]
 ) -> list[str]:
     """The children that `pattern` finds, in the order of their creation. The pattern's only group is `NUMBER`."""
-    numbered = sorted((int(found[1]), name) for name in names if (found := pattern.search(name)))
+    numbered = sorted((int(match[1]), name) for name in names if (match := pattern.search(name)))
     ordered = [name for _, name in numbered]
     if len(numbered) < 2 or (numbered[0][0] >= 0 and numbered[-1][0] < _LAST):
         return ordered
     znodes = await zookeeper.get_many([child_of(parent, name) for name in ordered])
-    czxids = {name: one.stat.czxid for name, one in zip(ordered, znodes, strict=True) if one is not None}
+    czxids = {
+        name: znode.stat.czxid for name, znode in zip(ordered, znodes, strict=True) if znode is not None
+    }
     return sorted(czxids, key=czxids.__getitem__)

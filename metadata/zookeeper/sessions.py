@@ -39,7 +39,9 @@ class ExpiryQueue:
         if before is None or ends_ms < before:
             heapq.heappush(self._heap, (ends_ms, session))
             if len(self._heap) > 2 * len(self._ends_ms) + 64:
-                self._heap = sorted((at, one) for one, at in self._ends_ms.items())
+                self._heap = sorted(
+                    (expiry_ms, session_id) for session_id, expiry_ms in self._ends_ms.items()
+                )
 
     def ends_ms(self, session: int) -> int:
         return self._ends_ms[session]
@@ -55,11 +57,11 @@ class ExpiryQueue:
         """Removes and returns the session that has been expired for the longest time, if any."""
         heap = self._heap
         while heap and heap[0][0] <= now_ms:
-            at, session = heapq.heappop(heap)
+            queued_ms, session = heapq.heappop(heap)
             ends_ms = self._ends_ms.get(session)
-            if ends_ms == at:
+            if ends_ms == queued_ms:
                 del self._ends_ms[session]
                 return session
-            if ends_ms is not None and ends_ms > at:
+            if ends_ms is not None and ends_ms > queued_ms:
                 heapq.heappush(heap, (ends_ms, session))
         return None

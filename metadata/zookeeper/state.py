@@ -124,14 +124,14 @@ class ServerState(Generic[W]):
         results: list[Applied] = []
         work = 0
         for change in transaction.changes:
-            for one in self._with_ephemerals(change) if type(change) is SessionClosed else (change,):
+            for part in self._with_ephemerals(change) if type(change) is SessionClosed else (change,):
                 if work >= STEP_ITEMS:
                     work = 0
                     yield
-                if self.watches.total_bytes and isinstance(one, Created | DataSet | Deleted):
-                    work = yield from self._apply_watched(one, transaction, notify, work)
+                if self.watches.total_bytes and isinstance(part, Created | DataSet | Deleted):
+                    work = yield from self._apply_watched(part, transaction, notify, work)
                 else:
-                    self._apply_change(one, transaction)
+                    self._apply_change(part, transaction)
                     work += 1
             results.append(self.tree.result_of(change))
         self.last_zxid = transaction.zxid
@@ -171,21 +171,23 @@ class ServerState(Generic[W]):
         yield from map(Deleted, [*self.tree.owned.get(closed.session, ())])
         yield closed
 
-    def _apply_change(self, change: Change, by: Transaction) -> None:
+    def _apply_change(self, change: Change, transaction: Transaction) -> None:
         match change:
             case SessionOpened(session, timeout_ms, password):
-                self.sessions[session] = Session(timeout_ms, password, by.zxid)
+                self.sessions[session] = Session(timeout_ms, password, transaction.zxid)
             case SessionResumed(session, timeout_ms):
-                self.sessions[session] = Session(timeout_ms, self.sessions[session].password, by.zxid)
+                self.sessions[session] = Session(
+                    timeout_ms, self.sessions[session].password, transaction.zxid
+                )
             case SessionClosed(session):
                 self.sessions.pop(session, None)
             case EnsembleFounded():
                 self.is_founded = True
             case _:
-                self.tree.apply(change, by)
+                self.tree.apply(change, transaction)
 
     def _apply_watched(
-        self, change: Created | DataSet | Deleted, by: Transaction, notify: Notify[W], work: int
+        self, change: Created | DataSet | Deleted, transaction: Transaction, notify: Notify[W], work: int
     ) -> Steps[int]:
         """`work`, also returned: that of the present step. An event counts once for each entry of its ACL."""
         path, nodes = change.path, self.tree.nodes
@@ -194,19 +196,19 @@ class ServerState(Generic[W]):
         if not isinstance(change, DataSet):
             parent = parent_of(path)
             events.append((EventType.CHILDREN_CHANGED, parent, nodes[parent].stored_acl))
-        self.tree.apply(change, by)
+        self.tree.apply(change, transaction)
         work += 1 + len(path) // _PATH_ITEM_CHARACTERS
-        for what, where, acl in events:
-            watchers, cost = self.watches.watchers_of(what, where), len(acl) or 1
+        for event_type, event_path, acl in events:
+            watchers, cost = self.watches.watchers_of(event_type, event_path), len(acl) or 1
             at_once = STEP_ITEMS // cost or 1
             for start in range(0, len(watchers), at_once):
                 if work >= STEP_ITEMS:
                     work = 0
                     yield
-                some = watchers[start : start + at_once]
-                self.watches.remove_fired(what, where, some)
-                notify(some, WatchEvent(what, where, by.zxid), acl)
-                work += cost * len(some)
+                batch = watchers[start : start + at_once]
+                self.watches.remove_fired(event_type, event_path, batch)
+                notify(batch, WatchEvent(event_type, event_path, transaction.zxid), acl)
+                work += cost * len(batch)
         return work
 
     # -- reads

@@ -131,10 +131,10 @@ class ImageWriter:
                 acl = image.acls.by_id.get(acl_id)
                 if acl is not None:
                     touched.add(acl_node(acl))
-        every = acls_by_node(acl for acl in self._after.acls.by_id.values() if acl_node(acl) in touched)
+        by_node = acls_by_node(acl for acl in self._after.acls.by_id.values() if acl_node(acl) in touched)
         for node in sorted(touched):
             if why_no_acl_node(node) is None:
-                acls = every.get(node, [])
+                acls = by_node.get(node, [])
                 put: Step = Put(node.path, encode_acls(acls)) if acls else Remove(node.path)
                 steps = [put, Notify(node.change_prefix, node.change)]
                 yield from self._writer.write(Category.ACLS, steps)
@@ -207,13 +207,15 @@ def client_steps(after: MetadataImage, entity: QuotaKey, kept: Kept) -> list[Ste
         return [Put(path, encode_config(kept.merged(path, settings))), config_notification(path)]
     user, is_pair = dict(entity).get("user"), len(entity) == 2
     if "user" in dict(entity):
-        pairs = any(len(one) == 2 and dict(one)["user"] == user for one, _ in after.quotas.entities())
-        own = bool(client_settings(after, (("user", user),)))
-        if not is_pair and pairs:
+        has_pairs = any(
+            len(other) == 2 and dict(other)["user"] == user for other, _ in after.quotas.entities()
+        )
+        user_has_settings = bool(client_settings(after, (("user", user),)))
+        if not is_pair and has_pairs:
             return [Put(path, encode_config(kept.merged(path, {}))), config_notification(path)]
-        if is_pair and not pairs:
+        if is_pair and not has_pairs:
             above = paths.user(user)
-            emptied = f"{above}/clients" if own else above
+            emptied = f"{above}/clients" if user_has_settings else above
             return [removal(path if kept.holds(emptied) else emptied, kept), config_notification(path)]
     return [removal(path, kept), config_notification(path)]
 
@@ -270,8 +272,12 @@ class AssumedTree:
         if path.startswith(f"{paths.TOPICS}/"):
             return self._below_topic(path)
         if path.startswith(f"{paths.USERS}/"):
-            inside = [one for one in self._client_paths if one == path or one.startswith(f"{path}/")]
-            return sorted(inside, key=lambda one: -one.count("/"))
+            inside = [
+                descendant
+                for descendant in self._client_paths
+                if descendant == path or descendant.startswith(f"{path}/")
+            ]
+            return sorted(inside, key=lambda descendant: -descendant.count("/"))
         return [path] if self.exists(path) else []
 
     def _topic_znode(self, path: str) -> bool:
@@ -292,12 +298,12 @@ class AssumedTree:
             return []
         if len(rest) == 2:
             return [f"{path}/state", path] if topic.partition(int(rest[1])) is not None else []
-        found = [
-            one
+        descendants = [
+            descendant
             for index in topic.indexes()
-            for one in (paths.state(name, index), paths.partition(name, index))
+            for descendant in (paths.state(name, index), paths.partition(name, index))
         ]
-        return [*found, *([paths.partitions(name)] if found else []), paths.topic(name)]
+        return [*descendants, *([paths.partitions(name)] if descendants else []), paths.topic(name)]
 
     def _config_znode(self, path: str) -> bool:
         _, _, kind, name, *_ = path.split("/")
@@ -319,8 +325,8 @@ class AssumedTree:
         return {node.path for node in acls_by_node(self._image.acls.by_id.values())}
 
 
-def _with_parents(every: Iterable[str]) -> Iterator[str]:
-    for path in every:
+def _with_parents(leaves: Iterable[str]) -> Iterator[str]:
+    for path in leaves:
         yield path
         while path != "/":
             path = paths.parent(path)

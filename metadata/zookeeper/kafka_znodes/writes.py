@@ -103,16 +103,16 @@ class Writer:
         size = 0
         changes = False
         for step in steps:
-            more = list(self._plan.ops([step]))
-            more_bytes = sum(map(op_bytes, more))
-            is_full = len(ops) + len(more) > MAX_WRITE_OPS or size + more_bytes > MAX_WRITE_BYTES
+            step_ops = list(self._plan.ops([step]))
+            step_bytes = sum(map(op_bytes, step_ops))
+            is_full = len(ops) + len(step_ops) > MAX_WRITE_OPS or size + step_bytes > MAX_WRITE_BYTES
             if ops and is_full and not isinstance(step, Notify):
                 yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
                 waiting, ops, size = [], [], 0
-            changes = changes or (bool(more) and not isinstance(step, Notify))
+            changes = changes or (bool(step_ops) and not isinstance(step, Notify))
             waiting.append(step)
-            ops += more
-            size += more_bytes
+            ops += step_ops
+            size += step_bytes
         if ops and changes:
             yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
 
@@ -151,23 +151,25 @@ class _Plan:
         parts = path.split("/")[1:-1]
         above = ["/" + "/".join(parts[: i + 1]) for i in range(len(parts))]
         missing = []
-        for one in reversed(above):
-            if self._exists(one):
+        for ancestor in reversed(above):
+            if self._exists(ancestor):
                 break
-            missing.append(one)
-        for one in reversed(missing):
-            self._mark_created(one)
-            yield Create(one, None)
+            missing.append(ancestor)
+        for ancestor in reversed(missing):
+            self._mark_created(ancestor)
+            yield Create(ancestor, None)
 
     def _remove(self, path: str) -> Iterator[Op]:
-        there = [one for one in self._known.below(path) if one not in self._deleted]
-        there += [
-            one for one in self._created if (one == path or one.startswith(f"{path}/")) and one not in there
+        existing = [znode_path for znode_path in self._known.below(path) if znode_path not in self._deleted]
+        existing += [
+            znode_path
+            for znode_path in self._created
+            if (znode_path == path or znode_path.startswith(f"{path}/")) and znode_path not in existing
         ]
-        for one in sorted(there, key=lambda found: (-found.count("/"), found)):
-            self._created.discard(one)
-            self._deleted.add(one)
-            yield Delete(one)
+        for znode_path in sorted(existing, key=lambda candidate: (-candidate.count("/"), candidate)):
+            self._created.discard(znode_path)
+            self._deleted.add(znode_path)
+            yield Delete(znode_path)
 
     def _mark_created(self, path: str) -> None:
         self._created.add(path)
