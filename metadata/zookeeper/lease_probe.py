@@ -1,9 +1,9 @@
 """A read with which a client learns that the leader has just extended its session (pure).
 
-ZooKeeper's protocol proves that only by a write, which waits behind other clients' data. So a member of Quorate gives a
-meaning to `exists` on one path, without a watch. It responds once the leader has confirmed this sign of life, with a
-stat that no znode can have. Apache's server and releases before 0.4.0 take it for an ordinary read. Each response is
-its own proof, so a client may move between all these servers.
+ZooKeeper's protocol proves that only by a write, which waits behind other clients' data. So a Quorate member gives
+a special meaning to `exists` on one path, without a watch. It responds once the leader has confirmed this
+heartbeat, with a stat that no znode can have. Apache ZooKeeper and releases before 0.4.0 treat it as an ordinary
+read. Each response is its own proof, so a client may move between all these servers.
 """
 
 from typing import Final
@@ -31,7 +31,10 @@ def confirmation(session: int) -> Stat:
 
 
 def confirmed_session(stat: Stat | None) -> int | None:
-    """None: the server does not know the probe. A znode that somebody has created at its path confirms nothing."""
+    """Returns the session that a probe's response confirms, or None if the server does not support the probe.
+
+    A real znode at the probe's path confirms nothing.
+    """
     if stat is None or stat.data_length != _IMPOSSIBLE_LENGTH:
         return None
     return stat.ephemeral_owner

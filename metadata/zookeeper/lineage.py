@@ -1,4 +1,5 @@
-"""The cluster id of a recovered or restored ensemble says which ensembles it replaces (pure). This is a stored format.
+"""Encodes, in the cluster id of a recovered or restored ensemble, which ensembles it replaces (pure). This is a
+stored format.
 
     family 5 bytes · generation 5 bytes · random 3 bytes · checksum 3 bytes
 

@@ -43,17 +43,19 @@ _FOREIGN: Final = re.compile(r"(?:^|-)(?:lock-|latch-|lease-|__READ__|__WRIT__)-
 
 
 class Place(NamedTuple):
-    """A contender's znode."""
+    """A contender's position in the queue: its znode, fencing token and session."""
 
     znode: str
     token: int
-    """Its czxid."""
+    """The fencing token, which is the znode's czxid."""
     session: int
-    """After a recovery, a restore or an import, the znode outlasts its session, so it alone proves nothing."""
+    """The owning session. The znode alone proves nothing: it outlasts its session after a recovery, restore or
+    import.
+    """
 
 
 class Alarm:
-    """Rings when the session's state changes, and when one of the `paths` does."""
+    """An event that is set when the session's state changes, or when one of the watched `paths` does."""
 
     def __init__(self) -> None:
         self.paths: set[str] = set()
@@ -68,8 +70,11 @@ class Alarm:
 
 
 class Alarms:
-    """Those of one client. They share one watcher and one listener, because a client cannot remove either: a program
-    that gives up waiting once a second would otherwise leave one behind each time."""
+    """Delivers one client's watch events and state changes to its alarms.
+
+    They share one watcher and one listener, because a client cannot remove either. A program that gives up waiting
+    once a second would otherwise leak one each time.
+    """
 
     def __init__(self, zookeeper: ZooKeeper) -> None:
         self.zookeeper: Final = zookeeper
@@ -79,7 +84,7 @@ class Alarms:
         zookeeper.on_state(self._on_state)
 
     def new(self) -> Alarm:
-        """Call it before the reads whose changes it should tell of."""
+        """Creates an alarm. Call it before the reads whose changes it should report."""
         alarm = Alarm()
         self._alarms.add(alarm)
         return alarm
@@ -113,8 +118,11 @@ async def queue_at(
 
 
 class Contender:
-    """One task uses it. Its methods raise `ZooKeeperError` and retry nothing; after any error or cancellation, calling
-    `look` or `leave` is safe, and removes what the failed call has left behind."""
+    """A participant in the queue of a lock or an election, for use by one task.
+
+    Its methods raise `ZooKeeperError` and retry nothing. After any error or cancellation, calling `look` or `leave`
+    is safe, and removes what the failed call has left behind.
+    """
 
     def __init__(
         self,
@@ -136,7 +144,7 @@ class Contender:
         """
         self._create_container: Final = create_container
         self._unused_containers: Final[set[str]] = set()
-        """Those that it may have created since it last joined. A server keeps one that never had a child."""
+        """The containers that it may have created since it last joined. A server keeps one that never had a child."""
         self._on_foreign: Final = on_foreign
         self._ensure_root: Final = ensure_root
         self._alarms: Final = alarms
@@ -174,7 +182,7 @@ class Contender:
         return self.place is not None and await self._watch(self.place.znode)
 
     async def leave(self) -> None:
-        """Deletes its znode."""
+        """Leaves the queue, deleting the contender's znodes and any containers that it created but never used."""
         if self.place is not None:
             with unless_missing():
                 await self._zookeeper.delete(self.place.znode)
@@ -183,7 +191,7 @@ class Contender:
         await self._delete_unused_containers()
 
     async def _watch_predecessor(self, znode: str) -> bool:
-        """Watches the whole queue if that znode is unreadable, as after a change of the path's ACL."""
+        """Watches the preceding znode, or the whole queue if an ACL hides it. Returns False if that znode is gone."""
         try:
             return await self._watch(znode)
         except ZooKeeperError as error:
@@ -196,7 +204,7 @@ class Contender:
         return name_of(znode) in names
 
     async def _watch(self, znode: str) -> bool:
-        """Returns False if it is missing. `exists` would then leave a watch that never fires."""
+        """Watches a znode, or returns False if it is missing. `exists` would then leave a watch that never fires."""
         self.alarm.paths.add(znode)
         content = None
         with unless_missing():
@@ -216,7 +224,7 @@ class Contender:
             self._may_have_stray = True
 
     async def _join(self) -> Place | None:
-        """Returns None if it should try again."""
+        """Creates the contender's znode. Returns None if the caller should try again."""
         current_session(self._zookeeper)  # without a connection nothing is sent, so no stray can result
         self._may_have_stray = True
         try:
@@ -272,7 +280,7 @@ class Contender:
 
 
 def current_session(zookeeper: ZooKeeper) -> int:
-    """Returns the id of the session. Raises: ZooKeeperError: CONNECTION_LOSS: it is not known at present."""
+    """Returns the session id. Raises ZooKeeperError (CONNECTION_LOSS) while the client is not connected."""
     session = zookeeper.session_id
     if not session or zookeeper.state is not SessionState.CONNECTED:
         raise ZooKeeperError(ErrorCode.CONNECTION_LOSS)
@@ -281,7 +289,7 @@ def current_session(zookeeper: ZooKeeper) -> int:
 
 @contextlib.contextmanager
 def unless_missing() -> Iterator[None]:
-    """NO_NODE ends only the block."""
+    """Suppresses a NO_NODE error in the block."""
     try:
         yield
     except ZooKeeperError as error:

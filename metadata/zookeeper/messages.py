@@ -84,7 +84,7 @@ class Kind(enum.IntEnum):
 
 
 _KINDS: Final = {kind.value: kind for kind in Kind if kind is not Kind.CHECK}
-"""Of requests. A check is only an op of a multi."""
+"""The request types by number. CHECK is left out, because it is only an op of a multi."""
 _CREATES_WITH_STAT: Final = frozenset({Kind.CREATE_2, Kind.CREATE_CONTAINER, Kind.CREATE_TTL})
 _CREATES: Final = _CREATES_WITH_STAT | {Kind.CREATE}
 _IN_MULTI: Final = {kind.value: kind for kind in (*_CREATES, Kind.DELETE, Kind.SET_DATA, Kind.CHECK)}
@@ -102,14 +102,14 @@ _OP_HEADER: Final = struct.Struct("!i?i")
 """Each op of a multi, and each result, begins with its type, whether it is the end marker, and an error code."""
 _PING: Final = Writer().i32(PING_XID).i32(Kind.PING).done()
 _STEP_BYTES: Final = 8 * 1024
-"""Of a multi that is decoded, and of a response that is encoded."""
+"""The bytes of a multi that one step decodes, or of a response that it encodes."""
 _SHORT_BYTES: Final = 1024
 _WITH_LISTS: Final = frozenset({Kind.MULTI_READ, Kind.SET_WATCHES, Kind.SET_WATCHES_2})
 
 
 @attrs.frozen
 class Connect:
-    """Opens or resumes a session."""
+    """The connect request, which opens or resumes a session."""
 
     last_zxid: int
     """The newest zxid that the client has seen: it must not see an older state."""
@@ -177,10 +177,7 @@ class Request:
 
 
 def read_connect(data: bytes) -> Connect:
-    """
-    Raises:
-        RemoteProtocolError: it is not a connect request.
-    """
+    """Decodes a connect request. Raises RemoteProtocolError if the data is not one."""
     reader = Reader(data)
     reader.i32()  # the protocol version, always 0
     zxid, timeout_ms, session, password = reader.i64(), reader.i32(), reader.i64(), reader.buffer()
@@ -189,7 +186,7 @@ def read_connect(data: bytes) -> Connect:
 
 
 def write_connected(timeout_ms: int, session: int, password: bytes, *, has_read_only: bool) -> bytes:
-    """`timeout_ms` 0: the session has expired, or the password is wrong."""
+    """Encodes the connect response. A `timeout_ms` of 0 means an expired session or a wrong password."""
     writer = Writer().i32(0).i32(timeout_ms).i64(session).buffer(password)
     return framed(writer.flag(False) if has_read_only else writer)
 
@@ -221,10 +218,10 @@ def read_single_write(data: bytes) -> Request | None:
 
 
 def read_request(data: bytes) -> Steps[Request]:
-    """
-    Raises:
-        RemoteProtocolError: it has no header, or is an invalid login.
-        InvalidRequest: its body is invalid; the code goes into the response.
+    """Decodes a request in steps.
+
+    Raises RemoteProtocolError if it has no header or is an invalid authentication request. Raises InvalidRequest,
+    whose code goes into the response, if its body is invalid.
     """
     reader = RequestReader(data)
     xid, number = reader.fields(_REQUEST_HEADER)
@@ -289,7 +286,10 @@ def _watches(kind: Kind, path: str, number: int) -> Watches:
 
 
 def _create(kind: Kind, reader: RequestReader, *, in_multi: bool) -> tuple[Kind, Write]:
-    """With the type that it counts as. That type makes a container or a TTL node; in a multi the flags choose it."""
+    """Decodes a create, and returns it with its effective request type.
+
+    That type makes the znode a container or a TTL node. In a multi, the flags determine it.
+    """
     path, data, acl, mode = reader.path(), reader.buffer(), reader.acl(MAX_ACL_ENTRIES), reader.i32()
     lifetime = reader.i64() if kind is Kind.CREATE_TTL else 0
     if in_multi and mode == _CONTAINER:
@@ -388,7 +388,7 @@ def write_written(xid: int, zxid: int, kind: Kind, result: Applied) -> bytes:
 
 
 class ResponseTooLarge(Exception):
-    """The request is rejected instead."""
+    """A response exceeds the size limit, so its request is rejected."""
 
 
 class _LongResponse:
@@ -401,14 +401,16 @@ class _LongResponse:
         self._size = 0
 
     def cut_if_full(self) -> bool:
-        """True: a piece is complete, which ends a step. Raises ResponseTooLarge."""
+        """Ends the current piece if it is full, and returns whether it did, which ends a step. Raises
+        ResponseTooLarge.
+        """
         if len(self.writer) < _STEP_BYTES:
             return False
         self._cut()
         return True
 
     def pieces(self) -> list[bytes]:
-        """The frame. Raises ResponseTooLarge."""
+        """Returns the complete frame as a list of pieces. Raises ResponseTooLarge."""
         self._cut()
         self._pieces[0] = self._size.to_bytes(4, "big") + self._pieces[0]
         return self._pieces
@@ -436,7 +438,7 @@ def write_multi(xid: int, zxid: int, kinds: Sequence[Kind], results: Iterable[Ap
 
 
 def write_multi_failed(xid: int, zxid: int, count: int, failed: MultiFailed) -> Steps[list[bytes]]:
-    """Ops before the failed one have code 0 (rolled back), later ones RUNTIME_INCONSISTENCY (not tried)."""
+    """Encodes a failed multi. Earlier ops get code 0 (rolled back), later ones RUNTIME_INCONSISTENCY (not tried)."""
     response = _LongResponse(xid, zxid)
     for index in range(count):
         code = ErrorCode.OK if index < failed.index else ErrorCode.RUNTIME_INCONSISTENCY
@@ -464,7 +466,7 @@ def write_data(xid: int, zxid: int, znode: Znode) -> bytes:
 def write_multi_read(
     xid: int, zxid: int, results: Iterable[tuple[Kind, Node | ErrorCode]], max_bytes: int
 ) -> Steps[list[bytes]]:
-    """Raises ResponseTooLarge."""
+    """Encodes the response to a multi-read, in steps. Raises ResponseTooLarge."""
     response = _LongResponse(xid, zxid, max_bytes)
     for done, (kind, result) in enumerate(results, 1):
         if isinstance(result, ErrorCode):
@@ -484,7 +486,7 @@ def write_stat(xid: int, zxid: int, stat: Stat) -> bytes:
 
 
 def write_children(xid: int, zxid: int, kind: Kind, parent: Node, max_bytes: int) -> Steps[list[bytes]]:
-    """Raises ResponseTooLarge."""
+    """Encodes the list of a znode's children, in steps. Raises ResponseTooLarge."""
     response = _LongResponse(xid, zxid, max_bytes)
     yield from _write_names(response, parent.children or ())
     if kind is Kind.GET_CHILDREN_2:
@@ -503,7 +505,7 @@ def write_listing(xid: int, zxid: int, kind: Kind, parent: Node, listing: bytes,
 
 
 def write_paths(xid: int, zxid: int, paths: Collection[str], max_bytes: int) -> Steps[list[bytes]]:
-    """Raises ResponseTooLarge."""
+    """Encodes a list of paths, in steps. Raises ResponseTooLarge."""
     response = _LongResponse(xid, zxid, max_bytes)
     yield from _write_names(response, paths)
     return response.pieces()
@@ -522,7 +524,7 @@ def write_acl(xid: int, zxid: int, acl: tuple[Acl, ...], stat: Stat) -> bytes:
 
 
 def write_synced(xid: int, zxid: int, path: str) -> Steps[list[bytes]]:
-    """The path of `sync` is not checked, so it may be as long as a request, and have any character."""
+    """Encodes a sync response, in steps. Its path is unchecked, so it may fill a request and have any character."""
     parts: list[bytes] = []
     for start in range(0, len(path), _STEP_CHARACTERS):
         if start:
@@ -540,7 +542,7 @@ def write_token(xid: int, zxid: int, token: bytes | None) -> bytes:
 
 
 def write_refused_login(xid: int, code: ErrorCode) -> bytes:
-    """Without a null token, Java's client reports no failure, and tries again for ever."""
+    """Encodes an authentication failure. Without the null token, Java's client reports none and retries forever."""
     return framed(_header(xid, 0, code).buffer(None))
 
 

@@ -1,4 +1,4 @@
-"""Validation and parts of znode paths (pure).
+"""Validates, splits and joins znode paths (pure).
 
 The rules are those of ZooKeeper's PathUtils.validatePath. Java checks UTF-16 units, where a character beyond U+FFFF is
 two forbidden surrogates, so it is forbidden here too.
@@ -14,16 +14,16 @@ CONFIG: Final = "/zookeeper/config"
 QUOTA: Final = "/zookeeper/quota"
 UNDELETABLE: Final = frozenset({ROOT, RESERVED, CONFIG, QUOTA})
 MAX_PATH_BYTES: Final = 256 * 1024
-"""Of a new znode. Kafka's longest path, of a user and a client id that are percent-encoded, has 192 KiB."""
+"""The limit for a new znode's path. Kafka's longest, a percent-encoded user and client id, has 192 KiB."""
 MAX_PATH_NAMES: Final = 1024
 MAX_PATH_BYTES_TIMES_NAMES: Final = 64 * 1024 * 1024
-"""Recursive watches look up each ancestor of a znode."""
+"""The limit on a path's size times its depth, because recursive watches look up each ancestor of a znode."""
 
 FORBIDDEN: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\uffff\U00010000-\U0010ffff]")
 
 
 def why_invalid(path: str) -> str | None:
-    """None: it is a valid path."""
+    """Returns why a path is invalid, or None if it is valid."""
     if not path.startswith("/"):
         return "a path must start with /"
     if path == ROOT:
@@ -40,7 +40,7 @@ def why_invalid(path: str) -> str | None:
 
 
 def parent_of(path: str) -> str:
-    """`path` must contain a /; the root's parent is the root."""
+    """Returns the parent of a path, which must contain a /. The root's parent is the root."""
     return path.rpartition("/")[0] or ROOT
 
 

@@ -46,12 +46,12 @@ from quorate.metadata.zookeeper.znodes import (
 )
 
 MAX_WRITE_ACL_BYTES: Final = 4 * 1024 * 1024
-"""All ACLs of one write. With `auth` expanded, they may be far larger than the request."""
+"""The limit for all ACLs of one write. With `auth` expanded, they may be far larger than the request."""
 
 
 @attrs.frozen
 class SetAcl:
-    """Replaces the ACL; not allowed in a multi."""
+    """An op that replaces a znode's ACL. It is not allowed in a multi."""
 
     path: str
     acl: tuple[Acl, ...]
@@ -60,7 +60,7 @@ class SetAcl:
 
 @attrs.frozen
 class InvalidCreate:
-    """Its flags or its TTL are invalid. In a multi it fails in its turn."""
+    """A create whose flags or TTL are invalid. In a multi it fails when its turn comes."""
 
     path: str
 
@@ -83,7 +83,7 @@ class PendingNode:
 
 
 class PendingWrite:
-    """One session's write; takes its ops in order."""
+    """Validates the ops of one session's write in order, without changing the tree."""
 
     def __init__(
         self,
@@ -112,10 +112,7 @@ class PendingWrite:
         """Entries checked or stored in this step: they may cost more time than the ops."""
 
     def add(self, op: Write) -> Change:
-        """
-        Raises:
-            ZooKeeperError: the op is invalid. This object cannot be used any more.
-        """
+        """Validates an op and returns its change. After a ZooKeeperError, this object cannot be used any more."""
         match op:
             case SetData():
                 return self._set_data(op)

@@ -19,14 +19,14 @@ _HIDDEN: Final = ":x"
 
 @attrs.frozen(kw_only=True)
 class QueueAcls:
-    """The rules for one client."""
+    """Chooses the ACLs of the lock znodes that one client creates."""
 
     has_login: bool = False
-    """Without one, its znodes are entirely open wherever everybody may create znodes."""
+    """Whether the client authenticates. If not, its znodes are entirely open wherever everybody may create znodes."""
     digest_user: str | None = None
-    """The name in its digest login."""
+    """The user name in the client's digest credentials."""
     set_acl: bool = False
-    """`zookeeper.set.acl`: clients without a login may at most read."""
+    """`zookeeper.set.acl`: unauthenticated clients may at most read."""
 
     def of_path(self, parent: tuple[Acl, ...]) -> tuple[Acl, ...]:
         """Returns the ACL of a queue's path, or of one of its ancestors."""
@@ -62,7 +62,9 @@ class QueueAcls:
 
 
 def lets_creators_delete(acl: tuple[Acl, ...]) -> bool:
-    """Tells whether that is certain for every client. If not, only the server knows it for this one."""
+    """Whether every entry that grants CREATE also grants DELETE. If not, only the server knows what a client may
+    do.
+    """
     return all(
         entry.permissions & Permission.DELETE for entry in acl if entry.permissions & Permission.CREATE
     )

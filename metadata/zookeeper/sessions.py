@@ -23,11 +23,14 @@ class Session:
     attachment: int = 0
     """The zxid that opened or last resumed it. It names the one connection that may write."""
     number: int = 0
-    """Of the attachment's last write."""
+    """The sequence number of the attachment's last write."""
 
 
 class ExpiryQueue:
-    """Postponing a session costs one assignment: the heap is corrected when the former time comes."""
+    """A priority queue of sessions by expiry time.
+
+    Postponing an expiry costs one assignment: the heap is corrected when the former time comes.
+    """
 
     def __init__(self) -> None:
         self._ends_ms: Final[dict[int, int]] = {}
@@ -50,7 +53,7 @@ class ExpiryQueue:
         self._ends_ms.pop(session, None)
 
     def next_ms(self) -> int | None:
-        """No session expires before this time."""
+        """Returns a time before which no session expires, or None if the queue is empty."""
         return self._heap[0][0] if self._heap else None
 
     def pop_ended(self, now_ms: int) -> int | None:

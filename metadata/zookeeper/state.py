@@ -59,7 +59,7 @@ class Committed(Generic[W]):
 
 
 class ServerState(Generic[W]):
-    """`W`: the caller's type of watchers, such as connections."""
+    """A server's tree, sessions and watches. `W` is the caller's type of watchers, such as connections."""
 
     def __init__(self, tree: ZnodeTree | None = None, *, last_zxid: int = 0) -> None:
         self.tree: Final = ZnodeTree() if tree is None else tree
@@ -82,19 +82,15 @@ class ServerState(Generic[W]):
     def write(
         self, session: int, op: Write, *, time_ms: int, identities: tuple[Identity, ...] = ()
     ) -> Committed[W]:
-        """
-        Raises:
-            ZooKeeperError: nothing was applied.
-        """
+        """Validates and applies one op. Raises ZooKeeperError if it is invalid, and then applies nothing."""
         return self._commit(session, (self._begin_write(session, identities).add(op),), time_ms)
 
     def multi(
         self, session: int, ops: Sequence[Write], *, time_ms: int, identities: tuple[Identity, ...] = ()
     ) -> Committed[W]:
-        """
-        Raises:
-            MultiFailed: an op is invalid; nothing was applied.
-            ZooKeeperError: SESSION_EXPIRED.
+        """Validates and applies ops atomically.
+
+        Raises MultiFailed if an op is invalid, or ZooKeeperError (SESSION_EXPIRED). Nothing is applied then.
         """
         return self._commit(session, finish(self._begin_write(session, identities).add_all(ops)), time_ms)
 
@@ -118,7 +114,7 @@ class ServerState(Generic[W]):
         return Committed(transaction, finish(self.apply(transaction, collect)), events)
 
     def apply(self, transaction: Transaction, notify: Notify[W]) -> Steps[list[Applied]]:
-        """Returns the result of each change."""
+        """Applies a committed transaction in steps, fires its watches, and returns the result of each change."""
         if transaction.zxid <= self.last_zxid:
             raise self._out_of_order(transaction)
         results: list[Applied] = []
@@ -167,7 +163,7 @@ class ServerState(Generic[W]):
         return InvariantViolated(f"transaction {transaction.zxid:#x} does not follow {self.last_zxid:#x}")
 
     def _with_ephemerals(self, closed: SessionClosed) -> Iterable[Change]:
-        """The oldest ephemeral is deleted first."""
+        """Yields the deletions of a closed session's ephemerals, oldest first, and then the close itself."""
         yield from map(Deleted, [*self.tree.owned.get(closed.session, ())])
         yield closed
 
@@ -189,7 +185,10 @@ class ServerState(Generic[W]):
     def _apply_watched(
         self, change: Created | DataSet | Deleted, transaction: Transaction, notify: Notify[W], work: int
     ) -> Steps[int]:
-        """`work`, also returned: that of the present step. An event counts once for each entry of its ACL."""
+        """Applies a change and notifies its watchers.
+
+        It takes and returns the work done in the current step. An event counts once for each entry of its ACL.
+        """
         path, nodes = change.path, self.tree.nodes
         acl = change.acl if isinstance(change, Created) else nodes[path].stored_acl
         events = [(_EVENT_TYPES[type(change)], path, acl)]
@@ -214,14 +213,14 @@ class ServerState(Generic[W]):
     # -- reads
 
     def get(self, path: str, watcher: W | None = None, identities: Iterable[Identity] = ()) -> Znode:
-        """Raises NO_NODE, and then sets no watch; NO_AUTH."""
+        """Returns a znode, and sets a data watch. Raises NO_NODE or NO_AUTH, and then sets no watch."""
         node = self.readable(path, identities)
         if watcher is not None:
             self.watches.add(WatchKind.DATA, path, watcher)
         return Znode(path, node.data, node.stat())
 
     def exists(self, path: str, watcher: W | None = None, identities: Iterable[Identity] = ()) -> Stat | None:
-        """The watch is set even if the znode is missing. Raises BAD_ARGUMENTS, NO_AUTH."""
+        """Returns a znode's stat or None, and sets the watch in either case. Raises BAD_ARGUMENTS or NO_AUTH."""
         if "\0" in path:  # for other reads it is a missing znode
             raise ZooKeeperError(ErrorCode.BAD_ARGUMENTS, path)
         node = None if self._find(path) is None else self.readable(path, identities)
@@ -232,14 +231,18 @@ class ServerState(Generic[W]):
     def children(
         self, path: str, watcher: W | None = None, identities: Iterable[Identity] = ()
     ) -> tuple[list[str], Node]:
-        """Names, oldest first, and their parent. Raises NO_NODE, and then sets no watch; NO_AUTH."""
+        """Returns the children's names, oldest first, and their parent. NO_NODE or NO_AUTH is raised without a
+        watch.
+        """
         node = self.readable(path, identities)
         if watcher is not None:
             self.watches.add(WatchKind.CHILDREN, path, watcher)
         return list(node.children or ()), node
 
     def acl(self, path: str, identities: Iterable[Identity] = ()) -> tuple[tuple[Acl, ...], Stat]:
-        """Raises NO_NODE, NO_AUTH."""
+        """Returns a znode's ACL and stat, with digests redacted unless the client has ADMIN. Raises NO_NODE or
+        NO_AUTH.
+        """
         node = self.tree.node(path or ROOT)
         if not permits(node.stored_acl, Permission.READ | Permission.ADMIN, identities):
             raise ZooKeeperError(ErrorCode.NO_AUTH, path)
@@ -281,7 +284,7 @@ class ServerState(Generic[W]):
         return missed
 
     def readable(self, path: str, identities: Iterable[Identity]) -> Node:
-        """Raises NO_NODE, NO_AUTH."""
+        """Returns a znode that the identities may read. Raises NO_NODE or NO_AUTH."""
         node = self._find(path)
         if node is None:
             raise ZooKeeperError(ErrorCode.NO_NODE, path)
@@ -290,5 +293,5 @@ class ServerState(Generic[W]):
         return node
 
     def _find(self, path: str) -> Node | None:
-        """For reads, ZooKeeper's root also has the empty path. A watch on that path never fires."""
+        """Looks up a znode for a read. The empty path means the root, but a watch on it never fires."""
         return self.tree.nodes.get(path or ROOT)

@@ -31,7 +31,7 @@ class DataSet:
     path: str
     data: bytes | None
     version: int
-    """The new one."""
+    """The new data version."""
 
 
 @attrs.frozen
@@ -39,7 +39,7 @@ class AclSet:
     path: str
     acl: tuple[Acl, ...]
     version: int
-    """The new one."""
+    """The new ACL version."""
 
 
 @value_class
@@ -66,7 +66,10 @@ class SessionResumed:
 
 @attrs.frozen
 class SessionClosed:
-    """Closed or expired; it deletes the session's ephemerals. Their list could outgrow a record (ZOOKEEPER-4306)."""
+    """A session was closed or has expired, which deletes its ephemerals.
+
+    They are not listed, because their list could outgrow a record (ZOOKEEPER-4306).
+    """
 
     session: int
 
@@ -91,7 +94,7 @@ Change = (
 
 @value_class
 class Transaction:
-    """Atomic."""
+    """The changes of one write, which are applied atomically under one zxid."""
 
     zxid: int
     time_ms: int

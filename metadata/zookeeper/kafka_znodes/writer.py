@@ -59,7 +59,7 @@ def writes(
 
 
 class ImageWriter:
-    """Converts one step from an image to the next."""
+    """Converts the changes between two successive images to ZooKeeper writes."""
 
     def __init__(self, before: MetadataImage, after: MetadataImage, options: WriteOptions) -> None:
         self._before = before
@@ -68,7 +68,7 @@ class ImageWriter:
         self._writer = Writer(AssumedTree(before, options.kept))
 
     def writes(self, changes: Changes) -> Iterator[Write]:
-        """In Kafka's order."""
+        """Yields the writes for these changes, in the order of Kafka's dual write."""
         for topic in changes.deleted_topics.values():
             yield from self._writer.write(Category.TOPICS, topic_removal(topic))
         for topic_id in changes.created_topics:
@@ -155,7 +155,7 @@ def topic_removal(topic: TopicImage) -> Iterator[Step]:
 
 
 def topic_creation(image: MetadataImage, topic: TopicImage, options: WriteOptions) -> Iterator[Step]:
-    """Configs first, as in Kafka: brokers read them when they create the first replica."""
+    """Creates a topic. Its configs come first, as in Kafka: brokers read them when they create the first replica."""
     settings = image.configs.of(TOPIC, topic.name)
     yield Put(paths.topic_config(topic.name), encode_config(settings))
     yield Put(paths.topic(topic.name), encode_topic(topic_znode(topic)))
@@ -268,7 +268,7 @@ class AssumedTree:
                 return False
 
     def below(self, path: str) -> list[str]:
-        """Supports the paths that writers remove: partitions, topics, configs, entities, ACLs, tokens."""
+        """Returns the paths at and below a partition, topic, config, entity, ACL or token, children first."""
         if path.startswith(f"{paths.TOPICS}/"):
             return self._below_topic(path)
         if path.startswith(f"{paths.USERS}/"):

@@ -15,14 +15,14 @@ from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.znodes import Create, Delete, Op, SetData, Tree, op_bytes
 
 MAX_WRITE_OPS: Final = 500
-"""Of one write, which is one request."""
+"""The most ops in one write, which is one request."""
 MAX_WRITE_BYTES: Final = 500_000
-"""Of one write; ZooKeeper's default limit of a request is 1 MiB (jute.maxbuffer)."""
+"""The size limit of one write. ZooKeeper's default limit for a request is 1 MiB (jute.maxbuffer)."""
 
 
 @attrs.frozen
 class Put:
-    """The znode exists with this data. Missing parents are created with null data."""
+    """A step that makes a znode exist with this data. Missing parents are created with null data."""
 
     path: str
     data: bytes | None
@@ -30,7 +30,7 @@ class Put:
 
 @attrs.frozen
 class Remove:
-    """The znode and its descendants do not exist."""
+    """A step that removes a znode and its descendants, if they exist."""
 
     path: str
 
@@ -88,13 +88,13 @@ class Write:
 
 
 class Writer:
-    """Creates writes. Each one assumes that all before it were applied."""
+    """Groups steps into writes. Each write assumes that all earlier ones were applied."""
 
     def __init__(self, known: Known) -> None:
         self._plan: Final = _Plan(known)
 
     def write(self, category: Category, steps: Iterable[Step]) -> Iterator[Write]:
-        """One write; several if it is too large; none if it has only notifications.
+        """Yields one write for the steps, several if they are too large, or none if they only notify.
 
         Steps are never split, and keep their order. A notification stays with the change before it.
         """
