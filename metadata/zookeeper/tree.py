@@ -92,11 +92,11 @@ class ZnodeTree:
         """An estimate of the tree's memory."""
         self.before_change: Callable[[str], None] | None = None
         """Called with the path before a znode changes or is deleted, while a snapshot is written."""
-        own = {path: Node(b"", READ_ONLY if path == CONFIG else OPEN, 0, 0, 0) for path in _OWN}
-        own[CONFIG].aversion = -1  # so has ZooKeeper 3.8
-        given = {**own, **(nodes or {})}
-        for path in sorted(given, key=lambda path: 0 if path == ROOT else path.count("/")):
-            self.add(path, given[path])
+        built_in = {path: Node(b"", READ_ONLY if path == CONFIG else OPEN, 0, 0, 0) for path in _OWN}
+        built_in[CONFIG].aversion = -1  # so has ZooKeeper 3.8
+        initial = {**built_in, **(nodes or {})}
+        for path in sorted(initial, key=lambda path: 0 if path == ROOT else path.count("/")):
+            self.add(path, initial[path])
 
     def clear(self) -> None:
         """Removes even the root, before a snapshot is loaded with `add`."""
@@ -129,10 +129,10 @@ class ZnodeTree:
         Raises:
             ZooKeeperError: NO_NODE.
         """
-        found = self.nodes.get(path)
-        if found is None:
+        node = self.nodes.get(path)
+        if node is None:
             raise ZooKeeperError(ErrorCode.NO_NODE, path)
-        return found
+        return node
 
     def get(self, path: str) -> Znode:
         """Raises NO_NODE."""
@@ -174,12 +174,12 @@ class ZnodeTree:
             self.before_change(path)
         return self.nodes[path]
 
-    def _create(self, change: Created, by: Transaction) -> None:
+    def _create(self, change: Created, transaction: Transaction) -> None:
         path = change.path
         parent = self._changing(parent_of(path))
-        node = Node(change.data, change.acl, change.owner, by.zxid, by.time_ms)
+        node = Node(change.data, change.acl, change.owner, transaction.zxid, transaction.time_ms)
         parent.creates = signed_32(parent.creates + 1)
-        parent.pzxid = by.zxid
+        parent.pzxid = transaction.zxid
         node.lifetime = change.lifetime
         self.add(path, node)
 
@@ -194,9 +194,9 @@ class ZnodeTree:
             parent.children.pop(name_of(path))
             parent.children = parent.children or None
         if node.owner:
-            mine = self.owned[node.owner]
-            del mine[path]
-            if not mine:
+            ephemerals = self.owned[node.owner]
+            del ephemerals[path]
+            if not ephemerals:
                 del self.owned[node.owner]
 
 

@@ -77,7 +77,7 @@ def dump_lines(dump: Dump) -> Iterator[str]:
         stat = {key: getattr(node.stat, name) for key, name in STAT_KEYS.items()}
         row: dict[str, Any] = {"path": path, "data_b64": data, "stat": stat}
         if path in acls:
-            row["acl"] = [[int(one.permissions), one.scheme, one.id] for one in acls[path]]
+            row["acl"] = [[int(entry.permissions), entry.scheme, entry.id] for entry in acls[path]]
         if path in lifetimes:
             row["lifetime"] = lifetimes[path]
         if index == 0 and dump != Dump(dump.tree):
@@ -88,7 +88,7 @@ def dump_lines(dump: Dump) -> Iterator[str]:
                 "unreadable": dump.unreadable,
             }
         line = json.dumps(row, separators=(",", ":"), ensure_ascii=False)
-        yield _LINE_BREAK.sub(lambda found: f"\\u{ord(found[0]):04x}", line)
+        yield _LINE_BREAK.sub(lambda match: f"\\u{ord(match[0]):04x}", line)
 
 
 def load_lines(lines: Iterable[str]) -> Dump:
@@ -113,13 +113,13 @@ def load_lines(lines: Iterable[str]) -> Dump:
                 )
             if "lifetime" in row:
                 lifetimes[node.path] = _typed(row["lifetime"], int)
-            if (known := row.get("dump")) is not None:
+            if (header := row.get("dump")) is not None:
                 dump = Dump(
                     tree,
-                    acls if known["acls"] else None,
-                    lifetimes if known["lifetimes"] else None,
-                    tuple(_typed(path, str) for path in known["changed"]),
-                    tuple(_typed(path, str) for path in known["unreadable"]),
+                    acls if header["acls"] else None,
+                    lifetimes if header["lifetimes"] else None,
+                    tuple(_typed(path, str) for path in header["changed"]),
+                    tuple(_typed(path, str) for path in header["unreadable"]),
                 )
         except (ValueError, KeyError, TypeError, RecursionError, binascii.Error) as e:
             raise DumpUnreadable(number, f"not a znode of a dump ({type(e).__name__}: {e})") from None

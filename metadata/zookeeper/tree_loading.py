@@ -59,21 +59,21 @@ async def read_tree(
     The result is no consistent snapshot: it may or may not contain concurrent changes.
     `denied` collects the znodes that the client may not read. Without it they raise NO_AUTH.
     """
-    found: dict[str, Znode] = {}
+    tree: dict[str, Znode] = {}
     level = [root]
     while level:
         below: list[str] = []
         for first in range(0, len(level), _PATHS_AT_ONCE):
             znodes = await _permitted(zookeeper.get_many, level[first : first + _PATHS_AT_ONCE], denied)
             existing = {znode.path: znode for znode in znodes if znode is not None}
-            found |= existing
+            tree |= existing
             parents = [path for path, znode in existing.items() if znode.stat.num_children]
             lists = await _permitted(zookeeper.children_many, parents, denied)
             for path, names in zip(parents, lists, strict=True):
                 below += [child_of(path, name) for name in names or ()]
-            progress(len(found))
+            progress(len(tree))
         level = [path for path in below if not is_reserved(path)]
-    return found
+    return tree
 
 
 async def _permitted(
@@ -128,29 +128,31 @@ async def read_dump(
     return Dump(tree, protected, changed=tuple(changed), unreadable=tuple(sorted(denied)))
 
 
-def _has_same_acl(before: Znode | None, now: Znode) -> bool:
+def _has_same_acl(before: Znode | None, current: Znode) -> bool:
     return before is not None and (before.stat.czxid, before.stat.aversion) == (
-        now.stat.czxid,
-        now.stat.aversion,
+        current.stat.czxid,
+        current.stat.aversion,
     )
 
 
 async def _update_counters(zookeeper: ZooKeeper, tree: dict[str, Znode], changed: Sequence[str]) -> None:
     """A znode was read before its children, so its sequence counter may be below their numbers."""
     parents = sorted({parent_of(path) for path in changed} & tree.keys())
-    for now in await _permitted(zookeeper.get_many, parents, set()):
-        if now is not None and now.stat.czxid == (before := tree[now.path]).stat.czxid:
-            stat = attrs.evolve(before.stat, cversion=now.stat.cversion, num_children=now.stat.num_children)
-            tree[now.path] = attrs.evolve(before, stat=stat)
+    for current in await _permitted(zookeeper.get_many, parents, set()):
+        if current is not None and current.stat.czxid == (before := tree[current.path]).stat.czxid:
+            stat = attrs.evolve(
+                before.stat, cversion=current.stat.cversion, num_children=current.stat.num_children
+            )
+            tree[current.path] = attrs.evolve(before, stat=stat)
 
 
 async def ensure_path(zookeeper: ZooKeeper, path: str, data: bytes | None = None) -> None:
     """Creates a persistent znode with `data`, and its parents, if missing."""
     if await zookeeper.exists(path) is not None:
         return
-    above = parent_of(path)
-    if above != ROOT:
-        await ensure_path(zookeeper, above)
+    parent = parent_of(path)
+    if parent != ROOT:
+        await ensure_path(zookeeper, parent)
     try:
         await zookeeper.create(path, data)
     except ZooKeeperError as error:

@@ -111,20 +111,20 @@ class WatchTable(Generic[W]):
         recursive = self._tables[WatchKind.RECURSIVE]
         return bool(recursive) and not recursive.keys().isdisjoint(_with_ancestors(path))
 
-    def watchers_of(self, what: EventType, path: str) -> list[W]:
+    def watchers_of(self, event_type: EventType, path: str) -> list[W]:
         """Those to be told of this event."""
-        told: dict[W, None] = {}
-        for kind in (*_ONE_TIME[what], WatchKind.PERSISTENT):
-            told.update(self._tables[kind].get(path, ()))
+        watchers: dict[W, None] = {}
+        for kind in (*_ONE_TIME[event_type], WatchKind.PERSISTENT):
+            watchers.update(self._tables[kind].get(path, ()))
         recursive = self._tables[WatchKind.RECURSIVE]
-        if recursive and what is not EventType.CHILDREN_CHANGED:  # ZOOKEEPER-4475
-            for above in _with_ancestors(path):
-                told.update(recursive.get(above, ()))
-        return [*told]
+        if recursive and event_type is not EventType.CHILDREN_CHANGED:  # ZOOKEEPER-4475
+            for ancestor in _with_ancestors(path):
+                watchers.update(recursive.get(ancestor, ()))
+        return [*watchers]
 
-    def remove_fired(self, what: EventType, path: str, watchers: Sequence[W]) -> None:
+    def remove_fired(self, event_type: EventType, path: str, watchers: Sequence[W]) -> None:
         """Removes the one-time watches for which they were told of this event."""
-        for kind in _ONE_TIME[what]:
+        for kind in _ONE_TIME[event_type]:
             watching = self._tables[kind].get(path, ())
             for watcher in watchers if watching else ():
                 if watcher in watching:
