@@ -78,12 +78,12 @@ Applied = str | Stat | tuple[str, Stat] | None
 
 
 class ZnodeTree:
-    """Every znode by its path."""
+    """The in-memory tree of znodes, indexed by path."""
 
     def __init__(self, nodes: Mapping[str, Node] | None = None) -> None:
         """`nodes`: in any order. The root and ZooKeeper's own znodes are added if they are missing."""
         self.nodes: Final[dict[str, Node]] = {}
-        """Each comes after its parent."""
+        """The znodes by path. Each comes after its parent."""
         self.owned: Final[dict[int, dict[str, None]]] = {}
         """Ephemerals by session, oldest first."""
         self.with_lifetime: Final[dict[str, None]] = {}
@@ -125,22 +125,19 @@ class ZnodeTree:
         return len(self.nodes)
 
     def node(self, path: str) -> Node:
-        """
-        Raises:
-            ZooKeeperError: NO_NODE.
-        """
+        """Returns the stored node at a path. Raises ZooKeeperError (NO_NODE)."""
         node = self.nodes.get(path)
         if node is None:
             raise ZooKeeperError(ErrorCode.NO_NODE, path)
         return node
 
     def get(self, path: str) -> Znode:
-        """Raises NO_NODE."""
+        """Returns a znode's data and stat. Raises NO_NODE."""
         node = self.node(path)
         return Znode(path, node.data, node.stat())
 
     def children(self, path: str) -> list[str]:
-        """Names, oldest first. Raises NO_NODE."""
+        """Returns the names of a znode's children, oldest first. Raises NO_NODE."""
         return list(self.node(path).children or ())
 
     def apply(self, change: Change, by: Transaction) -> None:
@@ -236,7 +233,7 @@ def newest_zxid(tree: ZnodeTree) -> int:
 
 
 def all_znodes(tree: ZnodeTree) -> Iterator[Znode]:
-    """Unordered; without ZooKeeper's own znodes."""
+    """Yields all znodes except ZooKeeper's own, in no particular order."""
     for path, node in tree.nodes.items():
         if not is_reserved(path):
             yield Znode(path, node.data, node.stat())
@@ -248,5 +245,5 @@ def version_after(version: int) -> int:
 
 
 def signed_32(number: int) -> int:
-    """Overflows like Java's int."""
+    """Wraps a number to 32 signed bits, as Java's int overflows."""
     return (number + 0x8000_0000) % 0x1_0000_0000 - 0x8000_0000

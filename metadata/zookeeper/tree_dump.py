@@ -41,9 +41,9 @@ _LINE_BREAK: Final = re.compile("[\x85\u2028\u2029]")
 class Dump:
     tree: Tree
     acls: Mapping[str, tuple[Acl, ...]] | None = None
-    """Of the znodes that are not open to all. None: unknown, as in the dumps of releases 0.2."""
+    """The ACLs of the znodes that are not open to all. None: unknown, as in the dumps of releases 0.2."""
     lifetimes: Mapping[str, int] | None = None
-    """Of containers and TTL nodes. None: unknown, because no request tells them from other znodes."""
+    """The lifetimes of containers and TTL nodes. None: unknown, because no request tells them from other znodes."""
     changed: tuple[str, ...] = ()
     """The znodes that differed between the last two reads. Without any, the tree is that of one moment."""
     unreadable: tuple[str, ...] = ()
@@ -60,7 +60,7 @@ def dump_of(tree: ZnodeTree) -> Dump:
 
 
 class DumpUnreadable(ExplainedError):
-    """An invalid line."""
+    """A dump has an invalid line."""
 
     def __init__(self, line: int, why: str) -> None:
         reason = f"line {line}: {why}"
@@ -69,7 +69,7 @@ class DumpUnreadable(ExplainedError):
 
 
 def dump_lines(dump: Dump) -> Iterator[str]:
-    """Lines without line breaks."""
+    """Formats a dump as JSON lines, without line breaks."""
     acls, lifetimes = dump.acls or {}, dump.lifetimes or {}
     for index, path in enumerate(sorted(dump.tree)):
         node = dump.tree[path]
@@ -92,10 +92,7 @@ def dump_lines(dump: Dump) -> Iterator[str]:
 
 
 def load_lines(lines: Iterable[str]) -> Dump:
-    """
-    Raises:
-        DumpUnreadable: at the first invalid line or duplicate path.
-    """
+    """Parses a dump. Raises DumpUnreadable at the first invalid line or duplicate path."""
     tree: dict[str, Znode] = {}
     acls: dict[str, tuple[Acl, ...]] = {}
     lifetimes: dict[str, int] = {}

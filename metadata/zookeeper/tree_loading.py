@@ -32,7 +32,7 @@ COUNTER_STEPS: Final = 1_000_000
 """The default limit of `counter_steps`."""
 _MAX_READS: Final = 9
 _MAX_ZNODES_READ: Final = 200_000
-"""After so many in all reads together, a tree is not read a third time, or more often."""
+"""A tree is always read twice. Further reads stop once this many znodes have been read in total."""
 _PATHS_AT_ONCE: Final = 5000
 _MAX_MULTI_OPS: Final = 500
 _MAX_MULTI_BYTES: Final = 500_000
@@ -54,7 +54,7 @@ async def read_tree(
     denied: set[str] | None = None,
     progress: Progress = lambda done: None,
 ) -> dict[str, Znode]:
-    """`root` and all below it, without ZooKeeper's own znodes. Empty if `root` is missing.
+    """Reads `root` and all below it, without ZooKeeper's own znodes. The result is empty if `root` is missing.
 
     The result is no consistent snapshot: it may or may not contain concurrent changes.
     `denied` collects the znodes that the client may not read. Without it they raise NO_AUTH.
@@ -79,7 +79,7 @@ async def read_tree(
 async def _permitted(
     read: Callable[[Sequence[str]], Awaitable[list[T | None]]], paths: Sequence[str], denied: set[str] | None
 ) -> list[T | None]:
-    """One denied znode fails a whole read, so the halves are read separately."""
+    """Reads the paths, and adds unreadable ones to `denied`. One denial fails a whole read, so it bisects the list."""
     try:
         return await read(paths)
     except ZooKeeperError as error:
@@ -136,7 +136,7 @@ def _has_same_acl(before: Znode | None, current: Znode) -> bool:
 
 
 async def _update_counters(zookeeper: ZooKeeper, tree: dict[str, Znode], changed: Sequence[str]) -> None:
-    """A znode was read before its children, so its sequence counter may be below their numbers."""
+    """Rereads the sequence counters of changed znodes' parents, which were read before their children and may lag."""
     parents = sorted({parent_of(path) for path in changed} & tree.keys())
     for current in await _permitted(zookeeper.get_many, parents, set()):
         if current is not None and current.stat.czxid == (before := tree[current.path]).stat.czxid:
@@ -233,7 +233,7 @@ async def load_tree(
 def _ops(
     tree: Tree, ephemerals: Ephemerals, counters: Mapping[str, int], *, versions: bool
 ) -> Iterator[tuple[Op, bool]]:
-    """(op, whether it creates a znode of the tree), parents first."""
+    """Yields each op of a load, parents first, and whether it creates a znode of the tree."""
     if ROOT in tree and tree[ROOT].data:
         yield SetData(ROOT, tree[ROOT].data), False
     for path in (ROOT, *loaded_paths(tree, ephemerals)):

@@ -1,4 +1,4 @@
-"""Watches: who is told of which change (pure).
+"""The watch table, which determines the watchers to notify of each change (pure).
 
 A watch belongs to a connection. `exists` and `get` set data watches, `exists` also on missing znodes; `children` sets
 child watches. Those fire once. A persistent watch is both and stays. A recursive one stays too, and is a data watch on
@@ -20,7 +20,7 @@ _WATCH_OVERHEAD: Final = 400
 
 
 class WatchKind(enum.IntEnum):
-    """ZooKeeper's numbers (Watcher.WatcherType); 3 stands for any kind."""
+    """The kinds of watch, with ZooKeeper's numbers (Watcher.WatcherType). On the wire, 3 means any kind."""
 
     CHILDREN = 1
     DATA = 2
@@ -34,7 +34,7 @@ def watch_bytes(path: str) -> int:
 
 
 class WatchTable(Generic[W]):
-    """Watchers of one kind are told in the order in which they set their watches."""
+    """A server's watches, by path and by watcher. Those of one kind fire in the order in which they were set."""
 
     def __init__(self) -> None:
         self.total_bytes = 0
@@ -57,7 +57,7 @@ class WatchTable(Generic[W]):
         return watcher in self._tables[kind].get(path, ())
 
     def remove(self, kind: WatchKind, path: str, watcher: W) -> None:
-        """The watch must exist."""
+        """Removes a watch, which must exist."""
         table, size = self._tables[kind], watch_bytes(path)
         del table[path][watcher]
         if not table[path]:
@@ -73,7 +73,7 @@ class WatchTable(Generic[W]):
         finish(self.forget_in_steps(watcher))
 
     def forget_in_steps(self, watcher: W) -> Steps[None]:
-        """The table may be used between the steps."""
+        """Removes all watches of a watcher. The table may be used between the steps."""
         done = 0
         while watches := self._watches.get(watcher):
             (kind, path), _ = watches.popitem()
@@ -89,7 +89,7 @@ class WatchTable(Generic[W]):
         return self._count
 
     def path_count(self) -> int:
-        """A path counts once for each kind of its watches."""
+        """Returns the number of watched paths. A path counts once for each kind of watch on it."""
         return sum(map(len, self._tables.values()))
 
     def data_watches(self) -> Iterator[tuple[str, W]]:
@@ -100,7 +100,7 @@ class WatchTable(Generic[W]):
                     yield path, watcher
 
     def may_fire(self, path: str, *, with_parent: bool) -> bool:
-        """False: a change of this znode has no event. `with_parent`: it also changes its parent's children."""
+        """Whether a change of this znode may fire a watch. `with_parent`: it also changes its parent's children."""
         for table in self._tables.values():
             if path in table:
                 return True
@@ -112,7 +112,7 @@ class WatchTable(Generic[W]):
         return bool(recursive) and not recursive.keys().isdisjoint(_with_ancestors(path))
 
     def watchers_of(self, event_type: EventType, path: str) -> list[W]:
-        """Those to be told of this event."""
+        """Returns the watchers to notify of this event."""
         watchers: dict[W, None] = {}
         for kind in (*_ONE_TIME[event_type], WatchKind.PERSISTENT):
             watchers.update(self._tables[kind].get(path, ()))
@@ -123,7 +123,7 @@ class WatchTable(Generic[W]):
         return [*watchers]
 
     def remove_fired(self, event_type: EventType, path: str, watchers: Sequence[W]) -> None:
-        """Removes the one-time watches for which they were told of this event."""
+        """Removes the one-time watches that this event has fired for these watchers."""
         for kind in _ONE_TIME[event_type]:
             watching = self._tables[kind].get(path, ())
             for watcher in watchers if watching else ():

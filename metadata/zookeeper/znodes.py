@@ -32,9 +32,9 @@ class Stat:
     """Metadata of a znode; fields in wire order."""
 
     czxid: int
-    """Of the transaction that created it; Kafka's broker epoch in ZooKeeper mode."""
+    """The zxid that created the znode; Kafka's broker epoch in ZooKeeper mode."""
     mzxid: int
-    """Of the last change to its data."""
+    """The zxid of the last change to its data."""
     ctime: int
     """Milliseconds since 1970."""
     mtime: int
@@ -48,7 +48,7 @@ class Stat:
     data_length: int
     num_children: int
     pzxid: int
-    """Of the last change to its list of children."""
+    """The zxid of the last change to its list of children."""
 
 
 @attrs.frozen
@@ -111,12 +111,12 @@ def path_bytes(path: str) -> int:
 
 
 def shortened(name: str) -> str:
-    """A name or path for a message."""
+    """Truncates a long name or path for use in a message."""
     return name if len(name) <= _SHOWN_CHARACTERS else f"{name[:_SHOWN_CHARACTERS]}…"
 
 
 class ErrorCode(enum.IntEnum):
-    """ZooKeeper's numbers (KeeperException.Code)."""
+    """ZooKeeper's error codes (KeeperException.Code)."""
 
     OK = 0
     RUNTIME_INCONSISTENCY = -2
@@ -206,7 +206,7 @@ class MultiFailed(ZooKeeperError):
 
 
 class EventType(enum.IntEnum):
-    """ZooKeeper's numbers (Watcher.Event.EventType)."""
+    """The types of watch events, with ZooKeeper's numbers (Watcher.Event.EventType)."""
 
     CREATED = 1
     DELETED = 2
@@ -219,7 +219,7 @@ class WatchEvent:
     type: EventType
     path: str
     zxid: int = attrs.field(default=-1, eq=False, repr=False)
-    """Of the change. -1: unknown, as for a change that a client has missed while it was disconnected."""
+    """The zxid of the change. -1: unknown, as for a change that a client missed while it was disconnected."""
 
 
 class SessionState(enum.Enum):
