@@ -84,9 +84,9 @@ class Forwarder:
     def on_leader_change(self, leader: LeaderAndEpoch | None, connections: Iterable[Connection]) -> None:
         """Sends every write again that is not applied here, because the former leader may have lost it."""
         self._leader = leader
-        for lane in (self._handshakes, self._writes):
-            lane.in_flight = None
-            lane.retry_ms = 0
+        for channel in (self._handshakes, self._writes):
+            channel.in_flight = None
+            channel.retry_ms = 0
         for connection in connections:
             if connection.handshake is not None and connection.delivery.is_handshake_sent:
                 self._close(connection)
@@ -112,8 +112,8 @@ class Forwarder:
         if self._leader is not None and self._is_due(self._writes):
             self._send_writes(self._leader)
 
-    def _is_due(self, lane: _Lane) -> bool:
-        return lane.is_ready and lane.retry_ms <= self._now_ms()
+    def _is_due(self, channel: _Lane) -> bool:
+        return channel.is_ready and channel.retry_ms <= self._now_ms()
 
     def _send_handshakes(self, leader: LeaderAndEpoch) -> None:
         handshakes = []
@@ -136,15 +136,15 @@ class Forwarder:
         Only its first long write may exceed the limit, so that a write of any length is sent in the end. A light
         client waits for two Forwards of each member, and would wait twice as long if two long writes could share one.
         """
-        lane = self._writes
+        channel = self._writes
         work_left = self._limits.forward_requests
         bytes_left = _FORWARD_BYTES
-        work_for_each = max(LIGHT_WORK, work_left // (len(lane.waiting) + len(lane.refused)))
+        work_for_each = max(LIGHT_WORK, work_left // (len(channel.waiting) + len(channel.refused)))
         all_writes: list[Writes] = []
         sent: list[_Sent] = []
         has_long_write = False
         while work_left > 0 and bytes_left > 0:
-            connection = lane.pop()
+            connection = channel.pop()
             if connection is None:
                 break
             if not connection.requests.forwarded or not _has_unsent_numbers(connection):
@@ -152,7 +152,7 @@ class Forwarder:
             next_work = _next_unsent(connection).work
             if next_work > LIGHT_WORK:
                 if has_long_write and next_work > work_left:
-                    lane.waiting.put_back(connection)
+                    channel.waiting.put_back(connection)
                     break
                 has_long_write = True
             writes, work, size_bytes = _unsent_writes(connection, min(work_for_each, work_left), bytes_left)
@@ -163,9 +163,9 @@ class Forwarder:
             connection.delivery.sent_number = writes.first_number - 1 + len(writes.frames)
         for connection, _ in sent:
             if _has_unsent_numbers(connection):
-                lane.waiting.add(connection, is_heavy=True)
+                channel.waiting.add(connection, is_heavy=True)
         if sent:
-            lane.in_flight = sent
+            channel.in_flight = sent
             self._send(
                 leader, Forward(leader.epoch, writes=all_writes), partial(self._on_writes_result, sent)
             )
@@ -173,13 +173,13 @@ class Forwarder:
     # ---- the leader's answers ------------------------------------------------------------------------
 
     def _on_handshakes_result(self, sent: list[_Sent], result: Result) -> None:
-        lane = self._handshakes
-        if sent is not lane.in_flight:
+        channel = self._handshakes
+        if sent is not channel.in_flight:
             return  # It went to a former leader.
-        lane.in_flight = None
+        channel.in_flight = None
         if isinstance(result, Taken):
             return
-        lane.retry_ms = self._now_ms() + RETRY_MS
+        channel.retry_ms = self._now_ms() + RETRY_MS
         for connection, _ in reversed(sent):
             if connection.handshake is None or connection.is_closed:
                 continue  # Its record has overtaken the answer, or it has ended.
@@ -187,21 +187,21 @@ class Forwarder:
                 self._close(connection)
             else:
                 connection.delivery.is_handshake_sent = False
-                lane.refused.appendleft(connection)
+                channel.refused.appendleft(connection)
 
     def _on_writes_result(self, sent: list[_Sent], result: Result) -> None:
-        lane = self._writes
-        if sent is not lane.in_flight:
+        channel = self._writes
+        if sent is not channel.in_flight:
             return  # It went to a former leader.
-        lane.in_flight = None
+        channel.in_flight = None
         if isinstance(result, Taken):
             return
-        lane.retry_ms = self._now_ms() + RETRY_MS
+        channel.retry_ms = self._now_ms() + RETRY_MS
         # A connection that was both refused and waiting is there twice. In reverse, its lower number comes last.
         for connection, earlier_number in reversed(sent):
             if not connection.is_closed:
                 connection.delivery.sent_number = earlier_number
-                lane.refused.appendleft(connection)
+                channel.refused.appendleft(connection)
 
 
 def _has_unsent_numbers(connection: Connection) -> bool:

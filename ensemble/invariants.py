@@ -19,8 +19,8 @@ def check_state(connections: Connections) -> None:
         InvariantViolated: an invariant is violated.
     """
     for connection in connections.all():
-        for law in LAWS_OF_A_CONNECTION:
-            law(connection)
+        for invariant in LAWS_OF_A_CONNECTION:
+            invariant(connection)
         timer_rings_in_time(connection, connections.leases)
 
 

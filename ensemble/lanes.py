@@ -146,29 +146,31 @@ class ForwardLinks:
             if leader is None or leader.leader_id == self._config.member_id:
                 self._lanes_lead_to = None
             elif self._turn_to(leader):
-                for lane in self._lanes.values():
-                    if self._needs_probe(lane):
-                        self._submit(_Probe(lane, leader))
+                for channel in self._lanes.values():
+                    if self._needs_probe(channel):
+                        self._submit(_Probe(channel, leader))
                 self._report(member, leader)
             await trio.sleep(_CHECK_EVERY_S)
 
-    def _needs_probe(self, lane: _Lane) -> bool:
-        if lane.unanswered:
+    def _needs_probe(self, channel: _Lane) -> bool:
+        if channel.unanswered:
             return False
-        connection = self.pool.last_connection(lane.destination)
-        works = lane.failure is None and connection is not None and connection.is_open
-        idle_s = trio.current_time() - lane.last_result_at
+        connection = self.pool.last_connection(channel.destination)
+        works = channel.failure is None and connection is not None and connection.is_open
+        idle_s = trio.current_time() - channel.last_result_at
         return idle_s >= (_PROBE_WORKING_S if works else _PROBE_FAILING_S)
 
-    def _is_broken(self, lane: _Lane) -> bool:
+    def _is_broken(self, channel: _Lane) -> bool:
         """It measures from failure to failure, so one request that a pause has spoilt breaks nothing."""
-        return lane.last_result_at - lane.failing_since >= _BROKEN_AFTER_TIMEOUTS * self._timeout_ms / 1000
+        return (
+            channel.last_result_at - channel.failing_since >= _BROKEN_AFTER_TIMEOUTS * self._timeout_ms / 1000
+        )
 
     def _report(self, member: Member, leader: LeaderAndEpoch) -> None:
         why_broken = None
-        for kind, lane in self._lanes.items():
-            if self._is_broken(lane):
-                why_broken = f"it cannot send {kind.value} to leader {leader.leader_id}: {lane.failure}"
+        for kind, channel in self._lanes.items():
+            if self._is_broken(channel):
+                why_broken = f"it cannot send {kind.value} to leader {leader.leader_id}: {channel.failure}"
                 self._warnings.warn(_BROKEN, why=why_broken)
                 break
         # If touches fail too, the leader may be dead. The leases then decide how long each client waits for the next.
@@ -207,23 +209,23 @@ class ForwardLinks:
         connection.send(request, on_response, timeout_ms=self._timeout_ms)
 
     def _send_forward(self, connection: Connection, pending: _Forwarding) -> None:
-        lane, forward, on_result = pending
+        channel, forward, on_result = pending
         request = ForwardRequest(
             cluster_id=self._cluster_id, epoch=forward.epoch, data=write_forward(forward)
         )
 
         def on_response(response: ForwardResponse | Failure) -> None:
             if isinstance(response, Failure):
-                lane.on_result(response.text)
+                channel.on_result(response.text)
             elif response.error_code is ErrorCode.none:
-                lane.on_result(None)
+                channel.on_result(None)
             elif response.error_code is ErrorCode.not_leader_or_follower:
-                lane.on_result(None)  # a busy leader responds in this way too
+                channel.on_result(None)  # a busy leader responds in this way too
                 connection.pass_over()
             else:
                 why = f"{response.error_message or response.error_code.name:.300}"
                 self._warnings.warn(_REJECTED_BY_LEADER, why=why)
-                lane.on_result(why)
+                channel.on_result(why)
                 connection.pass_over()
             on_result(_result_of(response))
 

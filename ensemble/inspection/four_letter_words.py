@@ -37,7 +37,7 @@ from quorate.metadata.zookeeper.paths import CONFIG
 HARMLESS: Final = frozenset({"conf", "cons", "envi", "isro", "mntr", "ruok", "srvr", "stat", "wchs"})
 """A server without a zoo.cfg answers these words. They change nothing, and show no path."""
 OFFERED: Final = HARMLESS | {"crst", "dirs", "dump", "gtmk", "srst", "stmk", "wchc", "wchp"}
-WORDS: Final = frozenset(word.encode() for word in (*OFFERED, "hash"))
+WORDS: Final = frozenset(command.encode() for command in (*OFFERED, "hash"))
 DEFAULT_TRACE_MASK: Final = 306
 _LISTINGS: Final = {
     "dump": listings.dump,
@@ -48,34 +48,34 @@ _NOT_SERVING: Final = f"{NOT_SERVING}\n"
 
 
 def response_to(
-    word: str,
+    command: str,
     whitelist: Collection[str],
     environment: Mapping[str, object],
     status: Status | NotServing,
     trace_mask: int,
 ) -> str:
     """Returns the whole response to a word. `environment` has what `envi` reports besides the version."""
-    if word not in OFFERED or word not in whitelist:
-        return f"{word} is not executed because it is not in the whitelist.\n"
-    if word == "ruok":
+    if command not in OFFERED or command not in whitelist:
+        return f"{command} is not executed because it is not in the whitelist.\n"
+    if command == "ruok":
         # Probes restart a member that fails this. A restart helps neither a stalled disk nor a lost quorum, so the
         # answer does not depend on them.
         return "imok"
-    if word == "envi":
+    if command == "envi":
         return "Environment:\n" + _lines({"zookeeper.version": VERSION, **environment})
-    if word in ("gtmk", "stmk"):
+    if command in ("gtmk", "stmk"):
         return str(trace_mask)
     if isinstance(status, NotServing):
-        return _response_without_service(word, status)
-    if word in ("srst", "crst"):
-        return _reset(word, status)
-    if word in _LISTINGS:
-        return _LISTINGS[word](status)
-    return _report(word, status)
+        return _response_without_service(command, status)
+    if command in ("srst", "crst"):
+        return _reset(command, status)
+    if command in _LISTINGS:
+        return _LISTINGS[command](status)
+    return _report(command, status)
 
 
-def _reset(word: str, status: Status) -> str:
-    if word == "srst":
+def _reset(command: str, status: Status) -> str:
+    if command == "srst":
         status.member.traffic.reset()
         status.member.proposal_sizes = Sizes()
         return "Server stats reset.\n"
@@ -84,9 +84,9 @@ def _reset(word: str, status: Status) -> str:
     return "Connection stats reset.\n"
 
 
-def _report(word: str, status: Status) -> str:
+def _report(command: str, status: Status) -> str:
     member = status.member
-    match word:
+    match command:
         case "isro":
             return "rw" if status.flush_overdue_ms is None else "ro"
         case "conf":
@@ -110,10 +110,10 @@ def _report(word: str, status: Status) -> str:
             return f"Zookeeper version: {VERSION}\n{_summary(status)}"
 
 
-def _response_without_service(word: str, status: NotServing) -> str:
-    if word == "isro":
+def _response_without_service(command: str, status: NotServing) -> str:
+    if command == "isro":
         return "null"
-    if status.reason and word in ("srvr", "stat"):
+    if status.reason and command in ("srvr", "stat"):
         return f"{_NOT_SERVING}Reason: {status.reason}\n"
     return _NOT_SERVING
 

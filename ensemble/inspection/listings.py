@@ -68,12 +68,12 @@ def _ephemeral_lines(status: Status) -> Iterator[str]:
 
 
 def _limited(lines: Iterable[str]) -> str:
-    kept: list[str] = []
+    output: list[str] = []
     characters = 0
     for line in lines:
         characters += len(line) + 1
-        if len(kept) == MAX_LINES or characters > MAX_CHARACTERS:
-            kept.append(CUT)
+        if len(output) == MAX_LINES or characters > MAX_CHARACTERS:
+            output.append(CUT)
             break
-        kept.append(f"{line}\n")
-    return "".join(kept)
+        output.append(f"{line}\n")
+    return "".join(output)
