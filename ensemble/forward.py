@@ -1,4 +1,4 @@
-"""The Forward, in which a member sends its clients' traffic to the leader; its result; and the bytes of both (pure).
+"""The Forward request, in which a member sends client traffic to the leader, with its result and encoding (pure).
 
     Forward     format u8 · handshakes · writes · touches · the age of each touch (i32; release 0.2 lacks them)
     handshake   ticket i64 · session i64 · password · timeout i32 · last zxid i64
@@ -23,20 +23,20 @@ from quorate.metadata.zookeeper.messages import Kind, Multi, Request
 from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, Create
 
 MAX_ITEMS: Final = 10_000
-"""Each list in a Forward has at most so many items."""
+"""The most items in each list of a Forward."""
 LIGHT_WORK: Final = 8
 """A connection with more short writes to send is a heavy one; see `Turns` and `Intake`."""
 RETRY_MS: Final = 10
-"""A member waits so long after a Forward that the leader has not taken."""
+"""The delay before a member retries a Forward that the leader has not accepted."""
 _MAX_IDENTITIES: Final = 1024
 _MULTI: Final = Kind.MULTI.to_bytes(4, "big")
 HEADER_BYTES: Final = 8
 """A client's request begins with its xid and its type."""
 _TYPE: Final = slice(4, HEADER_BYTES)
 _OP_BYTES: Final = 24
-"""A short op of a multi has about so many bytes."""
+"""The approximate size of a short operation in a multi."""
 _DATA_BYTES: Final = 4096
-"""So much data takes about as long as a short write."""
+"""The amount of data that costs about as much as one short write."""
 
 
 def work_of(frame: bytes) -> int:
@@ -55,12 +55,12 @@ def decoded_work_of(request: Request, frame: bytes) -> int:
 
 
 class Handshake(NamedTuple):
-    """A client's wish to open a session, or to resume one."""
+    """A client's request to open or resume a session."""
 
     ticket: int
-    """The member has drawn this number, and finds it again in the record."""
+    """A random number by which the member recognizes the resulting record."""
     session: int
-    """It is 0 for a new session."""
+    """The session to resume, or 0 for a new session."""
     password: bytes
     timeout_ms: int
     last_zxid: int
@@ -88,11 +88,12 @@ class Touch(NamedTuple):
     session: int
     attachment: int
     age_ms: int = 0
-    """The client was heard so long ago. Release 0.2 neither sends nor reads it."""
+    """The time since the client's heartbeat. Release 0.2 neither sends nor reads it."""
 
 
 class Forward(NamedTuple):
-    """It has one of the three lists; members of release 0.2 send handshakes and writes together.
+    """A member's request to the leader, with handshakes, writes or touches. Release 0.2 sends the first two
+    together.
 
     Handshakes are answered at once, writes once they are queued, and touches once the leadership is confirmed.
     """
@@ -104,7 +105,9 @@ class Forward(NamedTuple):
 
 
 class Taken(NamedTuple):
-    """The leader has queued the handshakes and the writes, and extended the sessions."""
+    """The result of an accepted Forward: the leader has queued its handshakes and writes, and extended its
+    sessions.
+    """
 
     zxid: int = 0
     """In the answer to touches, it covers every record that was committed when they arrived."""
@@ -120,7 +123,7 @@ class NotTaken(enum.Enum):
 Result: TypeAlias = Taken | NotTaken
 OnResult: TypeAlias = Callable[[Result], None]
 Send: TypeAlias = Callable[[LeaderAndEpoch, Forward, OnResult], None]
-"""It calls `OnResult` exactly once, possibly before it returns."""
+"""Sends a Forward to the leader. It calls `OnResult` exactly once, possibly before it returns."""
 
 
 def in_format_1(forward: Forward) -> Forward:
@@ -161,7 +164,7 @@ def write_forward(forward: Forward) -> bytes:
 
 
 def read_forward(epoch: int, data: bytes) -> Forward:
-    """Raises: RemoteProtocolError: no member would have sent it."""
+    """Decodes a Forward. Raises RemoteProtocolError if it is malformed or has an incompatible format."""
     reader = Reader(data)
     sent_format = reader.byte()
     if (why := why_incompatible(sent_format, sent_format)) is not None:
@@ -208,7 +211,7 @@ def write_taken(taken: Taken) -> bytes:
 
 
 def read_taken(data: bytes) -> Taken:
-    """Raises: RemoteProtocolError: no leader would have sent it."""
+    """Decodes the leader's result. Raises RemoteProtocolError if it is malformed."""
     reader = Reader(data)
     return Taken(reader.i64(), [reader.i64() for _ in _items(reader, MAX_ITEMS)])
 

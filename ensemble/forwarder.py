@@ -1,4 +1,4 @@
-"""Brings the handshakes and writes of a member's clients to the leader (pure).
+"""Forwards the handshakes and writes of a member's clients to the leader (pure).
 
 Handshakes and writes travel in separate *lanes*, so a handshake never waits behind writes. Each lane has one Forward
 under way at a time.
@@ -40,7 +40,7 @@ class _Lane:
     def __init__(self) -> None:
         self.waiting: Final = Turns()
         self.refused: Final[deque[Connection]] = deque()
-        """The leader has not taken their last Forward. They go first, or a heavy one could lose every turn."""
+        """The connections whose last Forward was refused. They go first, or a heavy one could starve."""
         self.in_flight: list[_Sent] | None = None
         """The leader has not answered this Forward yet."""
         self.retry_ms = 0
@@ -209,7 +209,7 @@ def _has_unsent_numbers(connection: Connection) -> bool:
 
 
 def _first_unsent_index(connection: Connection) -> int:
-    """The numbers below the oldest forwarded one are applied, whatever was sent to this leader."""
+    """Returns the index of the first unsent write in `forwarded`. Lower numbers than the oldest there are applied."""
     oldest_number = connection.requests.forwarded[0].number
     return max(0, connection.delivery.sent_number + 1 - oldest_number)
 

@@ -1,4 +1,4 @@
-"""What a member waits for before it opens its log. No directory is formatted by hand (shell).
+"""Decides whether a starting member bootstraps an ensemble, joins one or waits. No manual format is needed (shell).
 
 A member without a log asks its peers. If one has a log, the member takes that cluster id, and joins as an observer
 that asks to vote (`raft.core.joining`). So does a member whose disk was wiped: an empty disk never votes, because it
@@ -55,7 +55,7 @@ async def wait_for_peers(
     security: PeerSecurity,
     rng: random.Random,
 ) -> tuple[MemberConfig, FormatPlan | None]:
-    """Waits until this member knows its own address, and which ensemble to found or to join.
+    """Waits until this member knows its own address, and whether to bootstrap an ensemble or which one to join.
 
     Meanwhile it answers its peers on `sources`, which it closes at the end. `cluster_id` is that of the member's log,
     and empty if it has none.
@@ -163,7 +163,7 @@ def with_reported_host(config: MemberConfig, answers: Answers) -> MemberConfig:
 
 
 def why_waiting(config: MemberConfig, answers: Answers) -> str | None:
-    """Says why a member without a log must wait. None means that it may join its peers' ensemble, or found one."""
+    """Says why a member without a log must wait. None means that it may join an ensemble or bootstrap one."""
     conflicts = list(identity_conflicts(config, "", answers))
     if conflicts:
         return "; ".join(conflicts)
@@ -176,7 +176,7 @@ def why_waiting(config: MemberConfig, answers: Answers) -> str | None:
 
 
 def _why_not_founding(config: MemberConfig, answers: Answers) -> str | None:
-    """Says why this member must not found an ensemble, although no peer has reported a log."""
+    """Says why this member must not bootstrap an ensemble, although no peer has reported a log."""
     return why_not_create(
         config.member_id,
         config.settings.voters,

@@ -53,7 +53,7 @@ class MemoryLink:
 
 
 class InMemory:
-    """The `member.Host` of its `member`, which leads from the start."""
+    """An in-memory `member.Host`. It runs a single member, which leads from the start."""
 
     def __init__(
         self,

@@ -24,10 +24,10 @@ _MAX_HELD: Final = 64
 
 @value_class
 class Queued:
-    """One write."""
+    """A write that waits in the leader's queue."""
 
     writes: Writes
-    """It came among these, which name its connection."""
+    """The group in which it arrived, which identifies its connection."""
     number: int
     frame: bytes
     work: int
@@ -40,7 +40,7 @@ class _Held(NamedTuple):
 
 
 def _sender_key(forward: Forward) -> int:
-    """A Forward does not name its member. But a member that was refused sends the same session first again."""
+    """Identifies the sending member by its first session, which a member repeats when it retries a refused Forward."""
     return forward.writes[0].session if forward.writes else 0
 
 
@@ -48,21 +48,21 @@ class Intake:
     def __init__(self, limits: ServerLimits, claim_number: Callable[[Writes, int], bool]) -> None:
         """`claim_number` is called once for each write, in order. If it returns False, the write is dropped."""
         self.work = 0
-        """The queued writes cost as much as so many short ones."""
+        """The cost of the queued writes, as an equivalent number of short writes."""
         self.size_bytes = 0
         self._limits = limits
         self._claim_number = claim_number
         self._front: Final[deque[Queued]] = deque()
-        """It has the rest of the earlier rounds, and then the light writes of the newest round."""
+        """The rest of the earlier rounds, followed by the light writes of the newest round."""
         self._heavy: Final[deque[Queued]] = deque()
         """The heavy writes of the newest round come last."""
         self._heavy_sessions: Final[set[int]] = set()
         """These sessions have had heavy writes in the newest round."""
         self._held: deque[_Held] = deque()
         self._rounds = 0
-        """The queue has had room for Forwards so many times."""
+        """The number of rounds that have begun."""
         self._refused_in_round: dict[int, int] = {}
-        """It has the value of `_rounds` at which a hold ran out, by `_sender_key`."""
+        """The value of `_rounds` at which each sender's hold expired, by `_sender_key`."""
 
     @property
     def is_empty(self) -> bool:

@@ -1,7 +1,8 @@
 """The invariants of a member's connections (pure). The simulator checks them after each turn of a member.
 
-They say how the parts of a `Connection` relate. `lab/sim/ensemble/laws.py` has the laws of a whole ensemble, such as
-"no session expires while its client believes in it". Each invariant here is a step in the argument for one of those.
+They say how the parts of a `Connection` relate. `lab/sim/ensemble/laws.py` has the invariants of a whole ensemble,
+such as "no session expires while its client believes in it". Each one here is a step in the argument for one of
+those.
 """
 
 from typing import Final
@@ -50,14 +51,14 @@ def signs_of_life_pass_their_stages_in_order(connection: Connection) -> None:
 
 
 def lease_counts_from_the_confirmed_sign_of_life(connection: Connection) -> None:
-    """The leader counts the session from the same moment, so the lease ends long before the session can."""
+    """Checks that the lease counts from the confirmed heartbeat, as the session does, and so ends long before it."""
     lease = connection.lease
     ends_ms = lease.confirmed_ms + lease_duration_ms(connection.timeout_ms) if connection.session else 0
     check(lease.ends_ms == ends_ms, "a lease does not count from the confirmed sign of life")
 
 
 def wait_for_the_leader_is_limited(connection: Connection) -> None:
-    """Otherwise the client of a member that is cut off would have no time left to try another one."""
+    """Checks that a wait for the leader has a deadline, so that the client has time to try another member."""
     lease = connection.lease
     needs_leader = lease.confirmed_ms < lease.heard_ms or connection.is_gone
     check(
@@ -67,7 +68,9 @@ def wait_for_the_leader_is_limited(connection: Connection) -> None:
 
 
 def wait_for_records_is_limited(connection: Connection) -> None:
-    """Otherwise a member that stays behind would hold the client's reads for ever."""
+    """Checks that a wait for committed records has a deadline, so that a lagging member cannot block reads for
+    ever.
+    """
     lease = connection.lease
     check(
         lease.caught_up_ms == lease.confirmed_ms or lease.awaits_records_since_ms is not None,
@@ -86,7 +89,9 @@ def timer_rings_in_time(connection: Connection, leases: Leases) -> None:
 
 
 def forwarded_writes_have_consecutive_numbers(connection: Connection) -> None:
-    """The forwarder finds a write by its number, and the leader accepts no gap."""
+    """Checks that write numbers have no gaps. The forwarder finds a write by its number, and the leader accepts no
+    gap.
+    """
     queue = connection.requests
     first_number = queue.last_number - len(queue.forwarded) + 1
     check(
@@ -96,7 +101,7 @@ def forwarded_writes_have_consecutive_numbers(connection: Connection) -> None:
 
 
 def only_numbered_writes_are_sent(connection: Connection) -> None:
-    """Otherwise the next write would pass for sent, and never reach the leader."""
+    """Checks that `sent_number` is not ahead of the queue. Otherwise the next write would never be sent."""
     check(
         connection.delivery.sent_number <= connection.requests.last_number,
         "a write counts as sent before it has its number",
@@ -104,7 +109,7 @@ def only_numbered_writes_are_sent(connection: Connection) -> None:
 
 
 def request_bytes_are_counted(connection: Connection) -> None:
-    """The limits on a client's memory rest on this count."""
+    """Checks the queue's byte count, on which the limits of a client's memory depend."""
     queue = connection.requests
     size_bytes = sum(map(len, queue.waiting)) + sum([len(write.frame) for write in queue.forwarded])
     size_bytes += sum([len(frame) for write in queue.forwarded for frame in write.passed.frames])
@@ -114,7 +119,7 @@ def request_bytes_are_counted(connection: Connection) -> None:
 
 
 def passed_reads_are_counted(connection: Connection) -> None:
-    """Otherwise they would not be answered before their write, or would not be bounded."""
+    """Checks the counts of passed reads, which bound those reads and get them answered before their write."""
     queue = connection.requests
     count = sum([len(write.passed.frames) for write in queue.forwarded])
     owed_bytes = sum([write.passed.response_bytes for write in queue.forwarded])
@@ -122,7 +127,7 @@ def passed_reads_are_counted(connection: Connection) -> None:
 
 
 def full_connection_has_requests(connection: Connection) -> None:
-    """Only the answer to a request makes the member read the socket again."""
+    """Checks that a full connection has a request, because only a response resumes reading its socket."""
     check(
         not connection.is_full or connection.requests.count > 0, "a connection without requests is not read"
     )

@@ -47,9 +47,9 @@ _MIB: Final = 1024 * 1024
 _CHECK_EVERY_S: Final = 0.25
 _PROBE_WORKING_S: Final = 5.0
 _PROBE_FAILING_S: Final = 0.5
-"""A working lane, and a failing one, get a probe when they have been idle for so long."""
+"""The idle time after which a failing connection is probed. `_PROBE_WORKING_S` applies to a working one."""
 _BROKEN_AFTER_TIMEOUTS: Final = 2
-"""A lane is broken when it has failed for so many request timeouts. A dead leader is replaced sooner."""
+"""A connection is broken after failing for this many request timeouts. A dead leader is replaced sooner."""
 _REJECTED_BY_LEADER: Final = "the leader has rejected a Forward, so requests of this member's clients wait"
 _BROKEN: Final = "the member accepts no clients"
 
@@ -76,7 +76,7 @@ class _Lane:
     last_result_at: float = -math.inf
     failing_since: float = math.inf
     failure: str | None = None
-    """It says why the last request has failed."""
+    """Why the last request failed, or None if it succeeded."""
 
     def on_result(self, failure: str | None) -> None:
         self.unanswered -= 1
@@ -97,7 +97,7 @@ class _Probe(NamedTuple):
 
 
 class ForwardLinks:
-    """The lanes of a member. `send` is a `forward.Send`. It and `keep_open` work while `pool` runs."""
+    """A member's connections to the leader. `send` is a `forward.Send`. It and `keep_open` work while `pool` runs."""
 
     def __init__(
         self,
@@ -140,7 +140,7 @@ class ForwardLinks:
     # ---- testing the lanes ---------------------------------------------------------------------------
 
     async def keep_open(self, member: Member) -> None:
-        """Probes the lanes to the member's leader, and tells the member their state, until it is cancelled."""
+        """Probes the connections to the leader, and reports their state to the member, until it is cancelled."""
         while True:
             leader = member.known_leader
             if leader is None or leader.leader_id == self._config.member_id:
@@ -161,7 +161,10 @@ class ForwardLinks:
         return idle_s >= (_PROBE_WORKING_S if works else _PROBE_FAILING_S)
 
     def _is_broken(self, channel: _Lane) -> bool:
-        """It measures from failure to failure, so one request that a pause has spoilt breaks nothing."""
+        """Tells whether a connection has kept failing for too long.
+
+        It measures from failure to failure, so one request that fails after a pause is not enough.
+        """
         return (
             channel.last_result_at - channel.failing_since >= _BROKEN_AFTER_TIMEOUTS * self._timeout_ms / 1000
         )

@@ -55,7 +55,7 @@ class NotServing:
     """Stands for the `Status` of a member that serves no clients."""
 
     reason: str | None = None
-    """It is given only if another ensemble is the cause. Probes compare the whole response in the usual cases."""
+    """The reason, given only if another ensemble is the cause. Probes compare the whole response in other cases."""
 
 
 class SessionValues(NamedTuple):
