@@ -427,8 +427,8 @@ def _newest(connections: list[Connection]) -> list[Connection]:
     """
     last_attachments: dict[int, int] = {}
     for connection in connections:
-        known = last_attachments.get(connection.session, 0)
-        last_attachments[connection.session] = max(known, connection.attachment)
+        latest = last_attachments.get(connection.session, 0)
+        last_attachments[connection.session] = max(latest, connection.attachment)
     return [
         connection
         for connection in connections

@@ -84,11 +84,11 @@ class Logins:
         """Is called when a SASL message is the next request. If that is a ticket, its check begins."""
         if self._settings.kerberos is None or connection.is_gone or _has_scheme(connection, ["sasl"]):
             return
-        login = connection.login or self._begin_sasl()
-        connection.login = login
-        if isinstance(login, KerberosLogin) and login.needs_ticket:
-            login.is_being_checked = True
-            connection.link.run_aside(partial(login.check, token))
+        exchange = connection.login or self._begin_sasl()
+        connection.login = exchange
+        if isinstance(exchange, KerberosLogin) and exchange.needs_ticket:
+            exchange.is_being_checked = True
+            connection.link.run_aside(partial(exchange.check, token))
 
     def continue_sasl(self, connection: Connection, xid: int, token: bytes) -> list[bytes]:
         """Answers one message of a SASL login. The last one gives the connection its identity."""
@@ -96,21 +96,21 @@ class Logins:
             # As with ZooKeeper, the client decides whether it goes on without a login.
             self._output.warn(_NO_SASL, connection)
             return [messages.write_token(xid, 0, None)]
-        login = connection.login or self._begin_sasl()
+        exchange = connection.login or self._begin_sasl()
         connection.login = None  # A challenge is good for one attempt.
         try:
             if _has_scheme(connection, ["sasl"]):
                 raise LoginFailed("it has logged in already")
-            reply = login.respond(token)
+            reply = exchange.respond(token)
         except (LoginFailed, KerberosError) as error:
             if self._settings.allows_failed_sasl and "sasl" not in self._settings.required_schemes:
                 self._output.warn(_LOGIN_IGNORED, connection, why=str(error))
                 return [messages.write_token(xid, 0, None)]
             self._output.warn(_LOGIN_FAILED, connection, why=str(error))
             return self._refuse_sasl(connection, xid)
-        if login.user is None:
-            connection.login = login
-        elif not self._add_identity(connection, Identity("sasl", login.user)):
+        if exchange.user is None:
+            connection.login = exchange
+        elif not self._add_identity(connection, Identity("sasl", exchange.user)):
             return self._refuse_sasl(connection, xid)
         return [messages.write_token(xid, 0, reply)]
 
@@ -131,8 +131,8 @@ class Logins:
         """Adds the identity and returns True, unless that exceeds a limit."""
         if identity in connection.identities:
             return True
-        logins = sum(known.scheme in ("digest", "sasl") for known in connection.identities)
-        if logins >= self._limits.identities or len(identity.id.encode()) > self._limits.identity_bytes:
+        count = sum(existing.scheme in ("digest", "sasl") for existing in connection.identities)
+        if count >= self._limits.identities or len(identity.id.encode()) > self._limits.identity_bytes:
             self._output.warn(_MANY_IDENTITIES, connection, limit=self._limits.identities)
             return False
         connection.identities = (*connection.identities, identity)
