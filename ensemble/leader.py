@@ -81,7 +81,7 @@ _PULSE_MS: Final = 250
 _VERSION_LINE: Final = b"\nversion="
 _NO_SESSION: Final = 0
 _AT_ONCE: Final = 0
-"""As a deadline, it has always passed."""
+"""A deadline that has always passed."""
 
 
 class LeaderHost(Protocol):
@@ -131,7 +131,7 @@ class Leader:
         self.epoch: Final = epoch
         self.overlay: Final = Overlay()
         self.expired = 0
-        """It has expired so many sessions."""
+        """The number of sessions that this leader has expired."""
         self._state = state
         self._settings = settings
         self._limits = settings.limits
@@ -157,15 +157,15 @@ class Leader:
         self._job: Steps[None] | None = None
         self._turn_number = 0
         self._work_left = 0
-        """This turn has time for so many more short writes."""
+        """The remaining budget of this turn, in short writes."""
 
         # What the jobs have made. Invariant: _committed_zxid <= _encoded_zxid <= _issued_zxid.
         self._issued_zxid = state.last_zxid
-        """It is the zxid of the newest record, which a job may still be encoding."""
+        """The zxid of the newest record, which a job may still be encoding."""
         self._encoded_zxid = state.last_zxid
         self._committed_zxid = state.last_zxid
         self._records: list[bytes] = []
-        """They become the batch of this turn."""
+        """The encoded records that become the batch of this turn."""
         self._record_bytes = 0
         self._appended: deque[_Appended] = deque()
 
@@ -231,7 +231,7 @@ class Leader:
         return self.overlay.size_bytes <= self._limits.uncommitted_bytes
 
     def _may_propose(self) -> bool:
-        """Writes stop at half of this limit, so they leave room for the records that keep and end sessions."""
+        """Tells whether any record may be added. Writes stop at half this limit, to leave room for session records."""
         return self.overlay.size_bytes <= 2 * self._limits.uncommitted_bytes
 
     def _have_voters_changed(self) -> bool:
@@ -452,7 +452,8 @@ class Leader:
         )
 
     def _require_readable_by_all(self, changes: Sequence[Change], pending: PendingWrite) -> Steps[None]:
-        """A member could never fetch past a batch that is too large for its release, in the log or in a snapshot.
+        """Rejects a write that is too large for an older member, which could never fetch past it in the log or a
+        snapshot.
 
         Raises:
             ZooKeeperError: the record, or the row of a znode, needs a format that some member may not read.
@@ -495,7 +496,9 @@ class Leader:
         return path not in self.overlay.nodes
 
     def _publish_voters(self, voters: VoterSet) -> Steps[None]:
-        """Writes /zookeeper/config, and founds a new ensemble. The commit of this record implies that of the voters."""
+        """Writes /zookeeper/config, and marks a new ensemble as bootstrapped. Its commit implies that of the
+        voters.
+        """
         changes: list[Change] = []
         if not self._is_founded:
             missing = sorted(self._settings.voters - set(voters.ids))
@@ -557,7 +560,10 @@ class Leader:
 
 
 def _decoded_at_once(queued: Queued) -> Request | None:
-    """The leader's own member has decoded its clients' requests already, but has dropped the ops of a multi."""
+    """Returns the decoded request if that needs no steps, and otherwise None.
+
+    The leader's own member has decoded its clients' requests already, but has dropped the operations of a multi.
+    """
     writes = queued.writes
     if not writes.requests:
         return read_single_write(queued.frame)
@@ -566,7 +572,9 @@ def _decoded_at_once(queued: Queued) -> Request | None:
 
 
 def _has_outlived(node: Node, wall_ms: int) -> bool:
-    """A container ends when it has had children and has none left. A TTL node ends when it is childless and old."""
+    """Tells whether a childless znode is due for deletion: a container that has had children, or an expired TTL
+    node.
+    """
     if node.children or not node.lifetime:
         return False
     if node.lifetime == CONTAINER:

@@ -50,7 +50,7 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.zookeeper.sessions import ExpiryQueue
 
 LINGER_MS: Final = 5000
-"""A client whose session has ended, or has never begun, may take its last responses for so long."""
+"""How long a client without a live session may take to read its last responses."""
 _MAX_GRACE_MS: Final = 2000
 _MIN_PATIENCE_MS: Final = 1000
 _PROBE_DELAY_MS: Final = 20
@@ -140,7 +140,7 @@ def closes_ms(connection: Connection) -> int:
 class _SignOfLife(NamedTuple):
     connection: Connection
     sign_ms: int
-    """The member heard it at this time. The client's lease may know later signs of life by now."""
+    """When the member received the heartbeat. The client's lease may have later heartbeats by now."""
 
 
 class _AwaitedRecords(NamedTuple):
@@ -178,7 +178,7 @@ class Leases:
         """The leader's last confirmation has named this zxid."""
         self._applied_zxid = 0
         self._awaited_records: deque[_AwaitedRecords] = deque()
-        """The oldest comes first. A connection is in at most one of them."""
+        """The pending waits, oldest first. A connection is in at most one of them."""
         self._timers: Final = ExpiryQueue()
         """Each open connection has a timer under its ticket, which rings no later than `closes_ms`."""
         self._by_ticket: Final[dict[int, Connection]] = {}

@@ -1,4 +1,4 @@
-"""What clients may cost a member; docs/limits.md has the table (pure).
+"""The limits on the resources that clients may use on a member; docs/limits.md has the table (pure).
 
 The limits of ACLs and paths are in `metadata/zookeeper`. No limit applies to what is stored already.
 """
@@ -11,7 +11,7 @@ from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER
 
 _MIB: Final = 1024 * 1024
 MESSAGE_OVERHEAD: Final = 200
-"""A queued message takes about so many bytes of memory besides its data."""
+"""The approximate memory of a queued message besides its data, in bytes."""
 MAX_REQUEST_BYTES: Final = 11 * _MIB
 """`request_bytes` can be raised to this, which holds 10 MiB of data with any path and ACL.
 
@@ -27,16 +27,16 @@ class ServerLimits:
     """While `ZnodeTree.size_bytes` is above it, the tree may only shrink."""
     sessions: int = 100_000
     response_bytes: int = 64 * _MIB
-    """It bounds a list of children, and the response to a MultiRead. Java's clients accept 1 MiB, Kafka's 4 MiB."""
+    """The size limit of a list of children or a MultiRead response. Java clients accept 1 MiB, and Kafka's 4 MiB."""
     identities: int = 16
-    """One connection may log in with so many identities."""
+    """The most identities with which one connection may authenticate."""
     identity_bytes: int = 1024
     client_watch_bytes: int = 256 * _MIB
-    """It bounds the watches of one connection, as `watches.watch_bytes` counts them."""
+    """The limit on the watches of one connection, as `watches.watch_bytes` counts them."""
     watch_bytes: int = 512 * _MIB
-    """It bounds all watches. Above it, the connection with the most is closed."""
+    """The limit on all watches. Above it, the connection with the most is closed."""
     transaction_events: int = 1_000_000
-    """One transaction may cause so many watch events on a member. A connection that would get another is closed."""
+    """The most watch events of one transaction on a member. A connection that would get another is closed."""
     client_requests: int = 1000
     client_request_bytes: int = 2 * _MIB
     """These two bound the unanswered requests of one connection. Above either, the member stops reading from it."""
@@ -46,16 +46,16 @@ class ServerLimits:
     A member that does not read cannot tell a dead client from a live one, and must keep its session.
     """
     client_queue_bytes: int = 16 * _MIB
-    """It bounds the unsent messages to one client. Above it, that client's requests wait."""
+    """The limit on unsent messages to one client. Above it, that client's requests wait."""
     buffer_bytes: int = 256 * _MIB
-    """It bounds all unsent messages and unanswered requests. Above it, the connection with the most is closed."""
+    """The limit on all unsent messages and unanswered requests. Above it, the connection with the most is closed."""
     uncommitted_bytes: int = 16 * _MIB
-    """A leader may queue so many bytes of requests, and have as many in uncommitted records. Then members wait."""
+    """The limit on a leader's queued requests, and separately on its uncommitted records. Above it, members wait."""
     uncommitted_changes: int = 2048
-    """A leader may have so many changes that it has not applied. Then writes wait, so every member can keep up."""
+    """The limit on a leader's unapplied changes. At the limit writes wait, so that every member can keep up."""
 
-    # These bound the work of one turn. The simulator draws small values.
+    # These bound the work of one turn. The simulator uses small values.
     forward_requests: int = 1000
-    """A Forward has so many writes, weighed by `forward.work_of`. A leader takes none while it has as many queued."""
+    """The most writes in a Forward, weighted by `forward.work_of`. A leader takes none while as many are queued."""
     turn_requests: int = 256
-    """In one turn, a leader validates so many requests, and a member serves as many."""
+    """The most requests that a leader validates, or a member serves, in one turn."""

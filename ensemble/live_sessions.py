@@ -35,7 +35,7 @@ class LiveSession:
     queued_number: int = 0
     """The leader has queued the attachment's writes up to this number."""
     _new_ephemerals: deque[_NewEphemeral] | None = None
-    """The tree may not have these yet. Most sessions have none, and are spared the memory of a queue."""
+    """The ephemerals that the tree may not have yet. Most sessions have none, so the queue is created on demand."""
 
     def add_ephemeral(self, path: str, zxid: int, applied_zxid: int) -> None:
         """Notes a znode that the record with this zxid will create, and forgets those that the tree has."""
@@ -140,5 +140,7 @@ class LiveSessions:
 
 
 def _is_next(session: LiveSession, number: int) -> bool:
-    """A lower number is a write that was sent again. After a higher one, the client's writes would have a gap."""
+    """Tells whether this is the session's next write. A lower number is a retry, and a higher one would leave a
+    gap.
+    """
     return number == session.queued_number + 1

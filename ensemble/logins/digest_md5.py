@@ -29,11 +29,11 @@ _AUTHENTICATION_ONLY: Final = b"auth"
 
 
 class LoginFailed(Exception):
-    """The client could not log in. The text is for the member's log, and is not sent to the client."""
+    """The client failed to authenticate. The message is for the member's log, and is not sent to the client."""
 
 
 class DigestLogin:
-    """One attempt to log in: the member calls `challenge`, and then `verify` with the client's response."""
+    """One DIGEST-MD5 exchange: the member calls `challenge`, and then `verify` with the client's response."""
 
     def __init__(self, nonce: bytes, realm: bytes = REALM, uri: bytes = _URI) -> None:
         self._nonce = nonce

@@ -1,7 +1,7 @@
-"""A member's side of a login by Kerberos, whose ticket is checked outside the member's event loop.
+"""A member's side of Kerberos authentication. The ticket is checked outside the member's event loop.
 
-That check reads the keytab, and locks and writes the replay cache. On the event loop, a stalled disk or another process
-with that lock would stop every session of the member. The later messages of a login need no file.
+That check reads the keytab, and locks and writes the replay cache. On the event loop, a stalled disk or another
+process with that lock would stop every session of the member. The later messages of the exchange need no file.
 """
 
 from typing import Final
@@ -14,16 +14,16 @@ _MAX_TICKET_BYTES: Final = 64 * 1024
 
 
 class KerberosLogin:
-    """A `SaslLogin`. While it `needs_ticket`, each `respond` must come after a `check` of its token."""
+    """One Kerberos exchange, as a `SaslLogin`. While it `needs_ticket`, each `respond` must follow a `check`."""
 
     def __init__(self, settings: KerberosSettings) -> None:
         self.user: str | None = None
         self.is_being_checked = False
-        """Whoever arranges for a `check` sets it."""
+        """Whether a `check` is pending. The caller that schedules the check sets it."""
         self._context = settings.new_context()
         self._login = ServerLogin(self._context, settings.names)
         self._outcome: bytes | KerberosError | None = None
-        """The last check has given this, and `respond` has not taken it yet."""
+        """The result of the last check, until `respond` takes it."""
 
     @property
     def needs_ticket(self) -> bool:

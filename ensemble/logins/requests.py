@@ -1,4 +1,4 @@
-"""Answers the requests by which a client logs in (pure)."""
+"""Handles the authentication requests of clients: `addauth` and SASL (pure)."""
 
 import hmac
 import random
@@ -37,7 +37,10 @@ class Output(Protocol):
 
 
 class Logins:
-    """A method for a request returns the pieces of its response, or none if it has closed the connection."""
+    """Authenticates clients, and adds their identities to their connections.
+
+    A request handler returns the pieces of its response, or none if it has closed the connection.
+    """
 
     def __init__(self, settings: MemberSettings, output: Output, rng: random.Random) -> None:
         self._settings = settings
@@ -46,7 +49,9 @@ class Logins:
         self._rng = rng
 
     def admits(self, connection: Connection) -> bool:
-        """Tells whether the client may do more than log in. If not, any other request ends it, even a ping."""
+        """Tells whether the client may do more than authenticate. If not, any other request, even a ping,
+        disconnects it.
+        """
         required = self._settings.required_schemes
         return not required or _has_scheme(connection, required)
 
@@ -81,7 +86,7 @@ class Logins:
         return []
 
     def prepare_sasl(self, connection: Connection, token: bytes) -> None:
-        """Is called when a SASL message is the next request. If that is a ticket, its check begins."""
+        """Starts checking the Kerberos ticket, if any, in the SASL message that is the connection's next request."""
         if self._settings.kerberos is None or connection.is_gone or _has_scheme(connection, ["sasl"]):
             return
         exchange = connection.login or self._begin_sasl()
@@ -91,9 +96,9 @@ class Logins:
             connection.link.run_aside(partial(exchange.check, token))
 
     def continue_sasl(self, connection: Connection, xid: int, token: bytes) -> list[bytes]:
-        """Answers one message of a SASL login. The last one gives the connection its identity."""
+        """Answers one message of a SASL exchange. The last one gives the connection its identity."""
         if not self._settings.sasl_users and self._settings.kerberos is None:
-            # As with ZooKeeper, the client decides whether it goes on without a login.
+            # As with ZooKeeper, the client decides whether it continues unauthenticated.
             self._output.warn(_NO_SASL, connection)
             return [messages.write_token(xid, 0, None)]
         exchange = connection.login or self._begin_sasl()
