@@ -65,7 +65,7 @@ class QuorumPortSecurity:
             if not head.endswith(_HANDSHAKE_KEY):
                 return secured
         try:
-            logged_in = await self._sasl.authenticate(secured.stream, buffer, service)
+            authenticated = await self._sasl.authenticate(secured.stream, buffer, service)
         except NotLoggedIn as error:
             self._warnings.warn("a peer has not logged in", client=client, why=f"{error}. {_NO_LOGIN_ADVICE}")
         except RemoteProtocolError as error:
@@ -73,7 +73,7 @@ class QuorumPortSecurity:
             self._warnings.warn("a peer's login has failed", client=client, why=why)
         else:
             # Without renewals, the port stops advertising SASL. So a peer that still sees it knows that it must log in.
-            return AuthenticatedStream(logged_in.stream, logged_in.principal)
+            return AuthenticatedStream(authenticated.stream, authenticated.principal)
         # A member tries again many times a second. The listener would log most attempts, and it is silent about this.
         raise trio.BrokenResourceError("the peer was refused")
 

@@ -38,10 +38,10 @@ class Listings:
 
     def cached(self, path: str, parent: Node) -> bytes | None:
         """Returns the count and the names of the children, if they have not changed since they were encoded."""
-        found = self._lists.get(path)
-        if found is None:
+        entry = self._lists.get(path)
+        if entry is None:
             return None
-        pzxid, listing = found
+        pzxid, listing = entry
         return listing if pzxid == parent.pzxid else None
 
     def encode(self, path: str, parent: Node) -> Steps[bytes | None]:
@@ -54,10 +54,10 @@ class Listings:
             return None
         pieces = [Writer().i32(len(children)).done()]
         names = iter(children)
-        while some := list(islice(names, STEP_ITEMS)):
+        while chunk := list(islice(names, STEP_ITEMS)):
             if len(pieces) > 1:
                 yield
-            pieces.append(b"".join(map(self._names.__getitem__, some)))
+            pieces.append(b"".join(map(self._names.__getitem__, chunk)))
         listing = b"".join(pieces)
         self._keep(path, parent.pzxid, listing)
         return listing

@@ -197,20 +197,22 @@ class Reads:
 
     # ---- watches -------------------------------------------------------------------------------------
 
-    def _change_watches(self, connection: Connection, kind: Kind, xid: int, asked: Watches) -> bytes:
+    def _change_watches(self, connection: Connection, kind: Kind, xid: int, request: Watches) -> bytes:
         """Answers addWatch, checkWatches or removeWatches."""
         watches = self._state.watches
         zxid = self._state.last_zxid
-        path = asked.path
+        path = request.path
         if kind is Kind.ADD_WATCH:
             self._require_room_for_watch(connection, path)
-            watches.add(asked.kinds[0], path, connection)
+            watches.add(request.kinds[0], path, connection)
             return messages.write_number(xid, zxid, 0)  # Without this body, Java's client disconnects.
-        found = [watch_kind for watch_kind in asked.kinds if watches.has(watch_kind, path, connection)]
-        if not found:
+        existing_kinds = [
+            watch_kind for watch_kind in request.kinds if watches.has(watch_kind, path, connection)
+        ]
+        if not existing_kinds:
             raise ZooKeeperError(ErrorCode.NO_WATCHER, path)
         if kind is Kind.REMOVE_WATCHES:
-            for watch_kind in found:
+            for watch_kind in existing_kinds:
                 watches.remove(watch_kind, path, connection)
         return messages.write_ok(xid, zxid)
 
