@@ -373,7 +373,9 @@ async def _bind_for_peers(
 async def _bind_for_metrics(
     stack: contextlib.AsyncExitStack, config: MemberConfig
 ) -> list[trio.SocketListener]:
-    """Several nodes on one host may inherit the same variable, so a failure at its address only warns."""
+    """Opens the metrics ports. Nodes on one host may inherit the same variable, so a failure at its address only
+    warns.
+    """
     sources = await _bind(stack, config.metrics_address, "metricsProvider.httpPort")
     try:
         return sources + await _bind(stack, config.further_metrics_address, METRICS_VARIABLE)

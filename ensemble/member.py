@@ -78,23 +78,26 @@ class Sizes(NamedTuple):
 
 
 class Member(StateMachine):
-    """`run_on` must be called before anything else."""
+    """The state machine of an ensemble member: it applies the log to the tree, and serves clients.
+
+    `run_on` must be called before anything else.
+    """
 
     def __init__(self, settings: MemberSettings, *, send: Send, warn: Warn, rng: random.Random) -> None:
-        """`send` takes a Forward to another member. `rng` draws the ids and passwords of sessions."""
+        """`send` takes a Forward to another member. `rng` generates the ids and passwords of sessions."""
         self.settings: Final = settings
         self.traffic: Final = Traffic()
         self.leader: Leader | None = None
         """It is set while this member is the active leader."""
         self.proposal_sizes = Sizes()
-        """They describe the batches of its last leadership."""
+        """The sizes of the batches of its last leadership."""
         self.formats: Final[dict[NodeId, int]] = {}
-        """It has the newest format that each peer reads, by that peer's last answer."""
+        """The newest format that each peer reads, according to that peer's last response."""
         self.end = LOG_START
         """The log is applied up to here."""
         self.known_leader: LeaderAndEpoch | None = None
         self.why_cut_off: str | None = None
-        """It is set while one of the connections to that leader is broken (`lanes`)."""
+        """Why one of the connections to that leader is broken (`lanes`), or None."""
         self._send_to_peer = send
         self._warn = warn
         self._rng = rng
@@ -171,7 +174,7 @@ class Member(StateMachine):
     # ---- calls of the clients' sockets ---------------------------------------------------------------
 
     def allow_clients(self, is_allowed: bool) -> None:
-        """If clients are not allowed, it closes all connections and accepts none, but goes on as a replica."""
+        """Allows or forbids clients. Forbidding them closes all connections, but the member continues as a replica."""
         self._allows_clients = is_allowed
         if not is_allowed:
             self._close_all()
@@ -200,13 +203,13 @@ class Member(StateMachine):
         self._settle()
 
     def on_writable(self, connection: Connection) -> None:
-        """Goes on with a client that has taken output which had to wait."""
+        """Resumes serving a client whose socket has accepted queued output."""
         if not connection.is_closed:
             self.connections.on_writable(connection)
             self._settle()
 
     def on_done_aside(self, connection: Connection) -> None:
-        """Goes on with a client whose request has waited for `Link.run_aside`."""
+        """Resumes serving a client whose request has waited for `Link.run_aside`."""
         if not connection.is_closed:
             self.connections.serving.wake(connection)
             self._settle()
@@ -229,7 +232,9 @@ class Member(StateMachine):
             self._settle()
 
     def _settle(self) -> None:
-        """Ends each call from outside a turn. The replica may take a turn before this returns."""
+        """Serves what it can after a call from outside a turn, and requests a turn for the rest. That may run at
+        once.
+        """
         if self._is_busy:
             return
         self._is_busy = True
@@ -412,7 +417,7 @@ class Member(StateMachine):
     def _apply_at_once(self, entry: Entry) -> None:
         """Does what `_apply` does, without steps. Only the member of the write's client builds results.
 
-        This saves a fifth of a write, and a test holds it to `_apply`.
+        This saves a fifth of a write's cost. A test checks that it agrees with `_apply`.
         """
         client = self.connections.client_of(entry)
         results = self.state.apply_quiet(entry.transaction, with_results=client is not None)
@@ -453,7 +458,7 @@ class Member(StateMachine):
         serving.resume()
 
     def _note_number(self, entry: Entry) -> None:
-        """The next leader learns from the session's number which write comes next."""
+        """Stores the write's number in its session, from which the next leader learns which write comes next."""
         session = self.state.sessions.get(entry.transaction.session)
         if entry.number and session is not None:
             session.number = entry.number
@@ -483,7 +488,7 @@ class Member(StateMachine):
             self.connections.close(connection)
 
     def snapshot_source(self) -> SnapshotSource | None:
-        """Returns None while the tree is not that of one offset."""
+        """Returns the source for a snapshot, or None while the tree does not correspond to a single log offset."""
         if self._begun is not None or self._is_loading or not self.end.offset:
             return None
         encoder = SnapshotEncoder(self.state)
@@ -492,7 +497,7 @@ class Member(StateMachine):
 
 
 def _records_of(batch: RecordBatch) -> list[bytes]:
-    """Raises: MalformedRecord: no leader of an ensemble would have sealed the batch."""
+    """Returns the encoded records of a batch. Raises MalformedRecord if no ensemble leader could have written it."""
     records = decode_opaque(batch.payload)
     if len(records) != batch.record_count:
         raise MalformedRecord(f"it holds {len(records)} records, and its header says {batch.record_count}")

@@ -23,7 +23,7 @@ class _Proposal:
     entry: Entry
     data: bytes
     nodes: dict[str, PendingNode]
-    """The record leaves these znodes so."""
+    """The state of the affected znodes after this record."""
     size_bytes: int
     changes: int
 
@@ -33,9 +33,9 @@ class Overlay:
         self.nodes: Final[dict[str, PendingNode]] = {}
         """Each path has the state that the newest of the records gives it."""
         self.size_bytes = 0
-        """The records that are not applied yet take about so much memory."""
+        """The approximate memory of the records that are not applied yet."""
         self.changes = 0
-        """Applying them takes so many changes of the tree. Each record counts at least once."""
+        """The number of tree changes in those records. Each record counts at least once."""
         self._proposals: deque[_Proposal] = deque()
 
     def add(self, entry: Entry, data: bytes, nodes: dict[str, PendingNode]) -> None:
@@ -73,5 +73,5 @@ class Overlay:
 
 
 def _is_sync(entry: Entry) -> bool:
-    """A sync is a client's request that succeeds, and changes nothing."""
+    """Tells whether the entry is a sync: a client request that succeeds and changes nothing."""
     return entry.number != 0 and entry.error is ErrorCode.OK and not entry.transaction.changes

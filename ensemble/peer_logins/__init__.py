@@ -1,4 +1,4 @@
-"""SASL between members: the logins of Kafka's protocol, set up by ZooKeeper's keys `quorum.auth.*`.
+"""SASL authentication between members, over Kafka's protocol, configured by ZooKeeper's keys `quorum.auth.*`.
 
 Every member connects to every other one, so each has both of ZooKeeper's roles. As a *learner* it logs in to its
 peers, and as a *server* it checks their logins. Both mechanisms also prove the server to the learner. That matters,

@@ -1,4 +1,4 @@
-"""What a connection to the quorum port goes through before its first request: TLS if any, then SASL (shell)."""
+"""Authenticates a connection to the quorum port before its first request: TLS if any, then SASL (shell)."""
 
 from collections.abc import Set
 from functools import partial
@@ -23,7 +23,7 @@ from quorate.metadata.protocol.sasl import SaslHandshakeRequest
 from quorate.metadata.records.mechanism_names import GSSAPI
 
 NO_USERS: Final = CredentialStore(image=lambda: MetadataImage.EMPTY, wall_ms=wall_ms)
-"""A member has none of the users that a controller has in its configuration and its metadata."""
+"""An empty credential store. A member has none of the users of a controller's configuration and metadata."""
 _LENGTH_BYTES: Final = 4
 _HANDSHAKE_KEY: Final = SaslHandshakeRequest.api_key.to_bytes(2, "big")
 _HEAD_BYTES: Final = _LENGTH_BYTES + len(_HANDSHAKE_KEY)
@@ -56,7 +56,9 @@ class QuorumPortSecurity:
     async def authenticate(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service
     ) -> AuthenticatedStream:
-        """See `authentication.Security`. A login that fails closes the connection, even where none is required."""
+        """Implements `authentication.Security`. Failed authentication closes the connection, even if it is
+        optional.
+        """
         client = host_of(stream)
         secured = await self._transport.authenticate(stream, buffer, service)
         if not self._logins.is_required:
@@ -72,7 +74,8 @@ class QuorumPortSecurity:
             why = f"{error}. {self._logins.admission.advice}"
             self._warnings.warn("a peer's login has failed", client=client, why=why)
         else:
-            # Without renewals, the port stops advertising SASL. So a peer that still sees it knows that it must log in.
+            # Without renewals, the port stops advertising SASL. A peer that still sees it knows that it must
+            # authenticate.
             return AuthenticatedStream(authenticated.stream, authenticated.principal)
         # A member tries again many times a second. The listener would log most attempts, and it is silent about this.
         raise trio.BrokenResourceError("the peer was refused")

@@ -1,4 +1,4 @@
-"""Who a member is when it logs in to a peer, and whose logins it accepts (shell).
+"""The credentials that a member presents to its peers, and those that it accepts from them (shell).
 
 The passwords of ZooKeeper's DigestLoginModule are proved by SCRAM, so none crosses the wire.
 """
@@ -37,7 +37,7 @@ _RANDOM_BYTES: Final = 16
 
 @attrs.frozen(kw_only=True)
 class Sections:
-    """The names of the two sections of the JAAS file. The advice after a failed login names them."""
+    """The names of the two sections of the JAAS file, and the advice for failed authentication, which names them."""
 
     server: str = "QuorumServer"
     learner: str = "QuorumLearner"
@@ -68,13 +68,13 @@ class Sections:
 
 @attrs.frozen(kw_only=True)
 class Admission:
-    """How a member checks the logins of its peers."""
+    """How a member authenticates its peers."""
 
     mechanism: str
     begin: Callable[[Set[str]], ServerMechanism]
-    """Starts one login. It gets the hosts of the server lines, in lower case."""
+    """Starts one SASL exchange. It takes the hosts of the server lines, in lower case."""
     advice: str
-    """What the operator is told to do after a login has failed."""
+    """What the operator is told to do after authentication has failed."""
 
 
 @attrs.frozen(kw_only=True)
@@ -83,9 +83,9 @@ class PeerLogins:
 
     admission: Admission
     is_required: bool
-    """Whether a connection without a login is closed."""
+    """Whether an unauthenticated connection is closed."""
     account: Account | None
-    """None means that the member connects to its peers without a login."""
+    """The member's own credentials, or None if it connects to its peers without authenticating."""
 
 
 class _Users:

@@ -1,4 +1,5 @@
-"""The requests that a member answers from its own state: reads and watches, and through `logins/` logins (pure).
+"""The requests that a member answers from its own state: reads, watches and, through `logins/`, authentication
+(pure).
 
 A request has the tree to itself from its first step to its last: `serving.py` sees to that.
 

@@ -1,4 +1,4 @@
-"""The names of a znode's children, as they stand in a response (pure).
+"""Caches the encoded child lists of znodes for responses (pure).
 
 Locks, queues and service discovery list all the time, so each name is encoded once. Without that, listing a thousand
 children takes twenty times as long. These bytes are a cache with a bound of its own, and no part of the tree's size.
@@ -22,12 +22,14 @@ def _encoded(name: str) -> bytes:
 
 
 def _name_bytes(_name: str, encoded: bytes) -> int:
-    """The cache keeps the name of a deleted znode alive, in up to two bytes for each character."""
+    """Estimates the memory of a cached name. The cache keeps a deleted znode's name alive, at up to 2 bytes a
+    character.
+    """
     return ENTRY_BYTES + 3 * len(encoded)
 
 
 class Listings:
-    """Those of one tree. Its names and its lists take at most `memo.MAX_BYTES` each."""
+    """The cache of encoded child lists for one tree. Its names and its lists take at most `memo.MAX_BYTES` each."""
 
     def __init__(self) -> None:
         self._names: Final = Memo(_encoded, _name_bytes)

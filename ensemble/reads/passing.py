@@ -24,7 +24,7 @@ from quorate.ensemble.reads.short import ShortReads, is_short_read
 
 MAX_READS: Final = 64
 _MAX_BYTES: Final = 256 * 1024
-"""One write passes at most so many reads, with so many bytes of responses. They delay the member's log."""
+"""The response size of the reads that one write may pass, besides `MAX_READS`. They delay the member's log."""
 _MAX_WRITE_BYTES: Final = 4096
 """A write that turns out to be invalid passes nothing, and is decoded again in each turn until it is the next."""
 _QUEUE_SHARE: Final = 4

@@ -233,7 +233,7 @@ class Reads:
                 request.zxid, request.data[part], request.exist[part], request.child[part], connection
             )
             for event in missed:
-                # No ACL is checked: the client has named the path, and may log in only afterwards.
+                # No ACL is checked: the client has named the path, and may authenticate only afterwards.
                 self._output.send(connection, messages.write_event(event))
             # As in ZooKeeper, the persistent kinds get no missed events.
             for path in request.persistent[part]:
@@ -247,7 +247,7 @@ class Reads:
         return [messages.write_ok(xid, state.last_zxid)]
 
     def _require_room_for_watch(self, connection: Connection, path: str) -> None:
-        """Raises: ZooKeeperError: a watch on this path would exceed the limit of the connection."""
+        """Raises ZooKeeperError if a watch on this path would exceed the limit of the connection."""
         if watch_bytes(path) > self._watch_bytes_left(connection):
             self._output.warn(_MANY_WATCHES, connection, limit=self._limits.client_watch_bytes)
             raise ZooKeeperError(ErrorCode.QUOTA_EXCEEDED, path)
