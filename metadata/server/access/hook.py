@@ -137,7 +137,7 @@ class AuthorizerHook:
         self._total = _Usage(trio.CapacityLimiter(THREADS))
         self._by_principal: dict[str, _Usage] = {}
         self._last_resumed: dict[Hashable, trio.Event] = {}
-        """The event of each client's latest call. The next call waits for it, so pipelined writes keep their order."""
+        """The event of each client's latest call. The next waits for it, so pipelined writes keep their order."""
         self._warnings: dict[str, RateLimitedWarnings] = {}
 
     def defers(

@@ -21,7 +21,7 @@ class Response:
 
     @property
     def exception(self) -> Exception | None:
-        """kazoo reads it when it refuses a create."""
+        """The request's error, if any. kazoo reads it when it refuses a create."""
         return self._outcomes[0][1] if self._outcomes else None
 
     def set(self, value: Any = None) -> None:

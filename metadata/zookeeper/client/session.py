@@ -293,8 +293,7 @@ class KazooZooKeeper:
             await changed.wait()
 
     async def _detect_multi_reads(self) -> None:
-        """Probes for multi-reads before the connection is used, since ZooKeeper 3.5 closes it on an unknown
-        request.
+        """Probes for multi-reads before the connection is used, as ZooKeeper 3.5 closes it on unknown requests.
 
         ZooKeeper 3.4, which has no /zookeeper/config, is not asked: its early releases never respond.
         """
@@ -548,9 +547,7 @@ class KazooZooKeeper:
             return await self._call(path, start, *args)
 
     async def _many(self, kind: int, start: Callable[[str], Any], paths: Sequence[str]) -> list[Any]:
-        """Reads many znodes, in order, with None for missing ones. It gets their sizes first, to bound each
-        response.
-        """
+        """Reads many znodes, in order, with None for missing ones. It gets their sizes first, to bound responses."""
         responses: list[Any] = []
         with reading():
             for batch in batches(paths):
