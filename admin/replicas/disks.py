@@ -56,7 +56,9 @@ async def read_cordons(session: Session, addresses: Mapping[int, Address]) -> di
 async def has_cordons(session: Session) -> bool:
     """Tells whether the cluster's metadata.version lets a broker be cordoned."""
     versions = await session.write(API_VERSIONS)
-    levels: dict[str, int] = {one.name: one.max_version_level for one in versions.finalized_features}
+    levels: dict[str, int] = {
+        feature.name: feature.max_version_level for feature in versions.finalized_features
+    }
     return levels.get(METADATA_VERSION, 0) >= CORDONED_DIRECTORIES_SINCE
 
 
@@ -73,7 +75,7 @@ def _disks(response: DescribeLogDirsResponse | Failure) -> Disks:
         return Disks(gap=response.text)
     if response.error_code is not ErrorCode.none:
         return Disks(gap=response.error_code.name.upper())
-    working = [one for one in response.results if one.error_code is ErrorCode.none]
+    working = [log_dir for log_dir in response.results if log_dir.error_code is ErrorCode.none]
     return Disks(
         sizes={
             (topic.name, partition.partition_index): partition.partition_size
@@ -98,5 +100,5 @@ def _disks(response: DescribeLogDirsResponse | Failure) -> Disks:
 def _gap(directories: Collection[DescribeLogDirsResult]) -> str | None:
     if not directories:
         return "it lists no log directory"
-    failed = [one.log_dir for one in directories if one.error_code is not ErrorCode.none]
+    failed = [log_dir.log_dir for log_dir in directories if log_dir.error_code is not ErrorCode.none]
     return f"it cannot read {', '.join(failed)}" if failed else None

@@ -31,18 +31,20 @@ class Remains:
 
 async def read_remains(session: Session, drained: Collection[int]) -> Remains:
     brokers = await read_brokers(session)
-    asked = {id: address for id, address in brokers.running_with_data.items() if id in drained}
-    disks = await read_disks(session, asked, with_replicas=True)
-    unconfirmed = {id: found.gap for id, found in disks.items() if found.gap is not None}
-    for id in {*drained} - asked.keys():
+    addresses = {id: address for id, address in brokers.running_with_data.items() if id in drained}
+    disks = await read_disks(session, addresses, with_replicas=True)
+    unconfirmed = {id: log_dirs.gap for id, log_dirs in disks.items() if log_dirs.gap is not None}
+    for id in {*drained} - addresses.keys():
         is_running = id in brokers.running
         unconfirmed[id] = "a lightweight broker stores no replicas" if is_running else "it is not running"
     for id, status in (await read_unlisted(session, brokers, drained)).items():
         if status.may_be_running:
             unconfirmed[id] = f"it is {status.value}"
-    held = sorted({place for found in disks.values() for place in found.sizes})
+    held = sorted({partition for log_dirs in disks.values() for partition in log_dirs.sizes})
     shown = await read_partitions(session) if held else {}
-    return Remains(held=held, hidden=[place for place in held if place not in shown], unconfirmed=unconfirmed)
+    return Remains(
+        held=held, hidden=[partition for partition in held if partition not in shown], unconfirmed=unconfirmed
+    )
 
 
 async def read_hidden(session: Session, drained: Collection[int]) -> list[Place]:

@@ -120,8 +120,8 @@ class Rebalance(Goal):
 
     def warnings(self, view: View, moves: Sequence[Move], receivers: Collection[int] | None) -> list[str]:
         idle = sorted(view.brokers.keys() - view.receivers)
-        found = [f"broker {id} can take no replicas now, and is left out of the balance" for id in idle]
-        offline = sorted(place for place in view.assignments if view.leader(place) == NO_LEADER)
+        warnings = [f"broker {id} can take no replicas now, and is left out of the balance" for id in idle]
+        offline = sorted(partition for partition in view.assignments if view.leader(partition) == NO_LEADER)
         if offline:
-            found.append(f"partitions without a leader stay where they are: {partition_names(offline)}")
-        return found
+            warnings.append(f"partitions without a leader stay where they are: {partition_names(offline)}")
+        return warnings

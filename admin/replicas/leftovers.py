@@ -38,22 +38,24 @@ class Leftover:
 
 async def read_leftovers(session: Session, topics: Collection[str]) -> list[Leftover]:
     """Returns the throttles of these topics and of the running brokers. It warns of what it cannot read."""
-    found = _leftovers(session, await session.write(_request(ResourceType.TOPIC, topics)))
+    leftovers = _leftovers(session, await session.write(_request(ResourceType.TOPIC, topics)))
     running = (await read_brokers(session)).running
     responses = await session.ask_each(running, lambda id: _request(ResourceType.BROKER, [str(id)]))
     for broker, response in responses.items():
         if isinstance(response, Failure):
             session.reporter.warn([f"could not read the throttle of broker {broker}: {response.text}"])
         else:
-            found |= _leftovers(session, response)
-    return sorted(found)
+            leftovers |= _leftovers(session, response)
+    return sorted(leftovers)
 
 
 async def remove_leftovers(session: Session, leftovers: Sequence[Leftover]) -> list[Leftover]:
     """Returns those that it has removed. Like Kafka's tool, it keeps the default of all brokers."""
     running = (await read_brokers(session)).running
     removable = [leftover for leftover in leftovers if leftover.name]
-    for (kind, name, owner), group in groupby(removable, key=lambda one: (one.kind, one.name, one.owner)):
+    for (kind, name, owner), group in groupby(
+        removable, key=lambda config: (config.kind, config.name, config.owner)
+    ):
         request = configs_request(kind, name, {leftover.key: None for leftover in group})
         if kind is ResourceType.BROKER and int(name) in running:
             response = await session.client.call_at(running[int(name)], request, session.timeout_ms)
@@ -74,7 +76,7 @@ def _request(kind: ResourceType, names: Collection[str]) -> DescribeConfigsReque
 
 
 def _leftovers(session: Session, response: Any) -> set[Leftover]:
-    found = set[Leftover]()
+    leftovers = set[Leftover]()
     for result in response.results:
         kind = ResourceType(result.resource_type)
         if result.error_code not in (ErrorCode.none, ErrorCode.unknown_topic_or_partition):
@@ -85,7 +87,7 @@ def _leftovers(session: Session, response: Any) -> set[Leftover]:
         for config in result.configs:
             if config.config_source in _SOURCES:
                 is_default = config.config_source == ConfigSource.DYNAMIC_DEFAULT_BROKER
-                found.add(
+                leftovers.add(
                     Leftover(kind=kind, name="" if is_default else result.resource_name, key=config.name)
                 )
-    return found
+    return leftovers

@@ -46,7 +46,9 @@ class PlanLimits:
     def record_started(self, moves: Iterable[Move]) -> None:
         for move in moves:
             for broker in (self.samples.keys() & move.before) - {*move.after}:
-                self.samples[broker] = [place for place in self.samples[broker] if place != move.place]
+                self.samples[broker] = [
+                    partition for partition in self.samples[broker] if partition != move.place
+                ]
             for broker in self.samples.keys() & move.after:
                 self._add_sample(broker, move.place)
 
@@ -57,8 +59,10 @@ class PlanLimits:
 
     def forget_finished(self, view: View) -> None:
         """Drops the moves of deleted topics, and those that ended while the command was interrupted."""
-        arrived = [move for place, move in self.moves.items() if view.assignments.get(place) == move.after]
-        deleted = [move for place, move in self.moves.items() if place not in view.assignments]
+        arrived = [
+            move for partition, move in self.moves.items() if view.assignments.get(partition) == move.after
+        ]
+        deleted = [move for partition, move in self.moves.items() if partition not in view.assignments]
         self.record_started(arrived)
         self.record_completed([*arrived, *deleted])
 
@@ -73,7 +77,7 @@ class PlanLimits:
         """Tells whether each target has samples, and still holds them all."""
         return all(
             self.samples[broker]
-            and all(broker in view.assignments.get(place, ()) for place in self.samples[broker])
+            and all(broker in view.assignments.get(partition, ()) for partition in self.samples[broker])
             for broker in targets
         )
 
@@ -92,7 +96,7 @@ class PlanLimits:
     def _has_lost_samples(self, view: View, broker: int) -> bool:
         """A drained broker need not be empty, because the controller places new topics on it."""
         existing = view.assignments.keys() & self.samples[broker]
-        return bool(existing) and all(broker not in view.assignments[place] for place in existing)
+        return bool(existing) and all(broker not in view.assignments[partition] for partition in existing)
 
     def require_rack_diversity(self, view: View, moves: Iterable[Move]) -> None:
         """Refuses moves that end in fewer racks than confirmed. An unconfirmed partition must not lose a rack."""
@@ -112,16 +116,16 @@ class PlanLimits:
     def _sample(self, view: View, targets: Collection[int]) -> None:
         sampled = set(targets)
         self.samples.update({broker: [] for broker in sampled})
-        for place, replicas in view.assignments.items():
+        for partition, replicas in view.assignments.items():
             for broker in sampled.intersection(replicas):
-                self._add_sample(broker, place)
+                self._add_sample(broker, partition)
 
-    def _add_sample(self, broker: int, place: Place) -> None:
+    def _add_sample(self, broker: int, partition: Place) -> None:
         samples = self.samples[broker]
-        if len(samples) >= _SAMPLES_PER_TARGET or place in samples:
+        if len(samples) >= _SAMPLES_PER_TARGET or partition in samples:
             return
-        if sum(topic == place[0] for topic, _ in samples) < _SAMPLES_PER_TOPIC:
-            samples.append(place)
+        if sum(topic == partition[0] for topic, _ in samples) < _SAMPLES_PER_TOPIC:
+            samples.append(partition)
 
 
 def outside_plan(why: str, *, where: str | None = None) -> Refused:

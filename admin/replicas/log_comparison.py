@@ -93,25 +93,25 @@ async def compare_logs(
         session, brokers, (id for replicas in candidates.values() for id in replicas)
     )
     held: defaultdict[int, list[Place]] = defaultdict(list)
-    for place, replicas in candidates.items():
+    for partition, replicas in candidates.items():
         for broker in addresses.keys() & replicas:
-            held[broker].append(place)
+            held[broker].append(partition)
     ends, failures = await _list_offsets(session, addresses, held, LATEST)
-    responsive = {broker: places for broker, places in held.items() if broker not in failures}
+    responsive = {broker: partitions for broker, partitions in held.items() if broker not in failures}
     newest, _ = await _list_offsets(session, addresses, responsive, MAX_TIMESTAMP)
 
-    def log_of(broker: int, place: Place) -> ReplicaLog:
+    def log_of(broker: int, partition: Place) -> ReplicaLog:
         if status := unlisted.get(broker):
             return ReplicaLog(broker=broker, problem=status.value, is_online=status.may_be_running)
         if broker not in addresses:
             return _not_asked(brokers, broker)
         return _replica_log(
-            broker, ends.get((broker, place)) or failures.get(broker), newest.get((broker, place))
+            broker, ends.get((broker, partition)) or failures.get(broker), newest.get((broker, partition))
         )
 
     return {
-        place: LogComparison([log_of(broker, place) for broker in replicas])
-        for place, replicas in candidates.items()
+        partition: LogComparison([log_of(broker, partition) for broker in replicas])
+        for partition, replicas in candidates.items()
     }
 
 
@@ -121,10 +121,10 @@ async def _list_offsets(
     """Returns the answers and the failed brokers. A broker that fails is not asked again, so it costs one timeout."""
     answers = {}
     failures: dict[int, Failure] = {}
-    pending = {broker: [*in_parts(places)] for broker, places in held.items()}
-    while asked := {broker: addresses[broker] for broker, parts in pending.items() if parts}:
+    pending = {broker: [*in_parts(partitions)] for broker, partitions in held.items()}
+    while targets := {broker: addresses[broker] for broker, parts in pending.items() if parts}:
         responses = await session.ask_each(
-            asked, lambda broker: offsets_request(pending[broker].pop(), timestamp)
+            targets, lambda broker: offsets_request(pending[broker].pop(), timestamp)
         )
         for broker, response in responses.items():
             if isinstance(response, Failure):

@@ -30,15 +30,15 @@ async def check_directories(session: Session, plan: PlanFile) -> DirectoryCheck:
     disks = await read_disks(session, addresses, with_replicas=True)
     conflicts: dict[Place, str] = {}
     uncertain: set[Place] = set()
-    for (place, broker), directory in plan.directories.items():
+    for (partition, broker), directory in plan.directories.items():
         contents = disks.get(broker, Disks()).contents
-        current = [path for path, places in contents.items() if place in places]
+        current = [path for path, partitions in contents.items() if partition in partitions]
         wanted = directory.rstrip("/")
         if contents and wanted not in contents:
-            conflicts[place] = f"broker {broker} has no working log directory {directory}"
+            conflicts[partition] = f"broker {broker} has no working log directory {directory}"
         elif current and wanted not in current:
-            conflicts[place] = f"broker {broker} has the replica in {current[0]}, and not in {directory}"
+            conflicts[partition] = f"broker {broker} has the replica in {current[0]}, and not in {directory}"
         elif not current and len(contents) != 1:
-            uncertain.add(place)
+            uncertain.add(partition)
     warning = f"the log_dirs of {partition_names(sorted(uncertain))} are not enforced: the broker chooses the directory"
     return DirectoryCheck(conflicts=conflicts, warnings=[warning] if uncertain else [])

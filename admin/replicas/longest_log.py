@@ -43,60 +43,88 @@ class LongestLogElection:
         """Returns the expected result of `run`, and changes nothing."""
         failures = await predict_failures(self.session, self._orders())
         if self.is_held:
-            failures = {place: reason for place, reason in failures.items() if reason == REASSIGNING}
+            failures = {
+                topic_partition: reason
+                for topic_partition, reason in failures.items()
+                if reason == REASSIGNING
+            }
         refusals = await self._refusals(failures)
-        leaders = {place: self._order(place)[0] for place in self.comparisons if place not in refusals}
+        leaders = {
+            topic_partition: self._order(topic_partition)[0]
+            for topic_partition in self.comparisons
+            if topic_partition not in refusals
+        }
         successes: elections.Outcomes = dict.fromkeys(leaders, (ErrorCode.none, None))
         return ElectionResult(outcomes=refusals | successes, leaders=leaders)
 
     async def run(self) -> ElectionResult:
         """Elects the leaders. An interruption leaves the longest log first, as the election may still be under way."""
         orders = self._orders()
-        changed = [place for place, order in orders.items() if order != self.assignments[place]]
+        changed = [
+            topic_partition
+            for topic_partition, order in orders.items()
+            if order != self.assignments[topic_partition]
+        ]
         try:
             failures = await reorder(self.session, orders)
             outcomes = await self._refusals(failures)
-            electable = [place for place in self.comparisons if place not in outcomes]
+            electable = [
+                topic_partition for topic_partition in self.comparisons if topic_partition not in outcomes
+            ]
             outcomes |= await elections.elect(self.session, elections.UNCLEAN, electable)
-            led = [place for place, (code, _) in outcomes.items() if code in elections.SUCCESSES]
+            led = [
+                topic_partition
+                for topic_partition, (code, _) in outcomes.items()
+                if code in elections.SUCCESSES
+            ]
             partitions = await wait_until_visible(
                 self.session, led, lambda _, partition: has_leader(partition)
             )
-            await self._restore_orders([place for place in changed if place not in failures], outcomes)
+            await self._restore_orders(
+                [topic_partition for topic_partition in changed if topic_partition not in failures], outcomes
+            )
         except BaseException:
             if changed:
                 self.session.reporter.warn([f"the replicas of {partition_names(changed)} may stay reordered"])
             raise
-        leaders = {place: partition.leader_id for place, partition in partitions.items()}
-        for place, leader in leaders.items():
-            longest = self._order(place)[0]
-            if leader != longest and outcomes[place][0] is ErrorCode.none:
+        leaders = {topic_partition: partition.leader_id for topic_partition, partition in partitions.items()}
+        for topic_partition, leader in leaders.items():
+            longest = self._order(topic_partition)[0]
+            if leader != longest and outcomes[topic_partition][0] is ErrorCode.none:
                 winner = "an unlisted broker" if leader == NO_LEADER else f"broker {leader}"
                 message = f"{winner} leads instead of broker {longest}, which will truncate its log to follow"
-                outcomes[place] = (ErrorCode.preferred_leader_not_available, message)
+                outcomes[topic_partition] = (ErrorCode.preferred_leader_not_available, message)
         return ElectionResult(outcomes=outcomes, leaders=leaders)
 
     async def _restore_orders(self, reordered: list[Place], outcomes: elections.Outcomes) -> None:
         failures = {
-            place: "its election may still be under way"
-            for place in reordered
-            if outcomes[place][0] is ErrorCode.request_timed_out
+            topic_partition: "its election may still be under way"
+            for topic_partition in reordered
+            if outcomes[topic_partition][0] is ErrorCode.request_timed_out
         }
-        originals = {place: self.assignments[place] for place in reordered if place not in failures}
+        originals = {
+            topic_partition: self.assignments[topic_partition]
+            for topic_partition in reordered
+            if topic_partition not in failures
+        }
         failures |= await reorder(self.session, originals)
         if failures:
             self.session.reporter.warn([f"the replica order was not restored in {grouped_reasons(failures)}"])
 
-    def _order(self, place: Place) -> tuple[int, ...]:
-        ranked = [log.broker for log in self.comparisons[place].ranking]
-        return (*ranked, *(broker for broker in self.assignments[place] if broker not in ranked))
+    def _order(self, topic_partition: Place) -> tuple[int, ...]:
+        ranked = [log.broker for log in self.comparisons[topic_partition].ranking]
+        return (*ranked, *(broker for broker in self.assignments[topic_partition] if broker not in ranked))
 
     def _orders(self) -> dict[Place, tuple[int, ...]]:
         """Returns the orders to request, including those that seem to be in place: the metadata may be outdated."""
-        return {place: self._order(place) for place in self.comparisons if not self._objection(place)}
+        return {
+            topic_partition: self._order(topic_partition)
+            for topic_partition in self.comparisons
+            if not self._objection(topic_partition)
+        }
 
-    def _objection(self, place: Place) -> str | None:
-        comparison = self.comparisons[place]
+    def _objection(self, topic_partition: Place) -> str | None:
+        comparison = self.comparisons[topic_partition]
         if comparison.longest is None:
             return "no replica has reported its log"
         if comparison.doubts and not self.allows_uncertain:
@@ -106,27 +134,32 @@ class LongestLogElection:
     async def _refusals(self, reorder_failures: Mapping[Place, str]) -> elections.Outcomes:
         blocked = reorder_failures.keys() - await self._won_without_reordering(reorder_failures)
         refusals: elections.Outcomes = {}
-        for place in self.comparisons:
-            if objection := self._objection(place):
-                refusals[place] = (ErrorCode.eligible_leaders_not_available, objection)
-            elif place in blocked:
-                message = f"broker {self._order(place)[0]} cannot become the first replica: {reorder_failures[place]}"
-                refusals[place] = (ErrorCode.invalid_replica_assignment, message)
+        for topic_partition in self.comparisons:
+            if objection := self._objection(topic_partition):
+                refusals[topic_partition] = (ErrorCode.eligible_leaders_not_available, objection)
+            elif topic_partition in blocked:
+                message = f"broker {self._order(topic_partition)[0]} cannot become the first replica: {reorder_failures[topic_partition]}"
+                refusals[topic_partition] = (ErrorCode.invalid_replica_assignment, message)
         return refusals
 
-    async def _won_without_reordering(self, places: Collection[Place]) -> set[Place]:
+    async def _won_without_reordering(self, partitions: Collection[Place]) -> set[Place]:
         """Returns the partitions whose first online replica now has the longest log.
 
         The replicas are read again, because a reassignment may have put an empty one first since the comparison.
         """
-        if not places:
+        if not partitions:
             return set()
-        current = await read_replicas(self.session, (topic for topic, _ in places))
+        current = await read_replicas(self.session, (topic for topic, _ in partitions))
         won = set()
-        for place in current.partitions.keys() & places:
-            moving = current.ongoing.get(place)
-            replicas = current.partitions[place].replica_nodes if moving is None else moving.replicas
-            offline = {log.broker for log in self.comparisons[place].logs if not log.is_online}
-            if next((broker for broker in replicas if broker not in offline), None) == self._order(place)[0]:
-                won.add(place)
+        for topic_partition in current.partitions.keys() & partitions:
+            moving = current.ongoing.get(topic_partition)
+            replicas = (
+                current.partitions[topic_partition].replica_nodes if moving is None else moving.replicas
+            )
+            offline = {log.broker for log in self.comparisons[topic_partition].logs if not log.is_online}
+            if (
+                next((broker for broker in replicas if broker not in offline), None)
+                == self._order(topic_partition)[0]
+            ):
+                won.add(topic_partition)
         return won

@@ -35,16 +35,16 @@ def plan_drain(view: View, drained: Collection[int], *, to: Collection[int] | No
     """Moves only the replicas of the drained brokers. Each keeps its position, so other preferred leaders stay."""
     leaving = set(drained)
     affected = sorted(
-        place for place, replicas in view.assignments.items() if not leaving.isdisjoint(replicas)
+        partition for partition, replicas in view.assignments.items() if not leaving.isdisjoint(replicas)
     )
     receivers = _receivers(view, to) - leaving
-    places = _places(view, {topic for topic, _ in affected})
-    layout = _layout(view, places, receivers)
+    partitions = _places(view, {topic for topic, _ in affected})
+    layout = _layout(view, partitions, receivers)
     _require_enough_brokers(view, affected, receivers, keepers=layout.totals.keys() - leaving)
     layout.pinned = [*layout.before]
     choosing.replace_drained(layout, leaving, Counter(replicas[0] for replicas in view.assignments.values()))
     force_totals(layout)
-    moves = _moves(places, layout)
+    moves = _moves(partitions, layout)
     checks.require_acceptable(view, moves)
     return moves
 
@@ -56,16 +56,18 @@ def plan_factor(
 
     A lower factor keeps the leader and `min.insync.replicas` replicas that are in sync, even if that costs a rack.
     """
-    places = _places(view, topics)
+    partitions = _places(view, topics)
     receivers = _receivers(view, to)
-    _require_lowerable(view, [place for place in places if len(view.assignments[place]) > factor], factor)
-    changing = [place for place in places if len(view.assignments[place]) != factor]
+    _require_lowerable(
+        view, [partition for partition in partitions if len(view.assignments[partition]) > factor], factor
+    )
+    changing = [partition for partition in partitions if len(view.assignments[partition]) != factor]
     _require_enough_brokers(view, changing, receivers, keepers=view.brokers, factor=factor)
-    layout = _layout(view, places, receivers)
+    layout = _layout(view, partitions, receivers)
     layout.pinned = [*layout.before]
     unwanted = (view.cordoned, view.fenced)
     successors: defaultdict[int, Counter[int]] = defaultdict(Counter)
-    for partition, place in enumerate(places):
+    for partition, topic_partition in enumerate(partitions):
         if len(layout.before[partition]) == factor:
             continue
         _keep_only(layout, partition, view.brokers)
@@ -74,10 +76,10 @@ def plan_factor(
         if len(layout.replicas[partition]) <= factor:
             choosing.grow(layout, partition, factor)
         else:
-            _lower(view, place, layout, partition, factor, unwanted)
+            _lower(view, topic_partition, layout, partition, factor, unwanted)
     balance(layout, topics_first=True)
     _restore_order(layout)
-    moves = _moves(places, layout)
+    moves = _moves(partitions, layout)
     checks.require_acceptable(view, moves)
     checks.require_in_sync(view, moves)
     return moves
@@ -92,14 +94,16 @@ def plan_rebalance(
     A partition stays as it is if it has no leader to copy from, or a replica on a cordoned broker.
     A running broker outside `to` gives replicas up, but gets none.
     """
-    places = _places(view, topics)
+    partitions = _places(view, topics)
     targets = _receivers(view, to)
     holders = view.receivers.intersection(chain.from_iterable(view.assignments.values()))
-    layout = _layout(view, places, targets | holders)
-    fixed = {place for place, leader in view.leaders.items() if leader < 0}
+    layout = _layout(view, partitions, targets | holders)
+    fixed = {partition for partition, leader in view.leaders.items() if leader < 0}
     if cordoned := view.cordoned:
-        fixed.update(place for place in places if not cordoned.isdisjoint(view.assignments[place]))
-    movable = (place for place in places if place not in fixed)
+        fixed.update(
+            partition for partition in partitions if not cordoned.isdisjoint(view.assignments[partition])
+        )
+    movable = (partition for partition in partitions if partition not in fixed)
     _require_enough_brokers(view, movable, targets, keepers=view.brokers)
     sources = holders - targets
 
@@ -108,13 +112,14 @@ def plan_rebalance(
         return targets | own_sources
 
     layout.allowed = [
-        () if place in fixed else allowed(sources.intersection(view.assignments[place])) for place in places
+        () if partition in fixed else allowed(sources.intersection(view.assignments[partition]))
+        for partition in partitions
     ]
-    is_subset = len(places) < len(view.assignments)
+    is_subset = len(partitions) < len(view.assignments)
     _spread(layout, _leaders_outside(view, topics), keepers=set(view.brokers), topics_first=is_subset)
     while not is_subset and trade_leaders(layout):
         balance_leaders(layout, Counter(), topics_first=False)
-    return _moves(places, layout)
+    return _moves(partitions, layout)
 
 
 def plan_onto(
@@ -125,37 +130,44 @@ def plan_onto(
     A topic stays as it is if the controller could have placed it so, unless that leaves a broker idle.
     """
     listed = set(brokers)
-    places = _places(view, topics)
-    _require_usable_list(view, places, listed)
+    partitions = _places(view, topics)
+    _require_usable_list(view, partitions, listed)
     named = View(
         brokers=view.brokers
         if rack_aware
-        else {id: attrs.evolve(one, rack=None) for id, one in view.brokers.items()},
-        assignments={place: view.assignments[place] for place in places},
+        else {id: attrs.evolve(broker, rack=None) for id, broker in view.brokers.items()},
+        assignments={partition: view.assignments[partition] for partition in partitions},
     )
-    layout = _layout(named, places, listed)
+    layout = _layout(named, partitions, listed)
     running = listed & view.receivers
-    if len(places) < len(running) or all(layout.totals[broker] for broker in running):
+    if len(partitions) < len(running) or all(layout.totals[broker] for broker in running):
         for topic in layout.topics:
             if listed.issuperset(layout.replicas_of(topic)) and is_well_placed(layout, topic, running):
                 layout.allowed[topic.start : topic.stop] = [()] * len(topic)
     _spread(layout, Counter(), keepers=listed, topics_first=True)
-    return _moves(places, layout)
+    return _moves(partitions, layout)
 
 
 def _lower(
-    view: View, place: Place, layout: Layout, partition: int, factor: int, unwanted: Iterable[frozenset[int]]
+    view: View,
+    topic_partition: Place,
+    layout: Layout,
+    partition: int,
+    factor: int,
+    unwanted: Iterable[frozenset[int]],
 ) -> None:
     """Gives up `unwanted` first: the controller rejects a cordoned broker, and waits for a fenced one."""
-    topic, _ = place
+    topic, _ = topic_partition
     for brokers in unwanted:
         if brokers.isdisjoint(layout.replicas[partition]):
             continue
         others = set(layout.replicas[partition]) - brokers
-        if len(others) >= factor and checks.stays_writable(view, place, others):
+        if len(others) >= factor and checks.stays_writable(view, topic_partition, others):
             _keep_only(layout, partition, others)
-    in_sync = tuple(broker for broker in view.in_sync(place) if broker in layout.replicas[partition])
-    leader = view.leader(place) if view.leader(place) in in_sync else in_sync[0]
+    in_sync = tuple(
+        broker for broker in view.in_sync(topic_partition) if broker in layout.replicas[partition]
+    )
+    leader = view.leader(topic_partition) if view.leader(topic_partition) in in_sync else in_sync[0]
     choosing.shrink(
         layout, partition, factor, leader=leader, in_sync=in_sync, min_isr=view.min_isr.get(topic, 1)
     )
@@ -175,7 +187,7 @@ def _spread(layout: Layout, other_leaders: Counter[int], *, keepers: set[int], t
 
 def _places(view: View, topics: Collection[str] | None) -> list[Place]:
     wanted = None if topics is None else set(topics)
-    return sorted(place for place in view.assignments if wanted is None or place[0] in wanted)
+    return sorted(partition for partition in view.assignments if wanted is None or partition[0] in wanted)
 
 
 def _leaders_outside(view: View, topics: Collection[str] | None) -> Counter[int]:
@@ -185,11 +197,11 @@ def _leaders_outside(view: View, topics: Collection[str] | None) -> Counter[int]
     return Counter(replicas[0] for (topic, _), replicas in view.assignments.items() if topic not in inside)
 
 
-def _layout(view: View, places: Sequence[Place], receivers: set[int]) -> Layout:
+def _layout(view: View, partitions: Sequence[Place], receivers: set[int]) -> Layout:
     """Returns a layout of these partitions in which replicas may move between all receivers."""
-    sizes = Counter(topic for topic, _ in places).values()
+    sizes = Counter(topic for topic, _ in partitions).values()
     topics = [range(start, stop) for start, stop in pairwise(accumulate(sizes, initial=0))]
-    before = [view.assignments[place] for place in places]
+    before = [view.assignments[partition] for partition in partitions]
     totals = Counter(chain.from_iterable(view.assignments.values()))
     racks = view.racks
     return Layout(
@@ -199,8 +211,8 @@ def _layout(view: View, places: Sequence[Place], receivers: set[int]) -> Layout:
         topic_of=[topic for topic in topics for _ in topic],
         replicas=[*before],
         before=before,
-        allowed=[receivers] * len(places),
-        pinned=[()] * len(places),
+        allowed=[receivers] * len(partitions),
+        pinned=[()] * len(partitions),
         totals=totals,
     )
 
@@ -221,10 +233,10 @@ def _restore_order(layout: Layout) -> None:
         layout.replicas[partition] = tuple(ordered)
 
 
-def _moves(places: Sequence[Place], layout: Layout) -> list[Move]:
+def _moves(partitions: Sequence[Place], layout: Layout) -> list[Move]:
     return [
         Move(topic=topic, partition=partition, before=before, after=after)
-        for (topic, partition), before, after in zip(places, layout.before, layout.replicas, strict=True)
+        for (topic, partition), before, after in zip(partitions, layout.before, layout.replicas, strict=True)
         if before != after
     ]
 
@@ -251,7 +263,7 @@ def _receivers(view: View, to: Collection[int] | None) -> set[int]:
 
 def _require_enough_brokers(
     view: View,
-    places: Iterable[Place],
+    partitions: Iterable[Place],
     receivers: set[int],
     *,
     keepers: Collection[int],
@@ -261,9 +273,11 @@ def _require_enough_brokers(
 
     def is_short(replicas: Sequence[int]) -> bool:
         missing = (factor or len(replicas)) - len(receivers)
-        return missing > 0 and missing > sum(one in keepers and one not in receivers for one in replicas)
+        return missing > 0 and missing > sum(
+            broker in keepers and broker not in receivers for broker in replicas
+        )
 
-    short = [place for place in places if is_short(view.assignments[place])]
+    short = [partition for partition in partitions if is_short(view.assignments[partition])]
     if short:
         lower = "lower the replication factor with `quorate topics alter --replication-factor`"
         raise Refused(
@@ -274,8 +288,8 @@ def _require_enough_brokers(
         )
 
 
-def _require_lowerable(view: View, places: Sequence[Place], factor: int) -> None:
-    for topic, _ in places:
+def _require_lowerable(view: View, partitions: Sequence[Place], factor: int) -> None:
+    for topic, _ in partitions:
         min_isr = view.min_isr.get(topic, 1)
         if factor < min_isr:
             raise Refused(
@@ -284,15 +298,15 @@ def _require_lowerable(view: View, places: Sequence[Place], factor: int) -> None
                 remedy=f"keep at least {plural(min_isr, 'replica')}, or lower min.insync.replicas first",
             )
     unsafe = []
-    for place in places:
-        registered = [broker for broker in view.assignments[place] if broker in view.brokers]
-        if view.leader(place) not in registered or not checks.stays_writable(view, place, registered):
-            unsafe.append(place)
+    for partition in partitions:
+        registered = [broker for broker in view.assignments[partition] if broker in view.brokers]
+        if view.leader(partition) not in registered or not checks.stays_writable(view, partition, registered):
+            unsafe.append(partition)
     if unsafe:
         raise checks.too_few_in_sync(unsafe)
 
 
-def _require_usable_list(view: View, places: Iterable[Place], listed: set[int]) -> None:
+def _require_usable_list(view: View, partitions: Iterable[Place], listed: set[int]) -> None:
     if unknown := listed - view.brokers.keys():
         raise Refused(
             "No assignment was generated.", why=f"these brokers are not registered: {broker_names(unknown)}"
@@ -309,7 +323,7 @@ def _require_usable_list(view: View, places: Iterable[Place], listed: set[int]) 
             why=f"these brokers are cordoned: {broker_names(cordoned)}",
             remedy="leave them out of --broker-list, or remove their `cordoned.log.dirs`",
         )
-    for topic, partition in places:
+    for topic, partition in partitions:
         factor = len(view.assignments[topic, partition])
         if factor > len(listed):
             raise Refused(

@@ -77,7 +77,7 @@ class Planner:
         ongoing = reading.replicas.ongoing
         others = ongoing.keys() - {move.place for move in state.batch if is_ongoing(move, ongoing)}
         self._refuse_overlap(others, reading.replicas)
-        offline = {place for place in view.assignments if view.leader(place) == NO_LEADER}
+        offline = {partition for partition in view.assignments if view.leader(partition) == NO_LEADER}
         candidates = self._candidates(view, limits)
         if candidates:
             self._require_information(reading, state, candidates)
@@ -94,9 +94,10 @@ class Planner:
         self._warn_of_plan(view, state, moves, others)
         limits = limits or PlanLimits.of(view, moves)
         leaderless = [
-            place
-            for place in sorted(offline)
-            if place in limits.pending or self.goal.demands_change(place[0], view.assignments[place])
+            partition
+            for partition in sorted(offline)
+            if partition in limits.pending
+            or self.goal.demands_change(partition[0], view.assignments[partition])
         ]
         return Plan(moves=moves, leaderless=leaderless, limits=limits)
 
@@ -157,12 +158,14 @@ class Planner:
         if limits is not None and not self.goal.follows_new_partitions and not limits.moves:
             return []
         return [
-            place for place, replicas in view.assignments.items() if self.goal.may_move(place[0], replicas)
+            partition
+            for partition, replicas in view.assignments.items()
+            if self.goal.may_move(partition[0], replicas)
         ]
 
     def _require_information(self, reading: Reading, state: MoveState, candidates: Sequence[Place]) -> None:
         view = reading.view
-        holders = {broker for place in candidates for broker in view.assignments[place]}
+        holders = {broker for partition in candidates for broker in view.assignments[partition]}
         if hidden := [id for id in holders if reading.unlisted.get(id) is BrokerStatus.RUNNING]:
             raise Refused(
                 f"Broker {broker_names(hidden)} is {BrokerStatus.RUNNING.value}.",
@@ -181,7 +184,7 @@ class Planner:
             return self.goal.plan(movable, state.receivers)
         if down := set(limits.targets) - view.receivers:
             raise outside_plan(f"target broker {broker_names(down)} is unavailable again")
-        remaining = [move for place, move in limits.moves.items() if place not in immovable]
+        remaining = [move for partition, move in limits.moves.items() if partition not in immovable]
         needs_new_moves = not remaining and self.goal.follows_new_partitions
         if not needs_new_moves and _valid_moves(view, remaining) == remaining:
             return remaining
@@ -198,7 +201,7 @@ class Planner:
                 if (topic, index) in dropped
             ]
             limits.require_rack_diversity(view, [*moves, *staying])
-        postponed = [move for place, move in limits.moves.items() if place in immovable]
+        postponed = [move for partition, move in limits.moves.items() if partition in immovable]
         limits.moves = {move.place: move for move in (*moves, *postponed)}
         return moves
 
@@ -219,9 +222,9 @@ class Planner:
         if not is_rack_aware:
             brokers = {id: attrs.evolve(broker, rack=None) for id, broker in brokers.items()}
         counted = {
-            place: replicas
-            for place, replicas in view.assignments.items()
-            if place not in immovable or not self.goal.demands_change(place[0], replicas)
+            partition: replicas
+            for partition, replicas in view.assignments.items()
+            if partition not in immovable or not self.goal.demands_change(partition[0], replicas)
         }
         leaders = {**view.leaders, **dict.fromkeys(immovable, NO_LEADER)}
         return attrs.evolve(view, brokers=brokers, assignments=counted, leaders=leaders)

@@ -103,7 +103,7 @@ def _relax(arcs: Sequence[_Arc], distances: list[int], parents: _Parents) -> boo
 
 def _nodes_on_cycles(parents: _Parents) -> list[int]:
     """Returns one node of each cycle."""
-    found = []
+    cycle_nodes = []
     reached_from: dict[int, int] = {}
     for start in parents:
         if start in reached_from:
@@ -113,5 +113,5 @@ def _nodes_on_cycles(parents: _Parents) -> list[int]:
             reached_from[node] = start
             node, _ = parents[node]
         if reached_from.get(node) == start:
-            found.append(node)
-    return found
+            cycle_nodes.append(node)
+    return cycle_nodes

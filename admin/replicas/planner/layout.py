@@ -43,8 +43,8 @@ class Racks:
         free = set(candidates)
         free.difference_update(replicas)
         for count in range(len(used)):
-            if found := free - self._fuller(used, count, None):
-                return found
+            if brokers := free - self._fuller(used, count, None):
+                return brokers
         return free
 
     def _find_fuller(self, used: tuple[str, ...], count: int, ignored: str | None) -> frozenset[int]:
@@ -88,11 +88,11 @@ class Layout:
 
     def destinations(self, partition: int, replicas: Replicas, broker: int, among: set[int]) -> set[int]:
         """Where the replica of `broker` can go without harm to the racks, if the partition is on `replicas`."""
-        found = among.intersection(self.allowed[partition])
-        found.difference_update(replicas)
-        if found and len(replicas) > 1:
-            return found - self.racks.closed_to(broker, replicas)
-        return found
+        brokers = among.intersection(self.allowed[partition])
+        brokers.difference_update(replicas)
+        if brokers and len(replicas) > 1:
+            return brokers - self.racks.closed_to(broker, replicas)
+        return brokers
 
     def shift(self, partition: int, giver: int, taker: int) -> None:
         self.replicas[partition] = replaced(self.replicas[partition], giver, taker)

@@ -69,11 +69,11 @@ def trade_leaders(layout: Layout) -> bool:
 
 
 def _trade(layout: Layout, giver: int, given: Iterable[int], taker: int, returned: Iterable[int]) -> bool:
-    there = next((one for one in given if _can_pass(layout, one, giver, taker, leads=True)), None)
+    there = next((index for index in given if _can_pass(layout, index, giver, taker, leads=True)), None)
     if there is None:
         return False
     layout.shift(there, giver, taker)
-    back = next((one for one in returned if _can_pass(layout, one, taker, giver, leads=False)), None)
+    back = next((index for index in returned if _can_pass(layout, index, taker, giver, leads=False)), None)
     layout.shift(there if back is None else back, taker, giver)
     return back is not None
 

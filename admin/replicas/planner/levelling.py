@@ -128,8 +128,8 @@ class Leveller:
         for partition in self._sample(self._held[giver], sample):
             if takers.isdisjoint(allowed[partition]):
                 continue
-            if found := self._next_brokers(partition, giver, (), takers, slack):
-                return ((partition, giver, self._emptiest(found)),)
+            if candidates := self._next_brokers(partition, giver, (), takers, slack):
+                return ((partition, giver, self._emptiest(candidates)),)
         return ()
 
     def _shortest_path(
@@ -143,11 +143,11 @@ class Leveller:
             for partition in self._sample(self._held[giver], sample):
                 if unseen.isdisjoint(layout.allowed[partition]):
                     continue
-                found = self._next_brokers(partition, giver, path, unseen, slack)
-                if ends := found & takers:
+                candidates = self._next_brokers(partition, giver, path, unseen, slack)
+                if ends := candidates & takers:
                     return (*path, (partition, giver, self._emptiest(ends)))
-                unseen -= found
-                queue += [(broker, (*path, (partition, giver, broker))) for broker in found]
+                unseen -= candidates
+                queue += [(broker, (*path, (partition, giver, broker))) for broker in candidates]
         return ()
 
     def _next_brokers(
@@ -159,12 +159,12 @@ class Leveller:
         for moved, old, new in path:
             if moved == partition:
                 replicas = replaced(replicas, old, new)
-        found = layout.destinations(partition, replicas, giver, among)
-        if slack is None or not found or len(layout.topic_of[partition]) == 1:
-            return found
+        candidates = layout.destinations(partition, replicas, giver, among)
+        if slack is None or not candidates or len(layout.topic_of[partition]) == 1:
+            return candidates
         counts = layout.counts(layout.topic_of[partition])
         limit = counts[giver] + slack
-        return {broker for broker in found if counts.get(broker, 0) < limit}
+        return {broker for broker in candidates if counts.get(broker, 0) < limit}
 
     def _sample(self, partitions: Sequence[int], size: int) -> Iterator[int]:
         for _ in range(min(size, len(partitions))):
