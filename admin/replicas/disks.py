@@ -1,4 +1,4 @@
-"""What only a broker itself can tell: the replicas on its disks, their sizes, and its cordon (KIP-1066)."""
+"""Asks brokers for the replicas on their disks, their sizes, and whether they are cordoned (KIP-1066)."""
 
 from collections.abc import Collection, Mapping
 from typing import Final
@@ -29,7 +29,7 @@ class Disks:
     """The log directories of one broker."""
 
     sizes: Mapping[Place, int] = attrs.field(factory=dict)
-    """It has the replicas of all topics, also of those that the login may not describe."""
+    """The size of each replica, including those of topics that the principal may not describe."""
     contents: Mapping[str, Collection[Place]] = attrs.field(factory=dict)
     """The replicas in each working directory."""
     is_cordoned: bool | None = None
@@ -47,7 +47,7 @@ async def read_disks(
 
 
 async def read_cordons(session: Session, addresses: Mapping[int, Address]) -> dict[int, Disks]:
-    """Asks these brokers only if the cluster has cordons."""
+    """Reads whether these brokers are cordoned. It sends them nothing if the cluster does not support cordons."""
     if not addresses or not await has_cordons(session):
         return {}
     return await read_disks(session, addresses, with_replicas=False)

@@ -1,4 +1,4 @@
-"""Asks drained brokers what they still hold. Metadata leaves out the topics that the login may not describe."""
+"""Asks drained brokers which replicas they still hold. Metadata omits topics that the principal may not describe."""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
@@ -20,7 +20,7 @@ _DELETION_S: Final = 5.0
 
 @attrs.frozen(kw_only=True)
 class Remains:
-    """What some brokers say that they hold."""
+    """The replicas that drained brokers report on their disks."""
 
     held: Sequence[Place]
     hidden: Sequence[Place]

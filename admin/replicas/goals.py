@@ -1,4 +1,4 @@
-"""What the engine can be asked to reach: a drain, a replication factor, or a balance (pure)."""
+"""The goals of a replica move: a drain, a replication factor, or a rebalance (pure)."""
 
 import abc
 from collections.abc import Collection, Sequence
@@ -13,7 +13,7 @@ from quorate.metadata.records import NO_LEADER
 
 
 class Goal(abc.ABC):
-    """A state of the cluster. It is reached when its plan has no moves."""
+    """A desired state of the cluster. It is reached when its plan has no moves."""
 
     noun: ClassVar[str]
     elects_leaders: ClassVar[bool] = False
@@ -27,7 +27,7 @@ class Goal(abc.ABC):
 
     @abc.abstractmethod
     def plan(self, view: View, receivers: Collection[int] | None) -> list[Move]:
-        """Raises: Refused: the goal cannot be reached."""
+        """Returns the moves that reach the goal. Raises `Refused` if it cannot be reached."""
 
     @abc.abstractmethod
     def demands_change(self, topic: str, replicas: Sequence[int]) -> bool:
@@ -45,7 +45,7 @@ class Goal(abc.ABC):
 
 @attrs.frozen
 class Drain(Goal):
-    """These brokers have no replica."""
+    """The goal that these brokers hold no replicas."""
 
     noun: ClassVar[str] = "drain"
     brokers: Sequence[int]
@@ -66,7 +66,7 @@ class Drain(Goal):
 
 @attrs.frozen
 class Factor(Goal):
-    """Each partition of these topics has so many replicas."""
+    """The goal that every partition of these topics has this replication factor."""
 
     noun: ClassVar[str] = "change of the replication factor"
     topics: frozenset[str]
@@ -98,7 +98,7 @@ class Factor(Goal):
 
 @attrs.frozen
 class Rebalance(Goal):
-    """The replicas of these topics, or of all, are spread evenly."""
+    """The goal that the replicas of these topics, or of all topics, are spread evenly."""
 
     noun: ClassVar[str] = "rebalance"
     elects_leaders: ClassVar[bool] = True

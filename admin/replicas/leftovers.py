@@ -24,7 +24,7 @@ _SOURCES: Final = (ConfigSource.TOPIC, ConfigSource.DYNAMIC_BROKER, ConfigSource
 
 @attrs.frozen(kw_only=True, order=True)
 class Leftover:
-    """One config of a throttle."""
+    """One throttle config that is still set on a topic or a broker."""
 
     kind: ResourceType
     name: str
@@ -50,7 +50,7 @@ async def read_leftovers(session: Session, topics: Collection[str]) -> list[Left
 
 
 async def remove_leftovers(session: Session, leftovers: Sequence[Leftover]) -> list[Leftover]:
-    """Returns those that it has removed. Like Kafka's tool, it keeps the default of all brokers."""
+    """Deletes throttle configs, and returns the deleted ones. Like Kafka's tool, it keeps the cluster-wide default."""
     running = (await read_brokers(session)).running
     removable = [leftover for leftover in leftovers if leftover.name]
     for (kind, name, owner), group in groupby(

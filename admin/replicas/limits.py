@@ -21,7 +21,9 @@ _SAMPLES_PER_TOPIC: Final = 4
 
 @attrs.define(kw_only=True)
 class PlanLimits:
-    """What the operator has agreed to. The state file keeps it for a resumed command."""
+    """The target brokers, rack counts and moves that the operator confirmed. The state file keeps them for
+    resuming.
+    """
 
     targets: list[int]
     """The brokers that get replicas."""
@@ -94,7 +96,9 @@ class PlanLimits:
         self._sample(view, targets)
 
     def _has_lost_samples(self, view: View, broker: int) -> bool:
-        """A drained broker need not be empty, because the controller places new topics on it."""
+        """Returns whether all sampled replicas have left a broker. It need not be empty, since new topics may land
+        there.
+        """
         existing = view.assignments.keys() & self.samples[broker]
         return bool(existing) and all(broker not in view.assignments[partition] for partition in existing)
 

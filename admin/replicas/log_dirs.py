@@ -15,7 +15,7 @@ from quorate.admin.text.partition_files import Place, PlanFile
 
 @attrs.frozen(kw_only=True)
 class DirectoryCheck:
-    """The result of the comparison."""
+    """The partitions whose requested log directories cannot be honored, and warnings about uncertain ones."""
 
     conflicts: dict[Place, str]
     """The reason for each partition whose directories cannot be reached by a reassignment."""

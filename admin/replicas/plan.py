@@ -156,7 +156,9 @@ def _lower(
     factor: int,
     unwanted: Iterable[frozenset[int]],
 ) -> None:
-    """Gives up `unwanted` first: the controller rejects a cordoned broker, and waits for a fenced one."""
+    """Shrinks a replica set, dropping `unwanted` first. The controller rejects cordoned brokers and awaits fenced
+    ones.
+    """
     topic, _ = topic_partition
     for brokers in unwanted:
         if brokers.isdisjoint(layout.replicas[partition]):
@@ -269,7 +271,10 @@ def _require_enough_brokers(
     keepers: Collection[int],
     factor: int | None = None,
 ) -> None:
-    """`keepers` may keep the replicas that they have. Without a `factor`, each partition keeps its own."""
+    """Refuses if a partition has too few possible brokers for `factor`, or else for its current replication factor.
+
+    The brokers in `keepers` count only for the replicas that they already have.
+    """
 
     def is_short(replicas: Sequence[int]) -> bool:
         missing = (factor or len(replicas)) - len(receivers)

@@ -36,7 +36,7 @@ _WAIT: Final = "wait for `quorate partitions reassign list` to be empty"
 
 @attrs.frozen(kw_only=True)
 class Plan:
-    """The way to a goal. In the result of a run, the moves have been made."""
+    """The moves that lead to a goal. As the result of a run, it lists the moves that were made."""
 
     moves: Sequence[Move]
     leaderless: Sequence[Place]
@@ -217,7 +217,9 @@ class Planner:
         self._warn_once(self.goal.warnings(view, moves, state.receivers))
 
     def _for_goal(self, view: View, immovable: Collection[Place], *, is_rack_aware: bool) -> View:
-        """An immovable partition still counts for its brokers. It gets no leader, so that a rebalance leaves it."""
+        """Returns the view to plan on. An immovable partition still counts, but has no leader, so a rebalance skips
+        it.
+        """
         brokers = view.brokers
         if not is_rack_aware:
             brokers = {id: attrs.evolve(broker, rack=None) for id, broker in brokers.items()}

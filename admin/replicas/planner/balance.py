@@ -19,7 +19,7 @@ EXACT_LIMIT: Final = 20_000
 
 
 def balance(layout: Layout, *, topics_first: bool) -> None:
-    """Each partition must be spread over the racks as well as it can be, and remains so."""
+    """Balances the layout. Each partition must already be spread over the racks as well as possible, and stays so."""
     if not layout.brokers:
         return
     zones = _zones(layout)
@@ -55,7 +55,7 @@ def is_even(counts: Mapping[int, int], zones: Iterable[set[int]]) -> bool:
 
 
 def _level_totals_first(layout: Layout, zones: _Zones) -> None:
-    """Totals that are as even as possible are never given up, so a second call changes nothing."""
+    """Evens out the totals, and then the topics where that keeps the totals even. A second call changes nothing."""
     start, unevenness = [*layout.replicas], _unevenness(layout)
     _level_both(layout, zones)
     if not force_totals(layout):
@@ -100,7 +100,10 @@ def _is_topic_even(layout: Layout, topic: range, zones: _Zones) -> bool:
 
 
 def _zones(layout: Layout) -> _Zones:
-    """If every partition has one replica in every rack, the search for a way out of a rack can be saved."""
+    """Returns one zone per rack if every partition has one replica in each rack, or else a single zone.
+
+    Separate zones avoid a futile search for moves between racks.
+    """
     racks = layout.racks
     count = len(racks.members)
     if all(len(replicas) == count == len(set(racks.used_by(replicas))) for replicas in layout.replicas):

@@ -37,7 +37,7 @@ _Parents: TypeAlias = dict[int, tuple[int, _Arc]]
 
 
 def optimize(layout: Layout, *, topics_first: bool) -> None:
-    """`topics_first` ranks even topics above even totals."""
+    """Changes the layout into the optimal one. `topics_first` ranks even topics above even totals."""
     topic_weight, total_weight = (_RANK**2, _RANK) if topics_first else (_RANK, _RANK**2)
     nodes: defaultdict[Hashable, int] = defaultdict(count().__next__)
     arcs: dict[tuple[Hashable, Hashable], _Arc] = {}

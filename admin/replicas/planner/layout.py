@@ -54,7 +54,10 @@ class Racks:
 
 @attrs.define(kw_only=True)
 class Layout:
-    """A partition is an index into the lists here, and a topic is a range of such indexes."""
+    """The mutable replica assignment that the planner works on.
+
+    A partition is an index into its lists, and a topic is a range of such indexes.
+    """
 
     racks: Racks
     brokers: set[int]

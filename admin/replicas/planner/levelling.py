@@ -23,7 +23,7 @@ _STRIDE: Final = 2_654_435_761
 
 
 class Leveller:
-    """Moves replicas of the given partitions, which are in ascending order."""
+    """Evens out the brokers' counts by moving replicas of the given partitions, which must be in ascending order."""
 
     def __init__(
         self, layout: Layout, partitions: Iterable[int], counts: Mapping[int, int], *, only_new: bool = False
