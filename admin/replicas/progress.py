@@ -50,10 +50,10 @@ class Progress:
         (first_s, first), (last_s, last) = self._lags[0], self._lags[-1]
         if self._total is None or self._queued is None:
             return f"In this batch: {_estimate(last, first - last, last_s - first_s)}"
-        left = last + self._queued
+        remaining = last + self._queued
         if len(self._lags) == 1:
-            return _estimate(left, self._total - left, last_s - self._started_s)
-        return _estimate(left, first - last, last_s - first_s)
+            return _estimate(remaining, self._total - remaining, last_s - self._started_s)
+        return _estimate(remaining, first - last, last_s - first_s)
 
     def after_batch(self, now_s: float) -> str:
         """Returns a sentence about the remaining batches, or an empty string."""
@@ -85,6 +85,6 @@ def duration_text(seconds: float) -> str:
     return plural(math.ceil(seconds), "second")
 
 
-def _estimate(left: int, copied: int, seconds: float) -> str:
-    time = f"about {duration_text(left * seconds / copied)}" if copied > 0 else "time unknown"
-    return f"{plural(left, 'byte')} left, {time}."
+def _estimate(remaining: int, copied: int, seconds: float) -> str:
+    time = f"about {duration_text(remaining * seconds / copied)}" if copied > 0 else "time unknown"
+    return f"{plural(remaining, 'byte')} left, {time}."

@@ -40,18 +40,18 @@ class Replicas:
     partitions: Mapping[Place, MetadataResponsePartition]
     ongoing: Mapping[Place, OngoingPartitionReassignment]
 
-    def origin(self, place: Place) -> tuple[int, ...]:
+    def origin(self, topic_partition: Place) -> tuple[int, ...]:
         """Returns the replicas that the partition has if its reassignment is cancelled."""
-        moving = self.ongoing.get(place)
+        moving = self.ongoing.get(topic_partition)
         if moving is None:
-            return self.partitions[place].replica_nodes
+            return self.partitions[topic_partition].replica_nodes
         return tuple(broker for broker in moving.replicas if broker not in moving.adding_replicas)
 
-    def target(self, place: Place) -> tuple[int, ...]:
+    def target(self, topic_partition: Place) -> tuple[int, ...]:
         """Returns the replicas that the partition has when its reassignment has ended."""
-        moving = self.ongoing.get(place)
+        moving = self.ongoing.get(topic_partition)
         if moving is None:
-            return self.partitions[place].replica_nodes
+            return self.partitions[topic_partition].replica_nodes
         return tuple(broker for broker in moving.replicas if broker not in moving.removing_replicas)
 
 
@@ -97,11 +97,11 @@ async def read_cluster(
     replicas = await read_replicas(session, topics, may_miss_moves=may_miss_moves)
     partitions = replicas.partitions
     doubts = [
-        f"broker {id} could not be asked whether it is cordoned: {found.gap}"
-        for id, found in disks.items()
-        if found.is_cordoned is None
+        f"broker {id} could not be asked whether it is cordoned: {log_dirs.gap}"
+        for id, log_dirs in disks.items()
+        if log_dirs.is_cordoned is None
     ]
-    cordoned = {id for id, found in disks.items() if found.is_cordoned}
+    cordoned = {id for id, log_dirs in disks.items() if log_dirs.is_cordoned}
     for id in await _lightweight_beside_kafka(session, listed):
         cordoned.add(id)
         doubts.append(f"broker {id} counts as cordoned: it is lightweight, and other brokers store messages")
@@ -119,9 +119,9 @@ async def read_cluster(
             doubts.append(f"broker {id} is {unlisted[id].value}; its rack is unknown")
     view = View(
         brokers=brokers,
-        assignments={place: replicas.target(place) for place in partitions},
-        isr={place: partition.isr_nodes for place, partition in partitions.items()},
-        leaders={place: partition.leader_id for place, partition in partitions.items()},
+        assignments={topic_partition: replicas.target(topic_partition) for topic_partition in partitions},
+        isr={topic_partition: partition.isr_nodes for topic_partition, partition in partitions.items()},
+        leaders={topic_partition: partition.leader_id for topic_partition, partition in partitions.items()},
     )
     return Reading(view=view, replicas=replicas, brokers=listed, unlisted=unlisted, doubts=doubts)
 
@@ -234,25 +234,25 @@ async def _read_logs(session: Session, brokers: set[int]) -> dict[int, Disks]:
 def _source_sizes(copied: Iterable[Move], disks: Mapping[int, Disks]) -> dict[Place, int]:
     sizes: dict[Place, int] = {}
     for move in copied:
-        told = [
+        reported = [
             disks[id].sizes[move.place] for id in move.before if id in disks and move.place in disks[id].sizes
         ]
-        if told:
-            sizes[move.place] = max(told)
+        if reported:
+            sizes[move.place] = max(reported)
     return sizes
 
 
 async def require_applied_configs(session: Session, receivers: Collection[int], *, only_warns: bool) -> None:
     """Raises: Refused: a broker that would get a new replica does not apply the cluster's dynamic configs."""
-    found = await running_brokers.check_brokers(session, receivers)
-    session.reporter.warn(found.unasked)
-    if found.rejections and not only_warns:
+    report = await running_brokers.check_brokers(session, receivers)
+    session.reporter.warn(report.unasked)
+    if report.rejections and not only_warns:
         raise Refused(
             "A broker with another retention can delete messages on all replicas.",
-            why="\n".join(found.rejections),
+            why="\n".join(report.rejections),
             remedy=f"{running_brokers.REMEDY}; or give it no replicas; or add --allow-rejected-configs",
         )
-    session.reporter.warn(found.rejections)
+    session.reporter.warn(report.rejections)
 
 
 async def require_known_brokers(session: Session, brokers: BrokerList, ids: Sequence[int]) -> None:

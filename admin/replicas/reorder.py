@@ -42,11 +42,19 @@ async def reorder(session: Session, orders: Assignments) -> dict[Place, str]:
     failures: dict[Place, str] = {}
     for batch in in_parts(sorted(orders), _BATCH_SIZE):
         current = await read_replicas(session, (topic for topic, _ in batch))
-        failures |= {place: reason for place in batch if (reason := _conflict(current, place, orders[place]))}
-        targets = {place: orders[place] for place in batch if place not in failures}
+        failures |= {
+            topic_partition: reason
+            for topic_partition in batch
+            if (reason := _conflict(current, topic_partition, orders[topic_partition]))
+        }
+        targets = {
+            topic_partition: orders[topic_partition]
+            for topic_partition in batch
+            if topic_partition not in failures
+        }
         if targets:
             errors = await _reassign_without_resizing(session, targets)
-            failures |= {place: error.text() for place, error in errors.items()}
+            failures |= {topic_partition: error.text() for topic_partition, error in errors.items()}
             failures |= dict.fromkeys(await _cancel_copying(session, targets), _CHANGED)
     return failures
 
@@ -63,19 +71,19 @@ async def predict_failures(session: Session, orders: Assignments) -> dict[Place,
     disks = await read_disks(impatient, brokers.running_with_data, with_replicas=False)
     all_cordoned = {id for id, directories in disks.items() if directories.is_cordoned}
     failures = {}
-    for place, order in orders.items():
-        if reason := _conflict(current, place, order):
-            failures[place] = reason
+    for topic_partition, order in orders.items():
+        if reason := _conflict(current, topic_partition, order):
+            failures[topic_partition] = reason
         elif unregistered := all_unregistered.intersection(order):
-            failures[place] = f"broker {broker_names(unregistered)} is not registered"
+            failures[topic_partition] = f"broker {broker_names(unregistered)} is not registered"
         elif cordoned := all_cordoned.intersection(order):
-            failures[place] = f"broker {broker_names(cordoned)} is cordoned"
+            failures[topic_partition] = f"broker {broker_names(cordoned)} is cordoned"
     return failures
 
 
 async def wait_until_visible(
     session: Session,
-    places: Collection[Place],
+    topic_partitions: Collection[Place],
     is_visible: Callable[[Place, MetadataResponsePartition], bool],
 ) -> Mapping[Place, MetadataResponsePartition]:
     """Waits until Metadata shows an accepted change of these partitions, and returns those that still exist.
@@ -83,14 +91,22 @@ async def wait_until_visible(
     Raises:
         TimedOut: it does not within the session's timeout.
     """
-    if not places:
+    if not topic_partitions:
         return {}
     deadline_s = trio.current_time() + session.timeout_ms / 1000
     pause_s = _FIRST_PAUSE_S
     while True:
-        partitions = await read_partitions(session, (topic for topic, _ in places))
-        existing = {place: partitions[place] for place in places if place in partitions}
-        pending = [place for place, partition in existing.items() if not is_visible(place, partition)]
+        partitions = await read_partitions(session, (topic for topic, _ in topic_partitions))
+        existing = {
+            topic_partition: partitions[topic_partition]
+            for topic_partition in topic_partitions
+            if topic_partition in partitions
+        }
+        pending = [
+            topic_partition
+            for topic_partition, partition in existing.items()
+            if not is_visible(topic_partition, partition)
+        ]
         if not pending:
             return existing
         if trio.current_time() >= deadline_s:
@@ -104,12 +120,12 @@ async def wait_until_visible(
         pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
 
-def _conflict(current: Replicas, place: Place, order: tuple[int, ...]) -> str | None:
-    if place not in current.partitions:
+def _conflict(current: Replicas, topic_partition: Place, order: tuple[int, ...]) -> str | None:
+    if topic_partition not in current.partitions:
         return "its topic has just been deleted"
-    if place in current.ongoing:
+    if topic_partition in current.ongoing:
         return REASSIGNING
-    return None if {*current.partitions[place].replica_nodes} == {*order} else _CHANGED
+    return None if {*current.partitions[topic_partition].replica_nodes} == {*order} else _CHANGED
 
 
 async def _reassign_without_resizing(session: Session, targets: Assignments) -> dict[Place, ItemError]:
@@ -125,7 +141,11 @@ async def _reassign_without_resizing(session: Session, targets: Assignments) -> 
 async def _cancel_copying(session: Session, targets: Assignments) -> list[Place]:
     """Cancels the reassignments to these targets that did not complete at once, and returns their partitions."""
     moving = Replicas(partitions={}, ongoing=await read_reassignments(session))
-    copying = [place for place in moving.ongoing if moving.target(place) == targets.get(place)]
+    copying = [
+        topic_partition
+        for topic_partition in moving.ongoing
+        if moving.target(topic_partition) == targets.get(topic_partition)
+    ]
     if copying:
         errors = await reassign(session, dict.fromkeys(copying))
         remedy = "the replicas changed during this command: check `quorate partitions reassign list`"

@@ -48,10 +48,10 @@ async def reassign(
             name=topic,
             partitions=tuple(
                 ReassignablePartition(partition_index=index, replicas=targets[topic, index])
-                for _, index in places
+                for _, index in partitions
             ),
         )
-        for topic, places in groupby(sorted(targets), key=itemgetter(0))
+        for topic, partitions in groupby(sorted(targets), key=itemgetter(0))
     )
     response = await session.write(
         AlterPartitionReassignmentsRequest(

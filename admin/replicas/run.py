@@ -163,8 +163,8 @@ class Mover:
 
     async def _elect_leaders(self, batch: Sequence[Move]) -> None:
         """A reassignment keeps a leader that stays a replica, even if another one is now preferred."""
-        places = [move.place for move in batch if move.after[0] != move.before[0]]
-        failed = partition_names([*await elections.elect_preferred(self.session, places)])
+        partitions = [move.place for move in batch if move.after[0] != move.before[0]]
+        failed = partition_names([*await elections.elect_preferred(self.session, partitions)])
         if failed:
             self.session.reporter.warn(
                 [

@@ -111,7 +111,7 @@ class StateFile:
             document["limits"] = {
                 "targets": limits.targets,
                 "pending": [*limits.pending.items()],
-                "moves": [(*place, move.before, move.after) for place, move in limits.moves.items()],
+                "moves": [(*partition, move.before, move.after) for partition, move in limits.moves.items()],
                 "samples": limits.samples,
             }
         _marker(self.path).touch()

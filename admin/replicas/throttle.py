@@ -190,7 +190,7 @@ class Throttle:
         ongoing = await read_reassignments(self._session)
         states += self._file.read_peers().values()
         known = {move.place for state in states for move in state.batch}
-        foreign = [place for place in ongoing.keys() - known if broker in ongoing[place].replicas]
+        foreign = [partition for partition in ongoing.keys() - known if broker in ongoing[partition].replicas]
         try:
             lists = await self._read_lists(topic for topic, _ in foreign)
         except Refused:
@@ -202,19 +202,23 @@ class Throttle:
         )
 
     def _first_claim(
-        self, broker: int, key: str, found: DescribeConfigsResourceResult | None, bytes_per_s: int
+        self, broker: int, key: str, config: DescribeConfigsResourceResult | None, bytes_per_s: int
     ) -> OwnRate | None:
         """Returns the rate to set, or warns and returns None if the broker keeps the rate of somebody else."""
         wanted = str(bytes_per_s)
-        if found is None:
+        if config is None:
             return OwnRate(broker=broker, key=key, values=(wanted,), previous=None, ceiling=None)
-        if found.value is not None and int(found.value) > bytes_per_s:
+        if config.value is not None and int(config.value) > bytes_per_s:
             return OwnRate(
-                broker=broker, key=key, values=(wanted,), previous=_own_value(found), ceiling=int(found.value)
+                broker=broker,
+                key=key,
+                values=(wanted,),
+                previous=_own_value(config),
+                ceiling=int(config.value),
             )
-        if found.value != wanted:
+        if config.value != wanted:
             self._session.reporter.warn(
-                [f"broker {broker} keeps its {key} of {found.value or 'a hidden value'}"]
+                [f"broker {broker} keeps its {key} of {config.value or 'a hidden value'}"]
             )
         return None
 
@@ -328,8 +332,8 @@ class Throttle:
         )
 
         async def are_set() -> bool:
-            found = await self._read_rates(broker)
-            return all(_own_value(found.get(key)) == value for key, value in values.items())
+            rates = await self._read_rates(broker)
+            return all(_own_value(rates.get(key)) == value for key, value in values.items())
 
         await self._until(are_set, f"the rates of broker {broker}")
 

@@ -55,11 +55,11 @@ class View:
     def racks(self) -> dict[int, str | None]:
         return {id: broker.rack for id, broker in self.brokers.items()}
 
-    def in_sync(self, place: Place) -> tuple[int, ...]:
-        return self.isr.get(place, self.assignments[place])
+    def in_sync(self, partition: Place) -> tuple[int, ...]:
+        return self.isr.get(partition, self.assignments[partition])
 
-    def leader(self, place: Place) -> int:
-        return self.leaders.get(place, self.assignments[place][0])
+    def leader(self, partition: Place) -> int:
+        return self.leaders.get(partition, self.assignments[partition][0])
 
 
 @attrs.frozen(kw_only=True)

@@ -44,10 +44,14 @@ class ClientSettings:
             from quorate.metadata.network.security.kerberos.quorum_port import client_account
 
             account = client_account(self.security.sasl)
-        login = ClientLogin(self.security, logger=renewals, account=account)
-        if login.tls is not None and self.security.tls is not None and self.security.tls.identity is not None:
-            warn(fault.why for fault in login.tls.faults(wall_ms() / 1000))
-        return login
+        credentials = ClientLogin(self.security, logger=renewals, account=account)
+        if (
+            credentials.tls is not None
+            and self.security.tls is not None
+            and self.security.tls.identity is not None
+        ):
+            warn(fault.why for fault in credentials.tls.faults(wall_ms() / 1000))
+        return credentials
 
 
 @attrs.frozen(kw_only=True)
