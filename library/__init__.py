@@ -1,1 +1,1 @@
-"""What `import quorate` offers. The public names stand in one list, `quorate.__all__`; these modules may change."""
+"""The implementation of the public Python API. Only the names in `quorate.__all__` are stable."""

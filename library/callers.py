@@ -1,4 +1,4 @@
-"""What differs between callers under asyncio and under trio: how they wait, and how they are cancelled (shell).
+"""Waiting, shielding and cancellation for callers under either asyncio or trio (shell).
 
 Everything else runs in a `LoopThread`, whatever the caller is.
 """
@@ -37,14 +37,14 @@ def current_caller() -> Caller:
 
 
 class Ending(Protocol):
-    """Something that ends at a deadline, which may move on, or earlier. Any thread may use it."""
+    """A thread-safe lease that ends at a deadline, which may be extended, or earlier."""
 
     def remaining_s(self) -> float:
-        """Reads the clock. 0: it has ended."""
+        """Returns the seconds that remain, or 0 if it has ended."""
         ...
 
     def on_end(self, callback: Callable[[], None]) -> None:
-        """`callback` is called once, in any thread."""
+        """Registers a callback that is called once at the end, in any thread."""
         ...
 
 
@@ -153,8 +153,11 @@ def _caller_of_this_loop() -> Callable[[Callable[[], object]], None]:
 
 
 class _TrioWatch(trio.abc.Instrument):
-    """Reads the clock before each round of tasks. The deadline of a cancel scope would be outdated whenever the caller
-    has blocked its loop, and would cancel a holder whose checks all succeeded."""
+    """Cancels a scope when an `Ending` ends, by checking before each batch of trio tasks.
+
+    A cancel scope's own deadline would be outdated whenever the caller has blocked its loop, and would cancel a
+    holder whose checks all succeeded.
+    """
 
     def __init__(self, ending: Ending, scope: trio.CancelScope) -> None:
         self._ending = ending
@@ -165,7 +168,7 @@ class _TrioWatch(trio.abc.Instrument):
             self._scope.cancel()
 
     async def wake_at_end(self, waking: trio.CancelScope) -> None:
-        """An idle loop has no rounds."""
+        """Wakes the loop at the deadline, because an idle loop does not call `after_io_wait`."""
         with waking:
             while remaining_s := self._ending.remaining_s():  # noqa: ASYNC110  no other thread may tell
                 await trio.sleep(remaining_s)
@@ -201,13 +204,13 @@ class _AsyncioWatch:
         self._cancellations = 0
         self._foreign_at_start = task.cancelling()
         self._foreign_at_end = 0
-        """So many cancellations of others were open when it first cancelled."""
+        """The number of other pending cancellations when this watch first cancelled the task."""
 
     def start(self) -> None:
         self._look_in(self._ending.remaining_s())
 
     def stop(self) -> None:
-        """Takes its cancellations back."""
+        """Stops watching, and withdraws this watch's cancellation requests."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

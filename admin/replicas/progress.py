@@ -63,7 +63,7 @@ class Progress:
 
 
 def bytes_to_copy(moves: Iterable[Move], sizes: Mapping[Place, int]) -> int | None:
-    """Returns None unless all sizes are known."""
+    """Returns the bytes that these moves copy, or None if a partition's size is unknown."""
     copied = [move for move in moves if move.receivers]
     if any(move.place not in sizes for move in copied):
         return None

@@ -57,7 +57,7 @@ class Replicas:
 
 @attrs.frozen(kw_only=True)
 class Reading:
-    """A view, and what it was made of."""
+    """The planner's view of a cluster, with the broker list and replica data from which it was built."""
 
     view: View
     replicas: Replicas
@@ -70,7 +70,7 @@ class Reading:
 async def read_replicas(
     session: Session, topics: Iterable[str] | None = None, *, may_miss_moves: bool = False
 ) -> Replicas:
-    """With `may_miss_moves`, a login that may not list the reassignments only gets a warning."""
+    """Reads partitions and reassignments. With `may_miss_moves`, a denied list of reassignments is only a warning."""
     try:
         ongoing = await read_reassignments(session)
     except Refused as refusal:
@@ -131,7 +131,7 @@ def _is_in_sync(broker: int, partitions: Iterable[MetadataResponsePartition]) ->
 
 
 async def _lightweight_beside_kafka(session: Session, brokers: BrokerList) -> list[int]:
-    """The controller rejects these in an assignment, as it does cordoned ones."""
+    """Returns the lightweight brokers if Kafka brokers exist too. The controller then rejects them in assignments."""
     lightweight = [id for id, broker in brokers.by_id.items() if broker.kind == "lightweight"]
     has_kafka = any(broker.kind == "kafka" for broker in brokers.by_id.values())
     # Kafka's nodes do not list the kinds.
@@ -243,7 +243,7 @@ def _source_sizes(copied: Iterable[Move], disks: Mapping[int, Disks]) -> dict[Pl
 
 
 async def require_applied_configs(session: Session, receivers: Collection[int], *, only_warns: bool) -> None:
-    """Raises: Refused: a broker that would get a new replica does not apply the cluster's dynamic configs."""
+    """Raises `Refused`, or only warns, if a receiving broker does not apply the cluster's dynamic configs."""
     report = await running_brokers.check_brokers(session, receivers)
     session.reporter.warn(report.unasked)
     if report.rejections and not only_warns:

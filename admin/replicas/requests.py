@@ -1,7 +1,7 @@
-"""The requests about reassignments.
+"""Lists, starts and cancels partition reassignments.
 
-One of Kafka's brokers answers Metadata from its own image, which may lag behind the controller's. It forwards the
-list of reassignments, so that list is never stale.
+A Kafka broker answers Metadata from its own image, which may lag behind the controller's. It forwards the request
+to list reassignments, so that list is never stale.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""The rights that a login lacks for its plan (KIP-430). A reassignment has no way to only validate."""
+"""Finds the permissions that the principal lacks for a plan (KIP-430). Reassignments have no validate-only mode."""
 
 from collections.abc import Sequence
 
@@ -16,7 +16,9 @@ from quorate.metadata.protocol.cluster import (
 
 
 async def read_rights_warnings(session: Session, moves: Sequence[Move], *, is_throttled: bool) -> list[str]:
-    """A dry run only warns, because another login may carry its plan out."""
+    """Returns a dry run's warning about missing permissions. It is no error, since another principal may run the
+    plan.
+    """
     if not moves:
         return []
     throttled = sorted({move.topic for move in moves if move.receivers}) if is_throttled else []

@@ -162,7 +162,7 @@ class Mover:
             await throttle.limit([move for move in file.state.batch if move.receivers], file.state.throttle)
 
     async def _elect_leaders(self, batch: Sequence[Move]) -> None:
-        """A reassignment keeps a leader that stays a replica, even if another one is now preferred."""
+        """Elects the new preferred leaders. A reassignment keeps the old leader as long as it remains a replica."""
         partitions = [move.place for move in batch if move.after[0] != move.before[0]]
         failed = partition_names([*await elections.elect_preferred(self.session, partitions)])
         if failed:

@@ -96,7 +96,7 @@ class MoveState:
 
 
 class StateFile:
-    """A state, and the file that keeps it."""
+    """A command's `MoveState` and the file in which it is saved."""
 
     def __init__(self, path: pathlib.Path, state: MoveState) -> None:
         self.path: Final = path

@@ -249,7 +249,9 @@ class Throttle:
         return await self._try_to_restore_blindly(broker, values)
 
     async def _try_to_restore_blindly(self, broker: int, values: Mapping[str, str | None]) -> bool:
-        """A broker that is down cannot be asked for its rates. A controller changes them all the same."""
+        """Sets the rates of a stopped broker through the controller, without reading them. Returns whether that
+        worked.
+        """
         response = await self._session.write(configs_request(ResourceType.BROKER, str(broker), values))
         return all(result.error_code is ErrorCode.none for result in response.responses)
 
@@ -397,7 +399,7 @@ class Throttle:
     async def _alter_topics(
         self, changes: Mapping[str, Sequence[IncrementalAlterableConfig]]
     ) -> Collection[str]:
-        """Returns the topics that do not exist any more."""
+        """Applies config changes to topics, and returns the topics that no longer exist."""
         resources = tuple(
             IncrementalAlterConfigsResource(
                 resource_type=ResourceType.TOPIC, resource_name=topic, configs=tuple(configs)

@@ -1,4 +1,4 @@
-"""What the planner knows of a cluster, and the moves that it answers with (pure)."""
+"""The planner's input, a view of the cluster, and its output, the replica moves (pure)."""
 
 from collections.abc import Mapping
 

@@ -1,4 +1,4 @@
-"""What a client needs to reach a running cluster."""
+"""The settings and credentials with which a client connects to a running cluster."""
 
 import logging
 from typing import TYPE_CHECKING
