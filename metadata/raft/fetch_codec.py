@@ -64,9 +64,9 @@ class RequestReader:
         """As `table.decode_request`, with the same exceptions."""
         template = self._template
         if template is not None and len(frame) == template.layout.size:
-            found = template.read(frame)
-            if found is not None:
-                return found
+            request = template.read(frame)
+            if request is not None:
+                return request
         decoded = decode_request(frame)
         if decoded.api_key == FETCH:
             if self._last_size == len(frame):  # otherwise it may be the only one of this size
@@ -141,9 +141,9 @@ class FetchCodec:
         """
         template = self._known_response
         if template is not None and template.version == version:
-            known = template.read(frame)
-            if known is not None:
-                return known
+            from_template = template.read(frame)
+            if from_template is not None:
+                return from_template
         response: wire.FetchResponse = decode_response(FETCH, version, frame)
         try:
             self._known_response = _response_template(version, frame, response, self._listener)
@@ -316,7 +316,7 @@ def _with_numbers(like: wire.FetchRequest, wait_ms: int, offset: int, watermark:
     """Like three calls of `attrs.evolve`, at a third of the cost."""
     topic = like.topics[0]
     partition = topic.partitions[0]
-    asked = wire.FetchPartition(
+    new_partition = wire.FetchPartition(
         partition=partition.partition,
         current_leader_epoch=partition.current_leader_epoch,
         fetch_offset=offset,
@@ -335,7 +335,7 @@ def _with_numbers(like: wire.FetchRequest, wait_ms: int, offset: int, watermark:
         isolation_level=like.isolation_level,
         session_id=like.session_id,
         session_epoch=like.session_epoch,
-        topics=(wire.FetchTopic(topic_id=topic.topic_id, partitions=(asked,)),),
+        topics=(wire.FetchTopic(topic_id=topic.topic_id, partitions=(new_partition,)),),
         forgotten_topics_data=like.forgotten_topics_data,
         rack_id=like.rack_id,
         accepted_by=like.accepted_by,
@@ -421,8 +421,8 @@ def _written(version: int, response: wire.FetchResponse, *, records: bytes | Non
     return encode_response(FETCH, version, 0, attrs.evolve(response, responses=(topic,)))[_SIZE_BYTES:]
 
 
-def _first_difference(one: bytes, other: bytes) -> int:
-    return next(at for at, (left, right) in enumerate(zip(one, other, strict=False)) if left != right)
+def _first_difference(first: bytes, second: bytes) -> int:
+    return next(at for at, (left, right) in enumerate(zip(first, second, strict=False)) if left != right)
 
 
 @attrs.frozen
@@ -449,10 +449,10 @@ class _ResponseTemplate:
     def read(self, frame: bytes) -> FetchResponse | None:
         """None: another byte differs, or the batches are corrupt."""
         try:
-            found = self.layout.read(frame)
-            if found is None:
+            fields = self.layout.read(frame)
+            if fields is None:
                 return None
-            watermark, records = found
+            watermark, records = fields
             batches = tuple(decode_batches(records))
         except (CorruptBatch, IndexError, VarintTooLong):
             return None

@@ -51,8 +51,8 @@ class BatchRun:
     def at(self, base: Offset) -> RecordBatch | None:
         """The batch that starts exactly there."""
         index = bisect_left(self._bases, base)
-        found = index < len(self._bases) and self._bases[index] == base
-        return self._batches[index] if found else None
+        exists = index < len(self._bases) and self._bases[index] == base
+        return self._batches[index] if exists else None
 
     def count_below(self, offset: Offset) -> int:
         """How many batches start below it."""
@@ -106,11 +106,13 @@ class BatchRun:
         ):
             return
         size = self.byte_count
-        gone = 0
-        while gone < len(self._batches) - 1 and (size > max_bytes or len(self._batches) - gone > max_batches):
-            size -= len(self._batches[gone].data)
-            gone += 1
-        self._forget(0, gone)
+        evicted = 0
+        while evicted < len(self._batches) - 1 and (
+            size > max_bytes or len(self._batches) - evicted > max_batches
+        ):
+            size -= len(self._batches[evicted].data)
+            evicted += 1
+        self._forget(0, evicted)
 
     def clear(self) -> None:
         self._forget(0, len(self._batches))

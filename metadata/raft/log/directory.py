@@ -109,9 +109,9 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
         StorageFailed: an I/O error.
     """
     files = files or RealFiles()
-    known = _existing_meta(files, plan)
-    if known is not None:
-        return _already_formatted(plan, known)
+    stored = _existing_meta(files, plan)
+    if stored is not None:
+        return _already_formatted(plan, stored)
     directory_id, voters = first_voters(plan, rng)
     meta = MetaProperties(
         cluster_id=plan.cluster_id,
@@ -124,9 +124,9 @@ def format_directory(plan: FormatPlan, rng: random.Random, files: Files | None =
         files.make_directory(plan.directory)
         lock = DirectoryLock.take(files, plan.directory)
         try:
-            known = _existing_meta(files, plan)
-            if known is not None:  # a concurrent `storage format` was faster
-                return _already_formatted(plan, known)
+            stored = _existing_meta(files, plan)
+            if stored is not None:  # a concurrent `storage format` was faster
+                return _already_formatted(plan, stored)
             if plan.directory_id is None:  # a bootstrap must not take over an interrupted `storage format`
                 _remove_reserved_id(files, plan.directory)
             _remove_leftovers(files, plan.directory)
@@ -155,35 +155,35 @@ def _existing_meta(files: Files, plan: FormatPlan) -> MetaProperties | None:
 
 def _remove_leftovers(files: Files, directory: Path) -> None:
     """Removes the files of an interrupted format: its voters may differ."""
-    ours = (BOOTSTRAP, QUORUM_STATE, snapshot_name(LOG_START))
+    leftovers = (BOOTSTRAP, QUORUM_STATE, snapshot_name(LOG_START))
     for name in files.names(directory):
-        if name in ours or name.endswith(TEMPORARY_SUFFIX):
+        if name in leftovers or name.endswith(TEMPORARY_SUFFIX):
             files.remove(directory / name)
     files.sync_directory(directory)
 
 
-def _already_formatted(plan: FormatPlan, known: MetaProperties) -> Formatted:
+def _already_formatted(plan: FormatPlan, stored: MetaProperties) -> Formatted:
     where = plan.directory / META_PROPERTIES
-    same = (known.cluster_id, known.node_id) == (plan.cluster_id, plan.node_id)
+    same = (stored.cluster_id, stored.node_id) == (plan.cluster_id, plan.node_id)
     if same:
-        _check_directory_id(plan, known, where)
+        _check_directory_id(plan, stored, where)
     if plan.ignore_formatted and same:
-        return Formatted(meta=known, already=True)
+        return Formatted(meta=stored, already=True)
     raise AlreadyFormatted(
-        f"This directory is already formatted, for node {known.node_id} of cluster {known.cluster_id}",
+        f"This directory is already formatted, for node {stored.node_id} of cluster {stored.cluster_id}",
         where=where,
         why=f"formatting it for node {plan.node_id} of cluster {plan.cluster_id} would make its data unusable",
-        remedy=f"{_how_to_keep(plan, known)};\notherwise name an empty directory, or move this one away",
+        remedy=f"{_how_to_keep(plan, stored)};\notherwise name an empty directory, or move this one away",
     )
 
 
-def _how_to_keep(plan: FormatPlan, known: MetaProperties) -> str:
+def _how_to_keep(plan: FormatPlan, stored: MetaProperties) -> str:
     """--ignore-formatted helps only if both ids match."""
     changes = []
-    if known.cluster_id != plan.cluster_id:
-        changes.append(f"give --cluster-id {known.cluster_id}")
-    if known.node_id != plan.node_id:
-        changes.append(f"set node.id to {known.node_id}")
+    if stored.cluster_id != plan.cluster_id:
+        changes.append(f"give --cluster-id {stored.cluster_id}")
+    if stored.node_id != plan.node_id:
+        changes.append(f"set node.id to {stored.node_id}")
     if not changes:
         return (
             "nothing, if that is what you want to start (--ignore-formatted makes this command succeed then)"
@@ -193,12 +193,12 @@ def _how_to_keep(plan: FormatPlan, known: MetaProperties) -> str:
     return f"to keep its data, {' and '.join(changes)}"
 
 
-def _check_directory_id(plan: FormatPlan, known: MetaProperties, where: Path) -> None:
+def _check_directory_id(plan: FormatPlan, stored: MetaProperties, where: Path) -> None:
     """Checks that the other controllers, which have the same list, know this directory by its id."""
     for voter in plan.initial:
-        if voter.id == known.node_id and voter.directory_id != known.directory_id:
+        if voter.id == stored.node_id and voter.directory_id != stored.directory_id:
             raise AlreadyFormatted(
-                f"This directory is already formatted, with the directory id {uuid_to_text(known.directory_id)}",
+                f"This directory is already formatted, with the directory id {uuid_to_text(stored.directory_id)}",
                 where=where,
                 why="the list of initial controllers gives this node the directory id "
                 + uuid_to_text(voter.directory_id),
@@ -222,8 +222,8 @@ def first_voters(plan: FormatPlan, rng: random.Random) -> tuple[uuid.UUID, Voter
                 raise _refused(plan, "only a controller can be one of the first voters")
             own = own_entry(plan.initial, plan.node_id, plan.endpoint)
             voters = tuple(
-                _voter(one.id, one.directory_id, Endpoint(plan.listener, one.host, one.port))
-                for one in sorted(plan.initial, key=lambda one: one.id)
+                _voter(voter.id, voter.directory_id, Endpoint(plan.listener, voter.host, voter.port))
+                for voter in sorted(plan.initial, key=lambda voter: voter.id)
             )
             return own.directory_id, VotersRecord(voters=voters)
 
@@ -311,18 +311,18 @@ def open_directory(
     check_identity(meta, directory, node_id=node_id, cluster_id=cluster_id)
     lock = DirectoryLock.take(files, directory)
     try:
-        found = survey(files, directory, "update")
+        log_survey = survey(files, directory, "update")
         try:
-            known = _election(files, found, directory, is_controller=is_controller)
+            stored_election = _election(files, log_survey, directory, is_controller=is_controller)
             bootstrap = _read_bootstrap(files, directory) if is_controller else ()
             _remove_reserved_id(files, directory)
         except BaseException:
-            found.close()
+            log_survey.close()
             raise
-        log, report = SegmentedLog.open(files, directory, log_config, found)
+        log, report = SegmentedLog.open(files, directory, log_config, log_survey)
         elections = QuorumStateFile(files, directory, log.reserve)
         try:
-            election = known or _new_election_state(elections, log)
+            election = stored_election or _new_election_state(elections, log)
         except BaseException:
             log.close()
             raise
@@ -383,10 +383,10 @@ def discard_copy(directory: Path, recovery_id: uuid.UUID | None, files: Files | 
 def _forget_history(elections: QuorumStateFile, *, epochs_too: bool) -> None:
     """A recovery continues the epochs. Another history of the same recovery has counted them again."""
     with contextlib.suppress(QuorumStateRefused):
-        known = elections.read()
-        if epochs_too and known.history_id is not None:
-            known = attrs.evolve(ElectionState.primordial(), was_voter=known.was_voter)
-        elections.write(attrs.evolve(known, origin=None, history_id=None, participants=frozenset()))
+        election = elections.read()
+        if epochs_too and election.history_id is not None:
+            election = attrs.evolve(ElectionState.primordial(), was_voter=election.was_voter)
+        elections.write(attrs.evolve(election, origin=None, history_id=None, participants=frozenset()))
 
 
 def _election(files: Files, log: Survey, directory: Path, *, is_controller: bool) -> ElectionState | None:
@@ -463,12 +463,12 @@ def describe_directory(directory: Path, files: Files | None = None, form: str = 
     files = files or RealFiles()
     meta = read_meta(files, directory, form)
     process = locked_by(files, directory)
-    found = survey(files, directory, "read")
-    found.close()
-    log = found.report()
+    log_survey = survey(files, directory, "read")
+    log_survey.close()
+    log = log_survey.report()
     if process := process or locked_by(files, directory):
         log = attrs.evolve(log, torn=None, dropped=None, removed_parts=())
-    history = VoterHistory.of(found.history.summary().control)
+    history = VoterHistory.of(log_survey.history.summary().control)
     try:
         election: ElectionState | None = QuorumStateFile(files, directory).read()
     except QuorumStateRefused:

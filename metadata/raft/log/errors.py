@@ -47,8 +47,8 @@ def in_members_words() -> Iterator[None]:
 def _reword_failures(error: BaseException) -> None:
     """A running member's storage fails in one of its tasks, so the error may be in a group."""
     if isinstance(error, ExceptionGroup):
-        for one in error.exceptions:
-            _reword_failures(one)
+        for inner in error.exceptions:
+            _reword_failures(inner)
     elif isinstance(error, StorageRefused | StorageFailed) and error.remedy is not None:
         error.remedy = error.remedy.replace(REPLACE, _REPLACE_MEMBER).replace("metadata.log.dir", "dataDir")
 

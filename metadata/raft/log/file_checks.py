@@ -87,12 +87,12 @@ class Fingerprint(NamedTuple):
             raise
         return file
 
-    def _compare(self, found: Self, path: Path) -> None:
-        if found.identity != self.identity:
+    def _compare(self, actual: Self, path: Path) -> None:
+        if actual.identity != self.identity:
             raise FileLost(path, "replaced")
-        if len(found.last_bytes) < len(self.last_bytes):
+        if len(actual.last_bytes) < len(self.last_bytes):
             raise FileLost(path, "truncated")
-        if found.last_bytes != self.last_bytes:
+        if actual.last_bytes != self.last_bytes:
             raise FileLost(path, "overwritten")
 
 

@@ -141,8 +141,8 @@ class RealFile:
         return os.fstat(self._fd).st_size
 
     def identity(self) -> object:
-        found = os.fstat(self._fd)
-        return found.st_dev, found.st_ino
+        stats = os.fstat(self._fd)
+        return stats.st_dev, stats.st_ino
 
     def try_lock(self, *, shared: bool = False) -> bool:
         return system.try_lock(self._fd, shared=shared)
@@ -151,8 +151,8 @@ class RealFile:
         fd, self._fd = self._fd, -1
         if fd < 0:
             return
-        found = os.fstat(fd)
-        if found.st_nlink == 0 and found.st_size > _LARGE_BYTES and _FREEING.acquire(blocking=False):
+        stats = os.fstat(fd)
+        if stats.st_nlink == 0 and stats.st_size > _LARGE_BYTES and _FREEING.acquire(blocking=False):
             with contextlib.suppress(RuntimeError):  # no thread can be started
                 threading.Thread(target=_free, args=(fd, self._path.parent), name="free", daemon=True).start()
                 return
@@ -212,16 +212,16 @@ class RealFiles:
             os.close(fd)
 
     def make_directory(self, directory: Path) -> None:
-        for one in (*reversed(directory.parents), directory):
-            if not one.is_dir():
-                ownership.make_directory(one)
-                self.sync_directory(one.parent)
+        for path in (*reversed(directory.parents), directory):
+            if not path.is_dir():
+                ownership.make_directory(path)
+                self.sync_directory(path.parent)
 
     def free_bytes(self, directory: Path) -> int:
-        found = os.statvfs(directory)
-        if found.f_blocks == 0 and found.f_bavail == 0:
+        stats = os.statvfs(directory)
+        if stats.f_blocks == 0 and stats.f_bavail == 0:
             return UNKNOWN_FREE_BYTES
-        return found.f_bavail * found.f_frsize
+        return stats.f_bavail * stats.f_frsize
 
 
 @contextlib.contextmanager
@@ -278,12 +278,12 @@ def _write_rest(file: File, rest: memoryview, position: int) -> int:
 
 def read_fully(file: File, size: int, position: int) -> bytes:
     """`size` bytes, or fewer at the end of the file."""
-    found = file.pread(size, position)
-    if len(found) == size or not found:
-        return found
-    parts = [found]
-    missing = size - len(found)
-    position += len(found)
+    data = file.pread(size, position)
+    if len(data) == size or not data:
+        return data
+    parts = [data]
+    missing = size - len(data)
+    position += len(data)
     while missing and (more := file.pread(missing, position)):
         parts.append(more)
         missing -= len(more)

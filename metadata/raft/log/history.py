@@ -93,8 +93,8 @@ class LogHistory:
 
     def snapshot_use(self) -> tuple[SnapshotUse, ...]:
         return tuple(
-            SnapshotUse(held.id, held.byte_count, held.time_ms, held.is_time_exact)
-            for held in self._snapshots
+            SnapshotUse(snapshot.id, snapshot.byte_count, snapshot.time_ms, snapshot.is_time_exact)
+            for snapshot in self._snapshots
         )
 
     def agrees_with(self, point: OffsetAndEpoch) -> bool:
@@ -149,41 +149,43 @@ class LogHistory:
         self._control = [entry for entry in self._control if entry[0] >= start]
         self._summary = None
 
-    def add_snapshot(self, held: HeldSnapshot) -> None:
-        others = [other for other in self._snapshots if other.id != held.id]
-        self._snapshots = tuple(sorted((*others, held), key=lambda one: (one.id.offset, one.id.epoch)))
+    def add_snapshot(self, snapshot: HeldSnapshot) -> None:
+        others = [other for other in self._snapshots if other.id != snapshot.id]
+        self._snapshots = tuple(
+            sorted((*others, snapshot), key=lambda entry: (entry.id.offset, entry.id.epoch))
+        )
 
-    def remove_snapshots(self, gone: Iterable[OffsetAndEpoch]) -> None:
-        unwanted = frozenset(gone)
-        self._snapshots = tuple(held for held in self._snapshots if held.id not in unwanted)
+    def remove_snapshots(self, snapshot_ids: Iterable[OffsetAndEpoch]) -> None:
+        unwanted = frozenset(snapshot_ids)
+        self._snapshots = tuple(snapshot for snapshot in self._snapshots if snapshot.id not in unwanted)
 
     def summary(self) -> LogSummary:
-        known = self._summary
+        cached = self._summary
         snapshots = self._snapshots
-        if known is not None and known[0] is snapshots:
-            return known[1]
-        made = LogSummary(
+        if cached is not None and cached[0] is snapshots:
+            return cached[1]
+        summary = LogSummary(
             start=self.start,
             end=OffsetAndEpoch(self.end_offset, self.end_epoch),
             epochs=self._all_epochs(snapshots),
-            snapshots=tuple(held.id for held in snapshots),
+            snapshots=tuple(snapshot.id for snapshot in snapshots),
             control=self._all_control(snapshots),
         )
-        self._summary = (snapshots, made)
-        return made
+        self._summary = (snapshots, summary)
+        return summary
 
     def _all_epochs(self, snapshots: tuple[HeldSnapshot, ...]) -> tuple[EpochStart, ...]:
         """Adds, from snapshots at or before the log start, the epoch of the record before their end."""
         before = [
-            EpochStart(held.id.epoch, Offset(held.id.offset - 1))
-            for held in snapshots
-            if 0 < held.id.offset <= self.start
+            EpochStart(snapshot.id.epoch, Offset(snapshot.id.offset - 1))
+            for snapshot in snapshots
+            if 0 < snapshot.id.offset <= self.start
         ]
-        known: list[EpochStart] = []
+        epoch_starts: list[EpochStart] = []
         for entry in (*before, *self._epochs.starts):
-            if not known or entry.epoch > known[-1].epoch:
-                known.append(entry)
-        return tuple(known)
+            if not epoch_starts or entry.epoch > epoch_starts[-1].epoch:
+                epoch_starts.append(entry)
+        return tuple(epoch_starts)
 
     def _all_control(self, snapshots: tuple[HeldSnapshot, ...]) -> tuple[tuple[Offset, Record], ...]:
         if not snapshots:

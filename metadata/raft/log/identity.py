@@ -131,10 +131,10 @@ def check_meta_file(files: Files, directory: Path, meta: MetaProperties) -> None
     path = directory / META_PROPERTIES
     with checking(path):
         try:
-            found = _parse(read_whole(files, path), path, meta.format)
+            on_disk = _parse(read_whole(files, path), path, meta.format)
         except StorageRefused:
-            found = None
-        if found != meta:
+            on_disk = None
+        if on_disk != meta:
             raise FileLost(path, "replaced")
 
 
@@ -149,7 +149,7 @@ def _no_directory(directory: Path, why: str) -> NotFormatted:
 
 def _without_meta(directory: Path, names: list[str]) -> NotFormatted | HalfFormatted | IdentityLost:
     data = [name for name in names if segment_base(name) is not None]
-    data += [name for name in names if (found := snapshot_id_of(name)) is not None and found.offset > 0]
+    data += [name for name in names if (snapshot := snapshot_id_of(name)) is not None and snapshot.offset > 0]
     if data:
         return IdentityLost(
             f"{META_PROPERTIES} is missing",

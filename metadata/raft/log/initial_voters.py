@@ -67,39 +67,39 @@ def own_entry(voters: Sequence[InitialVoter], node_id: NodeId, own: Endpoint | N
     Raises:
         FormatRefused: these voters could never elect a leader, or not with this node.
     """
-    for one, other in itertools.combinations(voters, 2):
-        if one.id == other.id:
-            raise _refused(voters, f"it names controller {one.id} twice", _UNIQUE_VALUES)
+    for voter, other in itertools.combinations(voters, 2):
+        if voter.id == other.id:
+            raise _refused(voters, f"it names controller {voter.id} twice", _UNIQUE_VALUES)
         same = None
-        if normalized(one.address) == normalized(other.address):
+        if normalized(voter.address) == normalized(other.address):
             same = f"address, {other.address}"
-        elif one.directory_id == other.directory_id:
-            same = f"directory id, {uuid_to_text(one.directory_id)}"
+        elif voter.directory_id == other.directory_id:
+            same = f"directory id, {uuid_to_text(voter.directory_id)}"
         if same is not None:
             raise _refused(
-                voters, f"controllers {one.id} and {other.id} have the same {same}", _UNIQUE_VALUES
+                voters, f"controllers {voter.id} and {other.id} have the same {same}", _UNIQUE_VALUES
             )
-    for one in voters:
-        if one.directory_id.int < FIRST_FREE_UUID:
-            why = f"the directory id {uuid_to_text(one.directory_id)} of controller {one.id} is reserved"
+    for voter in voters:
+        if voter.directory_id.int < FIRST_FREE_UUID:
+            why = f"the directory id {uuid_to_text(voter.directory_id)} of controller {voter.id} is reserved"
             raise _refused(voters, why, _UNIQUE_VALUES)
-    mine = next((one for one in voters if one.id == node_id), None)
-    if mine is None:
-        ids = ", ".join(str(one.id) for one in voters) or "no controller"
+    entry = next((voter for voter in voters if voter.id == node_id), None)
+    if entry is None:
+        ids = ", ".join(str(voter.id) for voter in voters) or "no controller"
         raise _refused(voters, f"it does not name this node, {node_id}; it names {ids}", _SAME_LIST)
     if own is not None:
-        _check_own_address(voters, mine, Address(own.host, own.port))
-    return mine
+        _check_own_address(voters, entry, Address(own.host, own.port))
+    return entry
 
 
-def _check_own_address(voters: Sequence[InitialVoter], mine: InitialVoter, own: Address) -> None:
-    if normalized(mine.address) == normalized(own):
+def _check_own_address(voters: Sequence[InitialVoter], entry: InitialVoter, own: Address) -> None:
+    if normalized(entry.address) == normalized(own):
         return
-    difference = f"it names this node, {mine.id}, at {mine.address}, and the configuration advertises {own}"
-    other = next((one for one in voters if normalized(one.address) == normalized(own)), None)
+    difference = f"it names this node, {entry.id}, at {entry.address}, and the configuration advertises {own}"
+    other = next((voter for voter in voters if normalized(voter.address) == normalized(own)), None)
     if other is not None:
         raise _refused(voters, f"{difference}, which is controller {other.id} in the list", _SAME_ADDRESS)
-    if mine.port != own.port or (_is_ip_address(mine.host) and _is_ip_address(own.host)):
+    if entry.port != own.port or (_is_ip_address(entry.host) and _is_ip_address(own.host)):
         raise _refused(voters, difference, _SAME_ADDRESS)
 
 
@@ -108,20 +108,20 @@ def initial_voter_warnings(
 ) -> tuple[str, ...]:
     """Warnings about an accepted list that may be wrong."""
     lines = []
-    mine = next((one for one in voters if one.id == node_id), None)
+    entry = next((voter for voter in voters if voter.id == node_id), None)
     if (
-        mine is not None
+        entry is not None
         and own is not None
-        and normalized(mine.address) != normalized(Address(own.host, own.port))
+        and normalized(entry.address) != normalized(Address(own.host, own.port))
     ):
         lines.append(
-            f"the initial controllers name this node, {node_id}, at {mine.address}, and the configuration "
+            f"the initial controllers name this node, {node_id}, at {entry.address}, and the configuration "
             f"advertises {Address(own.host, own.port)}: both must lead to this node"
         )
-    local = [one for one in voters if _is_loopback(one.host)]
+    local = [voter for voter in voters if _is_loopback(voter.host)]
     if local and len(local) < len(voters):
         lines.append(
-            f"initial controller {', '.join(str(one.id) for one in local)} has a loopback address, "
+            f"initial controller {', '.join(str(voter.id) for voter in local)} has a loopback address, "
             f"{local[0].address}: controllers on other machines cannot reach it"
         )
     return tuple(lines)
@@ -153,5 +153,5 @@ def _is_ip_address(host: str) -> bool:
 
 
 def _is_loopback(host: str) -> bool:
-    place, _ = normalized(Address(host, 0))
-    return _is_ip_address(place) and ipaddress.ip_address(place).is_loopback
+    canonical, _ = normalized(Address(host, 0))
+    return _is_ip_address(canonical) and ipaddress.ip_address(canonical).is_loopback
