@@ -287,7 +287,7 @@ class _ReceivedTemplate:
 
 
 def _received_template(frame: bytes, decoded: RequestFrame) -> _ReceivedTemplate | None:
-    """None: not a Fetch of one partition, or another encoding than this program's."""
+    """Builds a template from a received Fetch. Returns None unless it has one partition and Quorate's encoding."""
     like: wire.FetchRequest = decoded.body
     if len(like.topics) != 1 or len(like.topics[0].partitions) != 1:
         return None
@@ -313,7 +313,7 @@ def _received_template(frame: bytes, decoded: RequestFrame) -> _ReceivedTemplate
 
 
 def _with_numbers(like: wire.FetchRequest, wait_ms: int, offset: int, watermark: int) -> wire.FetchRequest:
-    """Like three calls of `attrs.evolve`, at a third of the cost."""
+    """Copies a request with a new wait, offset and high watermark, at a third of the cost of `attrs.evolve`."""
     topic = like.topics[0]
     partition = topic.partitions[0]
     new_partition = wire.FetchPartition(
@@ -391,10 +391,7 @@ class _ResponseLayout:
 
 
 def _response_layout(version: int, response: wire.FetchResponse) -> _ResponseLayout:
-    """
-    Raises:
-        _NotTemplatable: this version lacks one of the fields, or cannot encode the response.
-    """
+    """Derives a response's byte layout. Raises _NotTemplatable if the version lacks a field or cannot encode it."""
     try:
         empty = _written(version, response, records=b"")
         none = _written(version, response, records=None)
@@ -447,7 +444,7 @@ class _ResponseTemplate:
         )
 
     def read(self, frame: bytes) -> FetchResponse | None:
-        """None: another byte differs, or the batches are corrupt."""
+        """Decodes a frame. Returns None if it differs from the template, or if its batches are corrupt."""
         try:
             fields = self.layout.read(frame)
             if fields is None:
@@ -473,9 +470,9 @@ class _ResponseTemplate:
 def _response_template(
     version: int, frame: bytes, response: wire.FetchResponse, listener: str
 ) -> _ResponseTemplate:
-    """
-    Raises:
-        _NotTemplatable: not a leader's successful response, or another encoding than this program's.
+    """Builds a template from a received Fetch response.
+
+    Raises _NotTemplatable unless that is a leader's successful response in Quorate's encoding.
     """
     try:
         like = response_from_wire(response, listener)

@@ -1,4 +1,4 @@
-"""How much work a replica does at a time (pure). Nodes use the defaults; the simulator draws small values."""
+"""Limits on a replica's work per turn (pure). Nodes use the defaults; the simulator uses small random values."""
 
 import attrs
 
@@ -8,7 +8,7 @@ from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit
 
 @attrs.frozen(kw_only=True)
 class ReplicaLimits:
-    """A turn makes at least one step of each kind of work, even with a time limit of 0."""
+    """Time and size limits for a replica's turn. It makes at least one step of each kind, even with a limit of 0."""
 
     events_ms: int = 50
     """How long a turn takes events from the inbox."""
@@ -18,7 +18,7 @@ class ReplicaLimits:
     """How long it serves confirmed reads."""
     bytes_per_read: int = 256 * 1024
     batches_per_read: int = MAX_BATCHES_PER_READ
-    """Of one read of the log by the applier."""
+    """The maximum number of batches in one read of the log by the applier."""
     records_at_once: int = 64
     """The state machine gets this many records in one call, or one larger batch that it has prepared in steps."""
     far_behind_records: int = 50_000

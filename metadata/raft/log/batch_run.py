@@ -15,7 +15,7 @@ from quorate.metadata.records.batch import RecordBatch
 
 
 class BatchRun:
-    """Mutable; batches are immutable, so copies share them."""
+    """A mutable sequence of contiguous batches, indexed by offset. Batches are immutable, so copies share them."""
 
     __slots__ = ("_bases", "_batches", "byte_count")
 

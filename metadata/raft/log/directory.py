@@ -178,7 +178,7 @@ def _already_formatted(plan: FormatPlan, stored: MetaProperties) -> Formatted:
 
 
 def _how_to_keep(plan: FormatPlan, stored: MetaProperties) -> str:
-    """--ignore-formatted helps only if both ids match."""
+    """Returns advice on how to keep a formatted directory. --ignore-formatted helps only if both ids match."""
     changes = []
     if stored.cluster_id != plan.cluster_id:
         changes.append(f"give --cluster-id {stored.cluster_id}")
@@ -381,7 +381,10 @@ def discard_copy(directory: Path, recovery_id: uuid.UUID | None, files: Files | 
 
 
 def _forget_history(elections: QuorumStateFile, *, epochs_too: bool) -> None:
-    """A recovery continues the epochs. Another history of the same recovery has counted them again."""
+    """Removes the old history's id, origin and participants from the election state, and optionally its epoch.
+
+    A recovery continues the epochs, but another history of the same recovery has counted them again.
+    """
     with contextlib.suppress(QuorumStateRefused):
         election = elections.read()
         if epochs_too and election.history_id is not None:

@@ -36,7 +36,7 @@ class StorageRefused(ExplainedError):
 
 @contextlib.contextmanager
 def in_members_words() -> Iterator[None]:
-    """For the directory of a ZooKeeper member. The remedies of the log are written for controllers."""
+    """Adapts the remedies of storage errors, which are written for controllers, to a ZooKeeper ensemble member."""
     try:
         yield
     except (StorageRefused, StorageFailed, ExceptionGroup) as error:
@@ -45,7 +45,7 @@ def in_members_words() -> Iterator[None]:
 
 
 def _reword_failures(error: BaseException) -> None:
-    """A running member's storage fails in one of its tasks, so the error may be in a group."""
+    """Rewrites an error's remedy. A running member fails in one of its tasks, so the error may be in a group."""
     if isinstance(error, ExceptionGroup):
         for inner in error.exceptions:
             _reword_failures(inner)
@@ -130,7 +130,7 @@ class UnknownRecord(CorruptLog):
 
 
 class HalfSetAside(StorageRefused):
-    """A part of the log is in another folder."""
+    """Raised when an interrupted `storage set-aside` or `storage join` has left part of the log in another folder."""
 
     def __init__(self, directory: Path) -> None:
         super().__init__(

@@ -113,5 +113,5 @@ class TailProbe:
             self._seen = file, position, read_fully(file, written - position, position)
 
     def forget(self) -> None:
-        """The owner itself truncates the file."""
+        """Forgets the remembered bytes, because the owner itself truncates the file."""
         self._seen = None

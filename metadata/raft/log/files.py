@@ -40,7 +40,7 @@ _FREE_PAUSE_S: Final = 0.2
 _FREEING: Final = threading.BoundedSemaphore(8)
 """Each of these threads holds a descriptor. Further files are freed at once."""
 MAX_UNFLUSHED_BYTES: Final = 1024 * 1024
-"""Of a snapshot. A flush of the log may have to wait for the flush of another file."""
+"""How much of a snapshot may be unflushed. A flush of the log may have to wait for the flush of another file."""
 
 
 class File(Protocol):
@@ -102,7 +102,7 @@ class Files(Protocol):
         ...
 
     def make_directory(self, directory: Path) -> None:
-        """With its parents; harmless if it exists."""
+        """Creates a directory and its parents, unless they exist."""
         ...
 
     def free_bytes(self, directory: Path) -> int: ...

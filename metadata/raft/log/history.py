@@ -52,7 +52,10 @@ def quorum_records(batch: RecordBatch) -> list[tuple[Offset, Record]]:
 
 
 class LogHistory:
-    """Mutable; one log owns it. Another thread may call only `add_snapshot` and `remove_snapshots`."""
+    """A log's offsets, epochs, voters and snapshots, kept in memory.
+
+    It is mutable, and one log owns it. Another thread may call only `add_snapshot` and `remove_snapshots`.
+    """
 
     __slots__ = ("_control", "_epochs", "_snapshots", "_summary", "end_offset", "start")
 

@@ -51,7 +51,7 @@ from quorate.metadata.raft.log.layout import (
 
 FORMAT: Final = "1"
 ENSEMBLE_FORMAT: Final = "zookeeper-1"
-"""Of the directory of a ZooKeeper member. Its log has other records."""
+"""The format of a ZooKeeper member's directory, whose log has other records."""
 _FORMAT_KEY: Final = "quorate.format"
 _RECOVERY_KEY: Final = "quorate.recovery.id"
 _TRIES: Final = 5
@@ -268,7 +268,7 @@ def locked_by(files: Files, directory: Path) -> str | None:
 
 
 def _locked(file: File) -> bool:
-    """Retries for a moment: `locked_by` of another process holds the lock only that long."""
+    """Takes the lock, retrying for a moment because `locked_by` in another process holds it briefly."""
     for _ in range(_TRIES):
         if file.try_lock():
             return True
@@ -281,7 +281,7 @@ def _holder(file: File) -> str:
 
 
 class DirectoryLock:
-    """Held while a process uses the directory; the system releases it when the process ends."""
+    """The exclusive lock on a metadata directory. The operating system releases it when the process exits."""
 
     def __init__(self, file: File) -> None:
         self._file = file

@@ -43,7 +43,7 @@ class InitialVoter:
 
     @classmethod
     def parse(cls, text: str) -> "InitialVoter":
-        """Raises: ValueError, with a text for operators."""
+        """Parses ID@HOST:PORT:DIRECTORY_ID. Raises ValueError with a message for operators."""
         node, at, rest = text.strip().partition("@")
         address, colon, directory = rest.rpartition(":")
         if not (at and node.isdecimal() and colon and ":" in address):
@@ -137,7 +137,7 @@ def _refused(voters: Sequence[InitialVoter], why: str, remedy: str) -> FormatRef
 
 
 def normalized(address: Address) -> tuple[str, int]:
-    """Equal for two notations of one address. Names are not resolved."""
+    """Returns a canonical host and port, which are equal for two notations of one address. Names are not resolved."""
     host = address.host.lower().removesuffix(".")
     if host == "localhost":
         host = "127.0.0.1"
