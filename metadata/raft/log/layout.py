@@ -87,14 +87,14 @@ def snapshot_name(snapshot_id: OffsetAndEpoch) -> str:
 
 def segment_base(name: str) -> Offset | None:
     """The base offset in a file name; None: not a segment."""
-    found = _SEGMENT.fullmatch(name)
-    return Offset(int(found[1])) if found else None
+    match = _SEGMENT.fullmatch(name)
+    return Offset(int(match[1])) if match else None
 
 
 def snapshot_id_of(name: str) -> OffsetAndEpoch | None:
     """The snapshot id in a file name; None: not a snapshot."""
-    found = _SNAPSHOT.fullmatch(name)
-    return OffsetAndEpoch(Offset(int(found[1])), Epoch(int(found[2]))) if found else None
+    match = _SNAPSHOT.fullmatch(name)
+    return OffsetAndEpoch(Offset(int(match[1])), Epoch(int(match[2]))) if match else None
 
 
 def pack_prefix(base: Offset, position: int, flushed_to: Offset, batch: bytes) -> bytes:

@@ -135,7 +135,7 @@ class MemoryLog:
     def use(self) -> LogUse:
         return LogUse(
             start=self.start,
-            parts=tuple(LogPart(one.end_offset, len(one.data)) for one in self._batches.batches),
+            parts=tuple(LogPart(batch.end_offset, len(batch.data)) for batch in self._batches.batches),
             snapshots=self._history.snapshot_use(),
         )
 

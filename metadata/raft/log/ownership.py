@@ -51,21 +51,21 @@ def copy_access(model: Path, path: Path) -> None:
     Only root can give a file away, and some file systems have no owners. Then as much is copied as the system allows.
     """
     with contextlib.suppress(OSError):
-        wanted, found = model.stat(), path.lstat()
-        if _access(wanted) == _access(found) or (stat.S_ISREG(found.st_mode) and found.st_nlink > 1):
+        desired, actual = model.stat(), path.lstat()
+        if _access(desired) == _access(actual) or (stat.S_ISREG(actual.st_mode) and actual.st_nlink > 1):
             return
         fd = os.open(path, _OPEN)
         try:
-            for user, group in ((-1, wanted.st_gid), (wanted.st_uid, -1)):
+            for user, group in ((-1, desired.st_gid), (desired.st_uid, -1)):
                 with contextlib.suppress(OSError):
                     os.fchown(fd, user, group)
-            os.fchmod(fd, stat.S_IMODE(wanted.st_mode))
+            os.fchmod(fd, stat.S_IMODE(desired.st_mode))
         finally:
             os.close(fd)
 
 
-def _access(found: os.stat_result) -> tuple[int, int, int]:
-    return found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode)
+def _access(stats: os.stat_result) -> tuple[int, int, int]:
+    return stats.st_uid, stats.st_gid, stat.S_IMODE(stats.st_mode)
 
 
 def _inherit(fd: int, directory: Path) -> None:

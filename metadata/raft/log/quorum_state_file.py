@@ -55,10 +55,10 @@ class QuorumStateFile:
         """
         with checking(self._path):
             try:
-                found = _decode(read_whole(self._files, self._path))
+                on_disk = _decode(read_whole(self._files, self._path))
             except ValueError:
-                found = None
-            if found != (self._written or at_start):
+                on_disk = None
+            if on_disk != (self._written or at_start):
                 raise FileLost(self._path, "replaced")
 
     def read(self) -> ElectionState:

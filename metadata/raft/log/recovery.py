@@ -100,9 +100,9 @@ class RecoveryReport:
             if torn.removed:
                 lines.append("segments after the torn tail removed: " + ", ".join(torn.removed))
         if self.dropped is not None:
-            gone = self.dropped
+            dropped = self.dropped
             lines.append(
-                f"log from offset {gone.start} to {gone.end} dropped in favour of snapshot {gone.snapshot}"
+                f"log from offset {dropped.start} to {dropped.end} dropped in favour of snapshot {dropped.snapshot}"
             )
         if self.removed_parts:
             lines.append("unfinished files removed: " + ", ".join(self.removed_parts))
@@ -130,10 +130,10 @@ class Survey:
     @property
     def last_epoch(self) -> Epoch:
         """The last epoch of the log or of a snapshot, whichever recovery keeps."""
-        known = [self.history.summary().end.epoch]
+        epochs = [self.history.summary().end.epoch]
         if self.dropped is not None:
-            known.append(self.dropped.snapshot.epoch)
-        return max(known)
+            epochs.append(self.dropped.snapshot.epoch)
+        return max(epochs)
 
     def report(self) -> RecoveryReport:
         summary = self.history.summary()
@@ -168,18 +168,18 @@ def survey(files: Files, directory: Path, mode: Mode) -> Survey:
         try:
             for base in sorted(base for name in names if (base := segment_base(name)) is not None):
                 surveyor.take(base)
-            found = surveyor.finish(mark, newest)
+            surveyed = surveyor.finish(mark, newest)
             for held in snapshots:
-                found.history.add_snapshot(held)
-            _compare_with_snapshot(found, newest, directory)
+                surveyed.history.add_snapshot(held)
+            _compare_with_snapshot(surveyed, newest, directory)
         except BaseException:
             surveyor.close()
             raise
-        found.parts = tuple(name for name in names if name.endswith((PART_SUFFIX, TEMPORARY_SUFFIX)))
-        return found
+        surveyed.parts = tuple(name for name in names if name.endswith((PART_SUFFIX, TEMPORARY_SUFFIX)))
+        return surveyed
 
 
-def recover(files: Files, directory: Path, found: Survey) -> Survey:
+def recover(files: Files, directory: Path, surveyed: Survey) -> Survey:
     """Applies a survey (for "update") to the directory.
 
     Afterwards everything in the history is durable: the node may acknowledge its log end offset.
@@ -188,20 +188,22 @@ def recover(files: Files, directory: Path, found: Survey) -> Survey:
         StorageFailed: an I/O error.
     """
     with failing_storage("Recovering the log", directory):
-        for name in found.parts:
+        for name in surveyed.parts:
             files.remove(directory / name)
-        remove_segments(files, directory, found.after_tear)
-        found.after_tear = []
-        if found.torn is not None:
-            found.segments[-1].cut(found.torn.position, found.torn.offset)
-        if found.dropped is not None:
-            found.segments = [reset_segments(files, directory, found.segments, found.dropped.snapshot.offset)]
-            found.history.on_reset(found.dropped.snapshot.offset)
-        if not found.segments:
-            found.segments = [Segment.open(files, directory, found.history.end_offset, "new")]
-        _make_durable(files, directory, found)
-        write_mark(files, directory, found.history.end_offset, durable=False)
-    return found
+        remove_segments(files, directory, surveyed.after_tear)
+        surveyed.after_tear = []
+        if surveyed.torn is not None:
+            surveyed.segments[-1].cut(surveyed.torn.position, surveyed.torn.offset)
+        if surveyed.dropped is not None:
+            surveyed.segments = [
+                reset_segments(files, directory, surveyed.segments, surveyed.dropped.snapshot.offset)
+            ]
+            surveyed.history.on_reset(surveyed.dropped.snapshot.offset)
+        if not surveyed.segments:
+            surveyed.segments = [Segment.open(files, directory, surveyed.history.end_offset, "new")]
+        _make_durable(files, directory, surveyed)
+        write_mark(files, directory, surveyed.history.end_offset, durable=False)
+    return surveyed
 
 
 def remove_segments(files: Files, directory: Path, segments: list[Segment]) -> None:
@@ -235,16 +237,16 @@ def write_mark(files: Files, directory: Path, flushed_to: Offset, *, durable: bo
         files.sync_directory(directory)
 
 
-def _make_durable(files: Files, directory: Path, found: Survey) -> None:
+def _make_durable(files: Files, directory: Path, surveyed: Survey) -> None:
     """Flushes everything, and first writes the data above the bound again, in place.
 
     The data read may be in memory only. After a failed fsync of the previous process it may even be marked clean
     without being on disk, and such pages are never written again.
     """
-    for segment in found.segments:
+    for segment in surveyed.segments:
         with segment.opened("write") as file:
-            if segment.end_offset > found.flushed_to:
-                segment.rewrite_from(file, found.flushed_to)
+            if segment.end_offset > surveyed.flushed_to:
+                segment.rewrite_from(file, surveyed.flushed_to)
             file.fsync()
     files.sync_directory(directory)
 
@@ -328,26 +330,26 @@ class _Surveyor:
 
     def _read(self, segment: Segment) -> None:
         name = segment.path.name
-        for found in scan(segment.file, segment.base, 0, segment.file.size()):
-            if isinstance(found, Found):
-                self._check_chain(segment, found)
-                self._history.on_append(found.batch)
-                segment.note(found.batch)
+        for entry in scan(segment.file, segment.base, 0, segment.file.size()):
+            if isinstance(entry, Found):
+                self._check_chain(segment, entry)
+                self._history.on_append(entry.batch)
+                segment.note(entry.batch)
                 self._batches += 1
-                self._last_epoch = found.batch.epoch
-                self._bound(found.flushed_to, f"the batch at byte {found.position} of {name}")
-            elif found.bad is not None:
-                self._stop = (segment, found.position, found.bad)
-                self._look_for_bounds(segment, found.position)
+                self._last_epoch = entry.batch.epoch
+                self._bound(entry.flushed_to, f"the batch at byte {entry.position} of {name}")
+            elif entry.bad is not None:
+                self._stop = (segment, entry.position, entry.bad)
+                self._look_for_bounds(segment, entry.position)
 
-    def _check_chain(self, segment: Segment, found: Found) -> None:
-        batch = found.batch
+    def _check_chain(self, segment: Segment, entry: Found) -> None:
+        batch = entry.batch
         end = self._history.end_offset
         if batch.base_offset != end:
             raise CorruptLog(
                 f"The log has a hole: offset {end} is missing",
                 path=segment.path,
-                position=found.position,
+                position=entry.position,
                 offset=end,
                 why=f"an intact batch with offset {batch.base_offset} is where offset {end} was expected",
             )
@@ -355,7 +357,7 @@ class _Surveyor:
             raise CorruptLog(
                 f"Epochs go backwards at offset {end}",
                 path=segment.path,
-                position=found.position,
+                position=entry.position,
                 offset=end,
                 why=f"a batch of epoch {batch.epoch} follows one of epoch {self._last_epoch}; no leader writes that",
             )
@@ -363,17 +365,17 @@ class _Surveyor:
             return  # a standby stores records that it cannot replay, and must still start
         is_checked = self._mode == "read" or batch.base_offset < self._replayed_from + _DECODED_AT_START
         if (is_checked and batch.end_offset > self._replayed_from) or batch.is_control:
-            self._check_records(segment, found)
+            self._check_records(segment, entry)
 
-    def _check_records(self, segment: Segment, found: Found) -> None:
+    def _check_records(self, segment: Segment, entry: Found) -> None:
         try:
-            found.batch.records()
+            entry.batch.records()
         except MalformedRecord as error:
             raise UnknownRecord(
-                f"The records at offset {found.batch.base_offset} cannot be read",
+                f"The records at offset {entry.batch.base_offset} cannot be read",
                 path=segment.path,
-                position=found.position,
-                offset=found.batch.base_offset,
+                position=entry.position,
+                offset=entry.batch.base_offset,
                 why=f"the batch is intact, but: {error}",
                 remedy=_NEWER_RELEASE,
             ) from error
@@ -422,8 +424,8 @@ class _Surveyor:
         )
 
 
-def _compare_with_snapshot(found: Survey, newest: OffsetAndEpoch | None, directory: Path) -> None:
-    history = found.history
+def _compare_with_snapshot(surveyed: Survey, newest: OffsetAndEpoch | None, directory: Path) -> None:
+    history = surveyed.history
     needed = newest or LOG_START
     if history.start > needed.offset:
         raise LogStartsTooLate(
@@ -435,4 +437,4 @@ def _compare_with_snapshot(found: Survey, newest: OffsetAndEpoch | None, directo
         )
     if newest is not None and not history.agrees_with(newest):
         end = OffsetAndEpoch(history.end_offset, history.summary().end.epoch)
-        found.dropped = DroppedLog(start=history.start, end=end, snapshot=newest)
+        surveyed.dropped = DroppedLog(start=history.start, end=end, snapshot=newest)

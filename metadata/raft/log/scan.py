@@ -65,12 +65,12 @@ def scan(file: File, base: Offset, position: int, size: int) -> Iterator[Found |
     window = Window(file, size)
     while position < size:
         try:
-            found = _read_one(window, base, position)
+            entry = _read_one(window, base, position)
         except (BadPrefix, CorruptBatch) as error:
             yield Stop(position, None if only_zeros(file, position, size) else str(error))
             return
-        yield found
-        position = found.end
+        yield entry
+        position = entry.end
     yield Stop(position, None)
 
 

@@ -128,12 +128,12 @@ class Segment:
         """The position of the batch that starts at `end`, or would start there."""
         if end == self.end_offset:
             return self.size
-        for found in self.scan_from(end):
-            if isinstance(found, Stop):
+        for entry in self.scan_from(end):
+            if isinstance(entry, Stop):
                 break
-            if found.batch.base_offset >= end:
-                check(found.batch.base_offset == end, f"offset {end} lies inside a batch")
-                return found.position
+            if entry.batch.base_offset >= end:
+                check(entry.batch.base_offset == end, f"offset {end} lies inside a batch")
+                return entry.position
         check(False, f"offset {end} does not lie in the segment {self.path.name}")
         raise AssertionError  # for type checkers: `check` has raised
 

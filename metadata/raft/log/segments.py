@@ -110,14 +110,14 @@ class SegmentedLog:
 
     @classmethod
     def open(
-        cls, files: Files, directory: Path, config: LogConfig | None = None, found: Survey | None = None
+        cls, files: Files, directory: Path, config: LogConfig | None = None, surveyed: Survey | None = None
     ) -> tuple[Self, RecoveryReport]:
         """Recovers the log of an existing directory. `found`: its survey for "update", if there is one already.
 
         Raises:
             StorageRefused: the log must not be used. StorageFailed: an I/O error.
         """
-        recovered = recover(files, directory, found or survey(files, directory, "update"))
+        recovered = recover(files, directory, surveyed or survey(files, directory, "update"))
         log = cls(files, directory, config or LogConfig(), recovered)
         with failing_storage("Reserving disk space", directory):
             log.reserve.ensure()
@@ -215,7 +215,9 @@ class SegmentedLog:
         """Closes unflushed segments too, or a broker would keep all open. A flush opens such a file again: it covers
         the writes of every descriptor, and Linux reports a write error that no descriptor has seen to the next one."""
         with self._lock:
-            old = [one for one in self._recent[:-_OPEN_SEGMENTS] if one not in (self._flushing or ())]
+            old = [
+                recent for recent in self._recent[:-_OPEN_SEGMENTS] if recent not in (self._flushing or ())
+            ]
             for segment in old:
                 segment.is_open = False
         self._recent = [segment for segment in self._recent if segment.is_open]
@@ -286,7 +288,7 @@ class SegmentedLog:
         self._history.on_truncate(end)
         self._probe.forget()
         keep = max(1, bisect_right(self._segments, end - 1, key=_BASE))
-        kept, gone = self._segments[:keep], self._segments[keep:]
+        kept, removed = self._segments[:keep], self._segments[keep:]
         last = kept[-1]
         with self._failing("Truncating the log", last.path):
             last.reopen()
@@ -294,7 +296,7 @@ class SegmentedLog:
             # First the mark: if it exceeded the new end, the truncation would look like lost data. It must not exceed
             # the flushed end either: a crash may still lose what is left below the new end.
             write_mark(self._files, self._directory, min(self._flushed_end, end), durable=True)
-            remove_segments(self._files, self._directory, gone)
+            remove_segments(self._files, self._directory, removed)
             last.cut(position, end)
         self._segments = kept
         self._tail.truncate_to(end)
@@ -302,7 +304,9 @@ class SegmentedLog:
 
     def _forget_unflushed(self, end: Offset) -> None:
         kept = set(self._segments)
-        self._recent = [one for one in self._recent if one in kept and one is not self._segments[-1]]
+        self._recent = [
+            recent for recent in self._recent if recent in kept and recent is not self._segments[-1]
+        ]
         with self._lock:
             self._unflushed = {segment: None for segment in self._unflushed if segment in kept}
             self._written_end = end
@@ -323,8 +327,8 @@ class SegmentedLog:
         first = bisect_right(self._segments, start, key=_BASE) - 1
         taken: list[RecordBatch] = []
         size = 0
-        for found in self._batches_from(max(first, 0), start):
-            batch = found.batch
+        for entry in self._batches_from(max(first, 0), start):
+            batch = entry.batch
             if batch.end_offset <= start:
                 continue
             if batch.base_offset > start:
@@ -340,11 +344,11 @@ class SegmentedLog:
 
     def _batches_from(self, first: int, start: Offset) -> Iterator[Found]:
         for segment in self._segments[first:]:
-            for found in segment.scan_from(start):
-                if isinstance(found, Stop):
-                    check(found.bad is None, f"{segment.path.name}, byte {found.position}: {found.bad}")
+            for entry in segment.scan_from(start):
+                if isinstance(entry, Stop):
+                    check(entry.bad is None, f"{segment.path.name}, byte {entry.position}: {entry.bad}")
                     break
-                yield found
+                yield entry
 
     # Snapshots
 
@@ -391,16 +395,16 @@ class SegmentedLog:
             (at for at, segment in enumerate(self._segments) if segment.end_offset > start),
             len(self._segments) - 1,
         )
-        gone, self._segments = self._segments[:keep], self._segments[keep:]
+        removed, self._segments = self._segments[:keep], self._segments[keep:]
         with self._failing("Deleting old segments", self._directory):
             # The oldest first: after a crash in between the log merely starts earlier.
-            for segment in gone:
+            for segment in removed:
                 self._files.remove(segment.path)
                 self._files.sync_directory(self._directory)
             for snapshot_id in snapshots:
                 with contextlib.suppress(FileNotFoundError):  # an operator may have freed space
                     self._files.remove(self._directory / snapshot_name(snapshot_id))
-        self._close_dropped(gone)
+        self._close_dropped(removed)
         active = self._segments[-1]
         self._roll_early = active.base < start and active.size >= self._config.segment_outlived_bytes
         with self._lock:
@@ -411,15 +415,15 @@ class SegmentedLog:
         with self._failing("Reserving disk space", self._directory):
             self.reserve.ensure()
 
-    def _close_dropped(self, gone: list[Segment]) -> None:
+    def _close_dropped(self, removed: list[Segment]) -> None:
         """Closes deleted segments, except those of a running flush: they are closed when it ends."""
-        self._recent = [segment for segment in self._recent if segment not in gone]
+        self._recent = [segment for segment in self._recent if segment not in removed]
         with self._lock:
-            for segment in gone:
+            for segment in removed:
                 self._unflushed.pop(segment, None)
             busy = self._flushing or ()
-            self._dropped += [segment for segment in gone if segment in busy]
-        for segment in gone:
+            self._dropped += [segment for segment in removed if segment in busy]
+        for segment in removed:
             if segment not in busy:
                 segment.close()
 

@@ -86,7 +86,7 @@ def held_snapshots(files: Files, directory: Path, names: Sequence[str], mode: Mo
     Raises:
         SnapshotRefused: one is corrupt; the others cannot replace it.
     """
-    found = []
+    snapshots = []
     newest = next(filter(None, map(snapshot_id_of, reversed(names))), None)
     for name in names:
         snapshot_id = snapshot_id_of(name)
@@ -94,7 +94,7 @@ def held_snapshots(files: Files, directory: Path, names: Sequence[str], mode: Mo
             continue
         file = files.open(directory / name, "read")
         try:
-            found.append(_check_snapshot_file(file, snapshot_id, mode, is_newest=snapshot_id == newest))
+            snapshots.append(_check_snapshot_file(file, snapshot_id, mode, is_newest=snapshot_id == newest))
         except (CorruptBatch, BadSnapshot) as error:
             raise SnapshotRefused(
                 f"Snapshot {snapshot_id} is damaged",
@@ -104,7 +104,7 @@ def held_snapshots(files: Files, directory: Path, names: Sequence[str], mode: Mo
             ) from error
         finally:
             file.close()
-    return found
+    return snapshots
 
 
 class FileSnapshotWriter:
