@@ -65,7 +65,7 @@ SEALED_HEAD_BYTES: Final = PREFIX_BYTES + _BATCH_HEAD
 
 
 class BadPrefix(ValueError):
-    """Not a prefix, or one of another position or another batch."""
+    """Raised when bytes are not a batch prefix, or are the prefix of another position or another batch."""
 
 
 def occupants(names: Iterable[str]) -> list[str]:

@@ -35,7 +35,7 @@ _DEFAULT_FREE_BYTES: Final = 1 << 40
 
 
 class MemoryLog:
-    """See `log_interface.Log` for the methods without docstrings."""
+    """An in-memory implementation of `log_interface.Log`, which documents the shared methods."""
 
     def __init__(self) -> None:
         self._history = LogHistory()
@@ -214,7 +214,7 @@ class MemoryLog:
 
 
 class _MemorySnapshotWriter:
-    """See `log_interface.SnapshotWriter`."""
+    """An in-memory implementation of `log_interface.SnapshotWriter`."""
 
     def __init__(self, log: MemoryLog, snapshot_id: OffsetAndEpoch) -> None:
         self._log = log
@@ -232,7 +232,7 @@ class _MemorySnapshotWriter:
         self._data += batch.data
 
     def flush(self) -> None:
-        """A crash loses an unfinished snapshot anyway."""
+        """Does nothing, since a crash loses an unfinished snapshot anyway."""
 
     def finish(self) -> None:
         if self._data is None:

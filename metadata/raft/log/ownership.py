@@ -69,7 +69,7 @@ def _access(stats: os.stat_result) -> tuple[int, int, int]:
 
 
 def _inherit(fd: int, directory: Path) -> None:
-    """A directory of root may be shared through its group, as the volume of a Kubernetes pod is."""
+    """Gives a new file its directory's owner, or the group through which root shares it, as in a Kubernetes volume."""
     with contextlib.suppress(OSError):  # a file system without owners
         parent = directory.stat()
         if parent.st_mode & stat.S_ISVTX:

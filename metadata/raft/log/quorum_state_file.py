@@ -25,7 +25,7 @@ DATA_VERSION: Final = 2
 
 
 class QuorumStateFile:
-    """The file of one metadata directory. `reserve`: the disk space for a vote when the disk is full."""
+    """Reads and writes a directory's quorum-state file. `reserve` provides space for a vote when the disk is full."""
 
     def __init__(self, files: Files, directory: Path, reserve: Reserve | None = None) -> None:
         self._files = files
@@ -135,7 +135,7 @@ def _crc(fields: dict[str, Any]) -> int:
 
 
 def _decode(content: bytes) -> ElectionState:
-    """Raises: ValueError, with the reason."""
+    """Parses the quorum-state file. Raises ValueError with the reason if it is invalid."""
     try:
         fields = json.loads(content)
     except (ValueError, RecursionError):

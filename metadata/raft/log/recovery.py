@@ -111,7 +111,7 @@ class RecoveryReport:
 
 @attrs.define(kw_only=True)
 class Survey:
-    """The accepted content of the directory: the last segment is open, and nothing is changed yet."""
+    """The result of reading a log directory before recovery: the last segment is open, and nothing is changed yet."""
 
     segments: list[Segment]
     after_tear: list[Segment]
@@ -299,7 +299,7 @@ class _Surveyor:
         self._read(segment)
 
     def finish(self, mark: Offset, newest: OffsetAndEpoch | None) -> Survey:
-        """Raises: CorruptLog, unless all missing data is at or above every bound."""
+        """Returns the survey. Raises CorruptLog if data below a known flushed offset is missing."""
         self._bound(mark, f"the file {FLUSHED}")
         if not self._segments and newest is not None:
             self._history.on_reset(newest.offset)

@@ -20,7 +20,7 @@ _COPY_CHUNK: Final = 4 * 1024 * 1024
 
 
 class Segment:
-    """Batches from `base` to `end_offset`, in the first `size` bytes of the file; the rest are zeros.
+    """A log segment: the batches from `base` to `end_offset` in the file's first `size` bytes, followed by zeros.
 
     The index is sparse: one entry per 64 KiB has the position of a batch. It is never written: recovery reads every
     byte anyway, and rebuilds it.

@@ -59,7 +59,7 @@ _OPEN_SEGMENTS: Final = 4
 
 @attrs.frozen(kw_only=True)
 class LogConfig:
-    """Sizes and times; the first two defaults are Kafka's."""
+    """Segment, preallocation and cache limits of a log. The first two defaults are Kafka's."""
 
     segment_bytes: int = 1024 * 1024 * 1024
     """metadata.log.segment.bytes: a segment that would exceed it is followed by a new one."""
@@ -78,7 +78,7 @@ class LogConfig:
 
 
 class SegmentedLog:
-    """See `log_interface.Log` for the methods without docstrings."""
+    """The file-backed implementation of `log_interface.Log`, which documents the shared methods."""
 
     def __init__(self, files: Files, directory: Path, config: LogConfig, recovered: Survey) -> None:
         self._files = files
@@ -112,7 +112,8 @@ class SegmentedLog:
     def open(
         cls, files: Files, directory: Path, config: LogConfig | None = None, surveyed: Survey | None = None
     ) -> tuple[Self, RecoveryReport]:
-        """Recovers the log of an existing directory. `found`: its survey for "update", if there is one already.
+        """Recovers the log of an existing directory. It reuses the given survey, which must be for "update", if
+        any.
 
         Raises:
             StorageRefused: the log must not be used. StorageFailed: an I/O error.
@@ -212,8 +213,11 @@ class SegmentedLog:
         return fresh
 
     def _close_old_segments(self) -> None:
-        """Closes unflushed segments too, or a broker would keep all open. A flush opens such a file again: it covers
-        the writes of every descriptor, and Linux reports a write error that no descriptor has seen to the next one."""
+        """Closes all but the newest segments, even unflushed ones, which a broker would otherwise keep open.
+
+        A flush opens such a file again. That covers the writes of every descriptor, and Linux reports a write error
+        that no descriptor has seen to the next one.
+        """
         with self._lock:
             old = [
                 recent for recent in self._recent[:-_OPEN_SEGMENTS] if recent not in (self._flushing or ())
@@ -458,8 +462,11 @@ class SegmentedLog:
         self._check_mark()
 
     def _check_mark(self) -> None:
-        """Only the mark stays open for good. It shows a copy of the directory, which this node has not locked, even
-        after all segments were renewed. A mark that was removed does no harm."""
+        """Checks that the flushed mark has not been replaced. A removed mark does no harm.
+
+        Only the mark stays open permanently. So it reveals a copy of the directory, which this node has not locked,
+        even after all segments were renewed.
+        """
         try:
             if self._mark_is_named:
                 check_named(self._files, self._directory / FLUSHED, self._mark, 0)

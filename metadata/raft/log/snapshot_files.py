@@ -200,7 +200,7 @@ class _ChunkChecker:
         self._position += size
 
     def finish(self) -> HeldSnapshot:
-        """Raises: BadSnapshot."""
+        """Returns the snapshot's metadata. Raises BadSnapshot if it is damaged or incomplete."""
         if self._rest:
             self._take(len(self._rest))
         if self._problem is not None:

@@ -142,7 +142,7 @@ class SnapshotChecker:
         self._finished = self._is_time_exact = False
 
     def add(self, batch: RecordBatch) -> None:
-        """Raises: BadSnapshot."""
+        """Validates the next batch. Raises BadSnapshot if it does not continue the snapshot."""
         if self._finished:
             raise BadSnapshot("there is data after the footer")
         if batch.base_offset != self._next:
@@ -160,7 +160,7 @@ class SnapshotChecker:
             self._digest.update(batch.data)
 
     def finish(self) -> CheckedSnapshot:
-        """Raises: BadSnapshot."""
+        """Returns the snapshot's metadata. Raises BadSnapshot if it is empty or lacks its footer."""
         if self._header is not None and not self._finished:
             raise BadSnapshot("the footer is missing")
         return self.so_far()
