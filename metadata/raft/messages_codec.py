@@ -230,7 +230,8 @@ def _end_from_wire(request: wire.EndQuorumEpochRequest) -> raft.EndQuorumEpochRe
         epoch=Epoch(partition.leader_epoch),
         leader_id=NodeId(partition.leader_id),
         preferred=tuple(
-            _key(one.candidate_id, one.candidate_directory_id) for one in partition.preferred_candidates
+            _key(candidate.candidate_id, candidate.candidate_directory_id)
+            for candidate in partition.preferred_candidates
         ),
         endpoints=_endpoints(request.leader_endpoints),
         history_id=_time_from_wire(request.history_id),
@@ -570,11 +571,13 @@ def _change_from_wire(
 
 
 def _listeners(endpoints: Sequence[Endpoint]) -> tuple[wire.Listener, ...]:
-    return tuple(wire.Listener(name=one.name, host=one.host, port=one.port) for one in endpoints)
+    return tuple(
+        wire.Listener(name=endpoint.name, host=endpoint.host, port=endpoint.port) for endpoint in endpoints
+    )
 
 
 def _endpoints(listeners: Sequence[wire.Listener]) -> tuple[Endpoint, ...]:
-    return tuple(Endpoint(one.name, one.host, one.port) for one in listeners)
+    return tuple(Endpoint(listener.name, listener.host, listener.port) for listener in listeners)
 
 
 def _key(node_id: int, directory_id: uuid.UUID) -> ReplicaKey:
@@ -642,7 +645,7 @@ def _leader(
         return raft.LeaderAndEpoch(Epoch(0))
     if leader_id < 0:
         return raft.LeaderAndEpoch(Epoch(epoch))
-    node = next((one for one in nodes if one.node_id == leader_id), None)
+    node = next((candidate for candidate in nodes if candidate.node_id == leader_id), None)
     if node is None:
         return raft.LeaderAndEpoch(Epoch(epoch), NodeId(leader_id))
     endpoint = Endpoint(listener, node.host, node.port)

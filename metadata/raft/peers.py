@@ -175,10 +175,15 @@ class PeerLinks:
         endpoint = Endpoint(self._listener, name, port)
 
         def check(connection: Connection) -> ConnectFailed | None:
-            found = connection.replica
-            if replica is None or found is None or found.matches(replica) or self._is_another_log(connection):
+            actual = connection.replica
+            if (
+                replica is None
+                or actual is None
+                or actual.matches(replica)
+                or self._is_another_log(connection)
+            ):
                 return None
-            return _wrong_replica(endpoint, replica, found, self._remedies)
+            return _wrong_replica(endpoint, replica, actual, self._remedies)
 
         return await self.open(endpoint, check, timeout_ms)
 
@@ -219,20 +224,20 @@ class PeerLinks:
             self._identify(connection, request)
             return
         on_response = partial(self._on_response, connection, request)
-        asked = request.request
-        if not isinstance(asked, FetchRequest | FetchSnapshotRequest):
+        raft_request = request.request
+        if not isinstance(raft_request, FetchRequest | FetchSnapshotRequest):
             connection.send(
-                request_to_wire(asked, self._cluster_id), on_response, timeout_ms=self._timeout_ms
+                request_to_wire(raft_request, self._cluster_id), on_response, timeout_ms=self._timeout_ms
             )
             return
         codec = None
         if self._kafka is not None and connection.is_to_kafkas_controller:
-            message = self._kafka.fetch_to_wire(asked, self._cluster_id)
-        elif isinstance(asked, FetchRequest):
-            message = asked
+            message = self._kafka.fetch_to_wire(raft_request, self._cluster_id)
+        elif isinstance(raft_request, FetchRequest):
+            message = raft_request
             codec = self._fetches
         else:
-            message = request_to_wire(asked, self._cluster_id)
+            message = request_to_wire(raft_request, self._cluster_id)
         connection.send(
             message,
             on_response,
@@ -274,8 +279,8 @@ class PeerLinks:
 
     def _why_not(self, connection: Connection, peer: Peer) -> Failure | None:
         """Returns why the process at the other end must not get a request for this peer, or None if it may."""
-        found = connection.replica
-        is_accepted = peer.accepts(found) or (found is not None and self._is_another_log(connection))
+        actual = connection.replica
+        is_accepted = peer.accepts(actual) or (actual is not None and self._is_another_log(connection))
         if connection.is_to_kafkas_controller:
             if self._kafka is None:
                 return _cannot_follow_kafka(peer.endpoint)
@@ -284,7 +289,7 @@ class PeerLinks:
         if is_accepted:
             return None
         if peer.replica is None:
-            return _no_voter(peer, found, self._remedies)
+            return _no_voter(peer, actual, self._remedies)
         return _wrong_replica(peer.endpoint, peer.replica, None, self._remedies).failure
 
     def _on_arriving(self, connection: Connection, correlation: Correlation, bytes_per_s: int) -> None:
@@ -405,11 +410,11 @@ def _cannot_follow_kafka(endpoint: Endpoint) -> Failure:
     return Failure(kind=FailureKind.UNREACHABLE, written=False, text=text)
 
 
-def _no_voter(peer: Peer, found: ReplicaKey | None, remedies: Remedies) -> Failure:
+def _no_voter(peer: Peer, actual: ReplicaKey | None, remedies: Remedies) -> Failure:
     """Only a voter's id with another directory shows a lost disk. Any other node may be a healthy observer."""
     where = Address(peer.endpoint.host, peer.endpoint.port)
-    text = f"{where} is node {found}, which is not a voter in this node's log: "
-    if found is not None and peer.voters is not None and found.id in peer.voters.keys:
+    text = f"{where} is node {actual}, which is not a voter in this node's log: "
+    if actual is not None and peer.voters is not None and actual.id in peer.voters.keys:
         text += (
             "it has another directory, and may be of another quorum with the same cluster id. "
             f"{remedies.replaced_voters}"
@@ -423,15 +428,15 @@ def _no_voter(peer: Peer, found: ReplicaKey | None, remedies: Remedies) -> Failu
 
 
 def _wrong_replica(
-    endpoint: Endpoint, wanted: ReplicaKey, found: ReplicaKey | None, remedies: Remedies
+    endpoint: Endpoint, expected: ReplicaKey, actual: ReplicaKey | None, remedies: Remedies
 ) -> ConnectFailed:
-    who = "a node that does not report its identity" if found is None else f"node {found}"
-    if found is not None and found.id == wanted.id:
+    who = "a node that does not report its identity" if actual is None else f"node {actual}"
+    if actual is not None and actual.id == expected.id:
         advice = f"it has another directory. Is this the address of another quorum's node? {remedies.replaced_peer}"
     else:
         advice = remedies.wrong_address
     where = Address(endpoint.host, endpoint.port)
-    return ConnectFailed(FailureKind.WRONG_REPLICA, f"{where} is {who}, not node {wanted}: {advice}")
+    return ConnectFailed(FailureKind.WRONG_REPLICA, f"{where} is {who}, not node {expected}: {advice}")
 
 
 def _leader_named(leader: LeaderAndEpoch, own_id: NodeId) -> str:

@@ -575,18 +575,18 @@ class Replica(ABC):
         replaced = retention.reserve(self.log.use(), self._retention_limits) if space.is_low else None
         for threshold in (space.floor, space.reserve):
             threshold.update(free_bytes, 0 if replaced is None else replaced.byte_count, self.now_ms())
-        found = SpaceChanged(low=space.reserve.is_crossed, short=space.floor.is_crossed)
-        if found != self._reported_space:
-            self._report_space(found)
-            self._reported_space = found
-            self.submit(found)
+        event = SpaceChanged(low=space.reserve.is_crossed, short=space.floor.is_crossed)
+        if event != self._reported_space:
+            self._report_space(event)
+            self._reported_space = event
+            self.submit(event)
         if replaced is not None:  # this comes last, because each deletion calls this method again
             self.submit(RetentionReached(replaced.replaced_by))
 
-    def _report_space(self, found: SpaceChanged) -> None:
-        if found.low:
+    def _report_space(self, event: SpaceChanged) -> None:
+        if event.low:
             text = "the disk is almost full: this node stops fetching and does not stand for election"
-        elif found.short:
+        elif event.short:
             text = (
                 "the disk is below its free-space floor: as the leader, this node rejects most client writes"
             )

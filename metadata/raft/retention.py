@@ -42,7 +42,9 @@ class RetentionLimits:
 
 def oldest_kept(use: LogUse, limits: RetentionLimits, wall_ms: int) -> OffsetAndEpoch | None:
     """The snapshot that should be the oldest; None: nothing exceeds the limits."""
-    kept = [one for one in use.snapshots if one.id.offset > 0]  # 0-0 is never sent, and has no records
+    kept = [
+        snapshot for snapshot in use.snapshots if snapshot.id.offset > 0
+    ]  # 0-0 is never sent, and has no records
     before = len(kept)
     while len(kept) > 1 and (
         kept[0].id.offset < use.start  # useless: the log after it is deleted
@@ -63,12 +65,14 @@ class Reserve:
 
 def reserve(use: LogUse, limits: RetentionLimits) -> Reserve | None:
     """Returns None if no file would be deleted. Without any limit the old log is history that the operator wants."""
-    snapshots = [one for one in use.snapshots if one.id.offset > 0]
+    snapshots = [snapshot for snapshot in use.snapshots if snapshot.id.offset > 0]
     if not snapshots or limits == RetentionLimits():
         return None
     *older, newest = snapshots
     replaced_log = [part for part in use.parts[:-1] if part.end <= newest.id.offset]
-    byte_count = sum(one.byte_count for one in older) + sum(part.byte_count for part in replaced_log)
+    byte_count = sum(snapshot.byte_count for snapshot in older) + sum(
+        part.byte_count for part in replaced_log
+    )
     return Reserve(replaced_by=newest.id, byte_count=byte_count) if byte_count else None
 
 
@@ -77,7 +81,7 @@ def _too_large(use: LogUse, kept: list[SnapshotUse], limits: RetentionLimits) ->
         return False
     start = use.start if len(kept) == len(use.snapshots) else kept[0].id.offset
     log = sum(part.byte_count for part in use.parts if part.end > start)
-    return log + sum(one.byte_count for one in kept) > limits.max_bytes
+    return log + sum(snapshot.byte_count for snapshot in kept) > limits.max_bytes
 
 
 def _is_in_grace(kept: list[SnapshotUse], wall_ms: int) -> bool:

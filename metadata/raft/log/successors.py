@@ -34,12 +34,12 @@ class MetSuccessors:
         self.by_place: Mapping[str, str] = self._read()
         """The name of each successor, by the address or the server line at which it was met."""
 
-    def note(self, place: str, successor: str | None) -> None:
+    def note(self, address: str, successor: str | None) -> None:
         """Records who has answered at this place. None stands for a node that belongs to no successor."""
-        if self.by_place.get(place) == successor:
+        if self.by_place.get(address) == successor:
             return
-        others = {where: name for where, name in self.by_place.items() if where != place}
-        self.by_place = others if successor is None else others | {place: successor}
+        others = {where: name for where, name in self.by_place.items() if where != address}
+        self.by_place = others if successor is None else others | {address: successor}
         try:
             if self.by_place:
                 content = json.dumps({"quorum": self._own_quorum, "successors": self.by_place})
@@ -59,7 +59,7 @@ class MetSuccessors:
             stored = json.loads(content)
             if stored["quorum"] != self._own_quorum:
                 return {}
-            return {place: str(name) for place, name in stored["successors"].items()}
+            return {address: str(name) for address, name in stored["successors"].items()}
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
             raise StorageRefused(
                 f"The file {SUCCESSOR} is damaged",
