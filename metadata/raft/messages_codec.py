@@ -264,7 +264,7 @@ def _fetch_to_wire(request: raft.FetchRequest, cluster_id: str) -> wire.FetchReq
 
 
 def fetch_from_wire(request: wire.FetchRequest, topic_id: uuid.UUID = QUORATE_TOPIC_ID) -> raft.FetchRequest:
-    """Raises: RequestRejected: it does not ask for exactly the one partition of that topic."""
+    """Converts a Fetch request. Raises RequestRejected unless it asks for exactly the one partition of that topic."""
     topic = only(request.topics)
     if topic.topic_id != topic_id:
         raise RequestRejected(
@@ -411,7 +411,7 @@ def response_to_wire(response: raft.Response) -> WireResponse:
 
 
 def fetched_to_wire(response: raft.FetchResponse, topic_id: uuid.UUID, records: bytes) -> wire.FetchResponse:
-    """`records`: the response's batches, in the form that the readers of that topic expect."""
+    """Converts a Fetch response. `records` are its batches, in the format that the readers of that topic expect."""
     leader_id = _NONE if response.leader.leader_id is None else response.leader.leader_id
     diverging = response.diverging
     watermark = _NONE if response.high_watermark is None else response.high_watermark
@@ -593,7 +593,7 @@ def _uuids_to_wire(directory_ids: frozenset[uuid.UUID]) -> bytes:
 
 
 def _uuids_from_wire(data: bytes) -> frozenset[uuid.UUID]:
-    """Ignores an incomplete id, and more ids than any quorum has voters."""
+    """Parses concatenated UUIDs. It ignores an incomplete id, and more ids than any quorum has voters."""
     count = min(len(data) // 16, 1024)
     return frozenset(uuid.UUID(bytes=data[start : start + 16]) for start in range(0, 16 * count, 16))
 
@@ -611,7 +611,7 @@ def _endpoint_to_wire(endpoint: Endpoint | None) -> str:
 
 
 def _endpoint_from_wire(text: str) -> Endpoint | None:
-    """None: empty or invalid."""
+    """Parses NAME://host:port. Returns None if the text is empty or invalid."""
     name, _, address = text.partition("://")
     host, _, port = address.rpartition(":")
     is_port = port.isascii() and port.isdigit() and len(port) <= 5 and int(port) <= 0xFFFF

@@ -100,7 +100,7 @@ class RaftNode(Replica):
         """Whether another turn is needed, even without events."""
         self._in_turn = False
         self._failure: BaseException | None = None
-        """Of a turn on another task's stack."""
+        """The exception from a turn that ran on another task's stack."""
         self._disk_call: DiskCall | None = None
         self._snapshot_queue, self._queued_snapshots = trio.open_memory_channel[SnapshotWrite](1)
         self._handed_over = trio.Event()
@@ -168,7 +168,7 @@ class RaftNode(Replica):
             raise self._failure
 
     def _wakes_at_s(self) -> float:
-        """A little after the deadline, because `now_ms` rounds down."""
+        """Returns the time of the next wake-up: a little after the deadline, because `now_ms` rounds down."""
         until_ms = self._sleeps_until_ms = self.next_deadline()
         return math.inf if until_ms is None else until_ms / 1000 + _ROUNDING_S
 

@@ -91,12 +91,12 @@ class Dialect(Protocol):
     def fetch_to_wire(self, request: FetchRequest | FetchSnapshotRequest, cluster_id: str) -> Any: ...
 
     def response_from_wire(self, response: Any, listener: str) -> Response:
-        """Raises: RemoteProtocolError: the response cannot be used."""
+        """Converts a Kafka controller's response. Raises RemoteProtocolError if it cannot be used."""
         ...
 
 
 class PeerLinks:
-    """All links of one node. `run` owns their tasks; `send` may be called once it has started."""
+    """One node's connections to its Raft peers. `run` owns their tasks; `send` may be called once it has started."""
 
     def __init__(
         self,
@@ -188,7 +188,9 @@ class PeerLinks:
         return await self.open(endpoint, check, timeout_ms)
 
     def _is_another_log(self, connection: Connection) -> bool:
-        """A quorum that was recovered without this node, or another cluster: it rejects requests by quorum name."""
+        """Whether the peer is of another cluster, or of a recovery without this node. It rejects requests by quorum
+        name.
+        """
         return connection.peer.quorum_name not in ("", self._cluster_id)
 
     def _why_not_identified(self, connection: Connection, peer: Peer) -> Failure | None:
@@ -411,7 +413,10 @@ def _cannot_follow_kafka(endpoint: Endpoint) -> Failure:
 
 
 def _no_voter(peer: Peer, actual: ReplicaKey | None, remedies: Remedies) -> Failure:
-    """Only a voter's id with another directory shows a lost disk. Any other node may be a healthy observer."""
+    """Builds the failure for a peer that is not a voter in this node's log.
+
+    Only a voter's id with another directory shows a lost disk. Any other node may be a healthy observer.
+    """
     where = Address(peer.endpoint.host, peer.endpoint.port)
     text = f"{where} is node {actual}, which is not a voter in this node's log: "
     if actual is not None and peer.voters is not None and actual.id in peer.voters.keys:

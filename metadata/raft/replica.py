@@ -303,7 +303,7 @@ class Replica(ABC):
 
     @abstractmethod
     def begin_flush(self, flush: Flush, *, wait_inline: bool) -> bool:
-        """True: the flush has ended already. Otherwise LogFlushed is submitted later."""
+        """Starts a flush, and returns True if it has already ended. Otherwise LogFlushed is submitted later."""
 
     @abstractmethod
     def send_request(self, request: SendRequest) -> None: ...
@@ -416,7 +416,7 @@ class Replica(ABC):
 
     @property
     def is_stalled(self) -> bool:
-        """Suspended for so long that the quorum has gone on without it."""
+        """Whether the replica has waited for its disk for so long that the quorum has gone on without it."""
         return self._suspended is not None and self.flush_overdue_ms is not None
 
     @property
@@ -461,7 +461,7 @@ class Replica(ABC):
 
     @property
     def disk_low(self) -> bool:
-        """Below the free-space floor."""
+        """Whether the disk is below the free-space floor."""
         return self._core.disk_low or self._core.short_of_space
 
     @property
@@ -546,7 +546,7 @@ class Replica(ABC):
             self.write_snapshot(write)
 
     def on_snapshot_ended(self, snapshot_id: OffsetAndEpoch, error: Exception | None) -> None:
-        """An error costs only this snapshot: a failure of the log itself is raised by its next call."""
+        """Handles a snapshot's outcome. An error costs only this snapshot; a failed log raises at its next call."""
         if error is None:
             self.snapshots.on_written(self.now_ms())
             self.submit(SnapshotCreated(snapshot_id))
@@ -616,5 +616,5 @@ class RunningCall(Protocol):
     began_ms: int
 
     def has_ended(self) -> bool:
-        """Raises what the call has raised."""
+        """Returns whether the call has ended, and re-raises its exception if it failed."""
         ...

@@ -28,9 +28,9 @@ class RetentionLimits:
     """The limits of size and age; None: no limit."""
 
     max_bytes: int | None = None
-    """Of log and snapshots together."""
+    """The maximum size of the log and the snapshots together."""
     max_age_ms: int | None = None
-    """Since the last record in a snapshot."""
+    """The maximum age of a snapshot's last record."""
 
     @classmethod
     def of(cls, max_bytes: int, max_age_ms: int) -> "RetentionLimits":
@@ -64,7 +64,10 @@ class Reserve:
 
 
 def reserve(use: LogUse, limits: RetentionLimits) -> Reserve | None:
-    """Returns None if no file would be deleted. Without any limit the old log is history that the operator wants."""
+    """Returns what the newest snapshot has made deletable, or None if that is nothing.
+
+    Without any retention limit, the old log is history that the operator wants to keep.
+    """
     snapshots = [snapshot for snapshot in use.snapshots if snapshot.id.offset > 0]
     if not snapshots or limits == RetentionLimits():
         return None

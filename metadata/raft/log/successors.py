@@ -24,10 +24,13 @@ _log = structlog.get_logger("node")
 
 
 class MetSuccessors:
-    """Keeps them in a file of the node's directory. The file names its quorum, so it binds no later log there."""
+    """Stores the successor quorums that a node has met, in a file of its data directory.
+
+    The file names the node's own quorum, so it does not affect a later log in that directory.
+    """
 
     def __init__(self, directory: Path, own_quorum: str, files: Files | None = None) -> None:
-        """Raises: StorageRefused: the file is damaged. StorageFailed: an I/O error."""
+        """Reads the file. Raises StorageRefused if it is damaged, and StorageFailed after an I/O error."""
         self._files = files or RealFiles()
         self._path = directory / SUCCESSOR
         self._own_quorum = own_quorum
@@ -35,7 +38,9 @@ class MetSuccessors:
         """The name of each successor, by the address or the server line at which it was met."""
 
     def note(self, address: str, successor: str | None) -> None:
-        """Records who has answered at this place. None stands for a node that belongs to no successor."""
+        """Records the successor that has answered at this address. None stands for a node that belongs to no
+        successor.
+        """
         if self.by_place.get(address) == successor:
             return
         others = {where: name for where, name in self.by_place.items() if where != address}
