@@ -139,14 +139,14 @@ class _FetchResponses:
 
     def send(self, call: Call, response: FetchResponse) -> None:
         if self._last is not None:
-            known, version, alike = self._last
+            last_response, version, last_frame = self._last
             # The high watermark first: most responses differ in it.
             if (
-                known.high_watermark == response.high_watermark
+                last_response.high_watermark == response.high_watermark
                 and version == call.api_version
-                and known == response
+                and last_response == response
             ):
-                call.respond_with_copy(response, alike)
+                call.respond_with_copy(response, last_frame)
                 return
         frame = self._writer.write(response, call.api_version, call.correlation_id)
         if frame is None:

@@ -92,10 +92,10 @@ def _leader_metrics(core: CoreState, role: Leader, now_ms: int) -> LeaderMetrics
             voters.append(progress)
         elif not _is_gone(progress, now_ms):
             observers.append(progress)
-    slowest = heapq.nsmallest(MAX_OBSERVER_SERIES, observers, key=lambda one: one.end_offset or 0)
+    slowest = heapq.nsmallest(MAX_OBSERVER_SERIES, observers, key=lambda progress: progress.end_offset or 0)
     return LeaderMetrics(
-        voters=[follower(one) for one in voters],
-        slowest_observers=[follower(one) for one in slowest],
+        voters=[follower(progress) for progress in voters],
+        slowest_observers=[follower(progress) for progress in slowest],
         observer_count=len(observers),
     )
 

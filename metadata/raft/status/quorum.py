@@ -136,12 +136,18 @@ def live_observers(core: CoreState, now_ms: int) -> frozenset[ReplicaKey]:
 
 def _reported(role: Leader, since_ms: int) -> list[Progress]:
     """The replicas that have fetched, by id. A silent one is omitted if its node now fetches with another disk."""
-    fetched = [(one, one.last_fetch_ms) for one in role.progress.values() if one.last_fetch_ms is not None]
+    fetched = [
+        (replica, replica.last_fetch_ms)
+        for replica in role.progress.values()
+        if replica.last_fetch_ms is not None
+    ]
     latest_ms: dict[NodeId, int] = {}
-    for one, at_ms in fetched:
-        latest_ms[one.key.id] = max(at_ms, latest_ms.get(one.key.id, at_ms))
-    reported = [one for one, at_ms in fetched if at_ms > since_ms or at_ms == latest_ms[one.key.id]]
-    return sorted(reported, key=lambda one: one.key.id)
+    for replica, at_ms in fetched:
+        latest_ms[replica.key.id] = max(at_ms, latest_ms.get(replica.key.id, at_ms))
+    reported = [
+        replica for replica, at_ms in fetched if at_ms > since_ms or at_ms == latest_ms[replica.key.id]
+    ]
+    return sorted(reported, key=lambda replica: replica.key.id)
 
 
 def _status(progress: Progress, now_ms: int, wall_ms: int) -> ReplicaStatus:
