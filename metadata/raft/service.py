@@ -48,7 +48,9 @@ class RaftService:
     def api_versions(
         self, listener_name: str, request: ApiVersionsRequest | None = None
     ) -> ApiVersionsResponse:
-        """The leader reads the range of kraft.version from this response before it adds a voter (KIP-853)."""
+        """Returns the ApiVersions response. A leader reads its kraft.version range before it adds a voter
+        (KIP-853).
+        """
         lowest, highest = self._config.kraft_versions
         return self.with_identity(
             ApiVersionsResponse(
@@ -120,7 +122,7 @@ def _for_listener(node: RaftNode, call: Call, response: Any) -> Response:
 
 
 def harmless_to_kafka(request: Request, response: Any) -> Response:
-    """Returns the response without the error codes and the leaders that would end Kafka's controller."""
+    """Returns the response without the error codes and the leaders that would make a Kafka controller exit."""
     asking_id = request.candidate.id if isinstance(request, VoteRequest) else None
     leader = response.leader.for_kafka(asking_id)
     harmless: Response = attrs.evolve(response, leader=leader, error=code_for_kafkas_raft(response.error))

@@ -27,9 +27,9 @@ _RETRY_MS: Final = 1_000
 _MAX_RETRY_MS: Final = 60_000
 """The wait doubles with each failure, up to this."""
 _LARGE_BYTES: Final = 5_000_000
-"""From this size on, snapshots are a second apart for each so many bytes…"""
+"""The size from which a snapshot is large. Large ones are a second apart for each multiple of this size."""
 _PAUSE_PER_DURATION: Final = 4
-"""…and this many times as long as the last one took."""
+"""The minimum pause between large snapshots of a busy log, as a multiple of the last one's duration."""
 _MAX_DURATION_MS: Final = 30_000
 """A stalled disk or a paused process must not delay the next snapshot for long."""
 _QUIET_MS: Final = 1_500
@@ -65,7 +65,7 @@ class SnapshotSchedule:
     snapshot_bytes: int = 0
     """The size of the newest snapshot."""
     duration_ms: int = 0
-    """Of the last snapshot that this process wrote."""
+    """The duration of the last snapshot that this process wrote."""
     is_short_of_space: bool = False
     """Then a snapshot is also due when it would replace far more log than its own size."""
     _busy_ms: int = -_QUIET_MS
@@ -78,7 +78,7 @@ class SnapshotSchedule:
 
     @classmethod
     def of(cls, node_id: int, max_bytes: int, max_interval_ms: int) -> "SnapshotSchedule":
-        """Shifted by node id, so that the voters do not all write at once."""
+        """Creates a schedule that is shifted by node id, so that the voters do not all write at once."""
         early_bytes, early_ms = (limit * (node_id % 5) // 6 for limit in (max_bytes, max_interval_ms))
         return cls(max_bytes, max_interval_ms, early_bytes=early_bytes, early_ms=early_ms)
 
@@ -134,7 +134,7 @@ class SnapshotSchedule:
         return is_due and not self._yield_to_burst(now_ms)
 
     def taken(self, now_ms: int, *, bytes_after: int = 0) -> None:
-        """`bytes_after` were applied while it was written: they count for the next one."""
+        """Records a finished snapshot. `bytes_after` were applied while it was written, and count for the next one."""
         self._busy_bytes -= self.bytes_since - bytes_after
         self.bytes_since, self.early_bytes, self.early_ms = bytes_after, 0, 0
         self.last_ms, self.yielded_ms = now_ms, 0
@@ -191,13 +191,13 @@ class Snapshotter:
     ) -> None:
         self.schedule = schedule
         self.failures = 0
-        """Since the process started."""
+        """The number of failed snapshots since the process started."""
         self._core = core
         self._log = log
         self._space = space
         self._limit = limit
         self._covered_bytes: int | None = None
-        """Of the log since the last snapshot, while the next one is written."""
+        """The bytes of log since the last snapshot that the running one covers, or None if none is running."""
         self._began_ms = self._not_before_ms = 0
         self._backoff_ms = _RETRY_MS
 
@@ -205,7 +205,7 @@ class Snapshotter:
         return self._covered_bytes is None and now_ms >= self._not_before_ms and self.schedule.due(now_ms)
 
     def begin(self, source: SnapshotSource | None, now_ms: int) -> SnapshotWrite | None:
-        """None: the state cannot be written now, and the snapshot stays due; or it exists already."""
+        """Starts a snapshot. Returns None if it exists already, or if it cannot be written now and so stays due."""
         core = self._core
         if source is None or source.snapshot_id.offset > max_snapshot_end(core):
             self._not_before_ms = now_ms + _RETRY_MS

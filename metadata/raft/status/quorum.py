@@ -49,7 +49,7 @@ class QuorumStatus:
 
 
 def quorum_status(core: CoreState, now_ms: int, wall_ms: int) -> QuorumStatus:
-    """`now_ms`: by the core's clock, read before `wall_ms`."""
+    """Returns the quorum's status as this replica sees it. `now_ms` is the core's clock, read before `wall_ms`."""
     role = core.role
     endpoints = {NodeId(voter.voter_id): tuple(voter.endpoints) for voter in core.voters.voters.values()}
     if not isinstance(role, Leader):

@@ -17,7 +17,7 @@ MAX_LAG_RECORDS: Final = 10_000
 def readiness_checks(
     core: CoreState, applied: int, now_ms: int, flush_overdue_ms: int | None = None
 ) -> dict[str, str | None]:
-    """`applied`: the offset after the last applied record. A check that fails has its reason, the others None."""
+    """Runs the readiness checks, and maps each to its failure or None. `applied` is the end of the applied records."""
     return {
         "quorum": _quorum(core, now_ms),
         "voter": _voter(core, applied),
@@ -36,7 +36,10 @@ def is_left_behind(core: CoreState, applied: int) -> bool:
 
 
 def _voter(core: CoreState, applied: int) -> str | None:
-    """An uncommitted vote may be truncated. Once its record is applied, the replica also has all that came before."""
+    """Returns why this controller does not count as a voter yet, or None.
+
+    An uncommitted voter record may be truncated. Once it is applied, the replica also has all that came before.
+    """
     if not core.is_voter:
         return "this controller is an observer"
     history = core.log.voters
@@ -53,7 +56,7 @@ def _disk(core: CoreState, flush_overdue_ms: int | None) -> str | None:
 
 
 def _quorum(core: CoreState, now_ms: int) -> str | None:
-    """A leader that loses its majority resigns (check quorum), so the role is enough to decide."""
+    """Returns why the quorum check fails, or None. A leader without a majority resigns, so the role decides."""
     role, epoch = core.role, core.election.epoch
     if isinstance(role, Leader):
         return None if role.high_watermark_known else f"no majority has acknowledged epoch {epoch} yet"
