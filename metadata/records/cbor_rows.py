@@ -146,7 +146,7 @@ _SCALARS: Final[Mapping[Scalar, _Converter]] = {
 
 
 def _array(item: _Converter) -> _Converter:
-    def each(convert: _Convert) -> _Convert:
+    def elementwise(convert: _Convert) -> _Convert:
         def convert_all(value: Any) -> Any:
             if type(value) is not tuple:
                 raise InvalidValue(f"an array needed, not {value!r:.50}")
@@ -154,7 +154,7 @@ def _array(item: _Converter) -> _Converter:
 
         return convert_all
 
-    return _Converter(each(item.pack), each(item.unpack))
+    return _Converter(elementwise(item.pack), elementwise(item.unpack))
 
 
 def _integers(kind: Scalar) -> _Converter:

@@ -308,9 +308,7 @@ def on_vote_response(
 
 
 def _stop_awaiting_leader(core: CoreState, role: Prospective, now_ms: int) -> None:
-    """Stops waiting for the old leader, and extends that wait's deadline so that it does not cut the pre-vote
-    short.
-    """
+    """Stops waiting for the old leader, and extends the deadline so that the pre-vote is not cut short."""
     if role.awaits_leader:
         role.awaits_leader = False
         role.election_deadline_ms = max(role.election_deadline_ms, now_ms + core.config.election_timeout_ms)
@@ -419,8 +417,7 @@ def _respond_to_vote(
 
 
 def _grants_pre_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
-    """Decides on a pre-vote, which is not binding or stored. A leader rejects it, as does a follower with a live
-    leader.
+    """Decides on a pre-vote, which is not binding or stored. Leaders and followers of a live leader reject it.
 
     A replica that cannot stand for election (an observer, or a voter with a full disk) stays a follower when its leader
     is silent. It must still grant pre-votes: in the sender's log it may be a voter.

@@ -74,6 +74,6 @@ class FreeSpace:
         free = self._measure()
         if free < reserved + size:
             raise NoRoom(
-                f"the disk has {free} bytes free, and {reserved} are kept for the log (quorate.free.space.floor.bytes); "
-                "make room on this file system"
+                f"the disk has {free} bytes free, and {reserved} are kept for the log "
+                "(quorate.free.space.floor.bytes); make room on this file system"
             )
