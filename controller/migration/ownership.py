@@ -224,61 +224,63 @@ class Ownership:
         }
 
 
-def ownership_of(found: ClaimZnodes, known: LoggedClaims = LoggedClaims()) -> Ownership:
+def ownership_of(znodes: ClaimZnodes, logged: LoggedClaims = LoggedClaims()) -> Ownership:
     """Evaluates the claim. `known`: empty without a quorum."""
-    name = found.name
-    is_signed = found.signature in known.own or _was_not_signed_yet(found, known)
-    if is_signed or name in known.own:
-        words = "This quorum has claimed the cluster" if is_signed else "This quorum may claim the cluster"
-        return Ownership(standing=OwnershipState.OURS, words=words, name=name, is_signed=is_signed)
-    if not found.is_held and not found.is_copied:
-        if not known.has_claimed:
+    name = znodes.name
+    is_signed = znodes.signature in logged.own or _was_not_signed_yet(znodes, logged)
+    if is_signed or name in logged.own:
+        description = (
+            "This quorum has claimed the cluster" if is_signed else "This quorum may claim the cluster"
+        )
+        return Ownership(standing=OwnershipState.OURS, words=description, name=name, is_signed=is_signed)
+    if not znodes.is_held and not znodes.is_copied:
+        if not logged.has_claimed:
             return Ownership(
                 standing=OwnershipState.FREE, words="No quorum has claimed the cluster", name=name
             )
-        words = "This quorum's claim was removed from ZooKeeper"
-        cost = _OF_RECLAIMING if known.is_copied else ""
-        return Ownership(standing=OwnershipState.GONE, words=words, cost=cost, name=name)
-    standing = _of_another(found)
+        description = "This quorum's claim was removed from ZooKeeper"
+        cost = _OF_RECLAIMING if logged.is_copied else ""
+        return Ownership(standing=OwnershipState.GONE, words=description, cost=cost, name=name)
+    state = _of_another(znodes)
     return Ownership(
-        standing=standing,
-        words=_describe_claim(found, standing),
-        cost=_OF_RECLAIMING if known.is_copied else _cost(found, standing),
+        standing=state,
+        words=_describe_claim(znodes, state),
+        cost=_OF_RECLAIMING if logged.is_copied else _cost(znodes, state),
         name=name,
-        path=paths.CONTROLLER if standing is OwnershipState.HALF_DONE else paths.MIGRATION,
+        path=paths.CONTROLLER if state is OwnershipState.HALF_DONE else paths.MIGRATION,
     )
 
 
-def _was_not_signed_yet(found: ClaimZnodes, known: LoggedClaims) -> bool:
-    holder = found.controller_content
+def _was_not_signed_yet(znodes: ClaimZnodes, logged: LoggedClaims) -> bool:
+    holder = znodes.controller_content
     return (
-        known.unrecorded_since_ms is not None
-        and not known.is_copied
-        and not found.is_copied
-        and found.signature is None
+        logged.unrecorded_since_ms is not None
+        and not logged.is_copied
+        and not znodes.is_copied
+        and znodes.signature is None
         and holder is not None
         and holder.kraft_epoch != NO_KRAFT_EPOCH
-        and holder.broker_id in known.voters
-        and holder.timestamp_ms >= known.unrecorded_since_ms
+        and holder.broker_id in logged.voters
+        and holder.timestamp_ms >= logged.unrecorded_since_ms
     )
 
 
-def _of_another(found: ClaimZnodes) -> OwnershipState:
-    if found.finished is not None:
+def _of_another(znodes: ClaimZnodes) -> OwnershipState:
+    if znodes.finished is not None:
         return OwnershipState.FINISHED
-    if not found.is_copied:
+    if not znodes.is_copied:
         return OwnershipState.HALF_DONE
-    return OwnershipState.HELD if found.is_held else OwnershipState.GIVEN_UP
+    return OwnershipState.HELD if znodes.is_held else OwnershipState.GIVEN_UP
 
 
-def _describe_claim(found: ClaimZnodes, standing: OwnershipState) -> str:
-    holder, marker = found.controller_content, found.migration_content
+def _describe_claim(znodes: ClaimZnodes, state: OwnershipState) -> str:
+    holder, marker = znodes.controller_content, znodes.migration_content
     who = (
         "unknown controller"
         if holder is None
         else f"controller {holder.broker_id} (epoch {holder.kraft_epoch})"
     )
-    if standing is OwnershipState.HALF_DONE:
+    if state is OwnershipState.HALF_DONE:
         return f"Another quorum's {who} holds /controller, and has copied nothing"
     copied = "/migration cannot be read"
     if marker is not None:
@@ -286,9 +288,9 @@ def _describe_claim(found: ClaimZnodes, standing: OwnershipState) -> str:
             f"controller {marker.controller_id} of another quorum has copied the cluster, "
             f"up to offset {marker.offset}"
         )
-    match standing:
+    match state:
         case OwnershipState.FINISHED:
-            return f"{copied}, and has finalized the migration: {found.finished}"
+            return f"{copied}, and has finalized the migration: {znodes.finished}"
         case OwnershipState.GIVEN_UP:
             return f"{copied}; no quorum holds /controller any more"
         case _:
@@ -300,10 +302,10 @@ _OF_RECLAIMING: Final = (
 )
 
 
-def _cost(found: ClaimZnodes, standing: OwnershipState) -> str:
-    marker = found.migration_content
+def _cost(znodes: ClaimZnodes, state: OwnershipState) -> str:
+    marker = znodes.migration_content
     after = "" if marker is None else f" after offset {marker.offset}"
-    match standing:
+    match state:
         case OwnershipState.HALF_DONE:
             return "Nothing is lost: ZooKeeper has all metadata."
         case OwnershipState.GIVEN_UP:

@@ -115,9 +115,9 @@ class Plan:
 
     def removes(self, path: str) -> bool:
         """Whether the first synchronization deletes the znode, by itself or with its parent."""
-        taken = frozenset(self.sync_removes)
+        removed = frozenset(self.sync_removes)
         while path != "/":
-            if path in taken:
+            if path in removed:
                 return True
             path = paths.parent(path)
         return False
@@ -126,8 +126,8 @@ class Plan:
     def claimed_epoch(self) -> int:
         """The next `/controller_epoch`. It is above the controller epoch of every partition state, so that after a
         rollback the brokers' own controller can change every partition."""
-        known = (self.reading.controller_epoch, self.reading.highest_controller_epoch, self.quorum_epoch)
-        return max(epoch or 0 for epoch in known) + 1
+        epochs = (self.reading.controller_epoch, self.reading.highest_controller_epoch, self.quorum_epoch)
+        return max(epoch or 0 for epoch in epochs) + 1
 
     def of(self, severity: Severity) -> tuple[Issue, ...]:
         return tuple(issue for issue in self.issues if issue.severity is severity)
@@ -227,7 +227,10 @@ def _broker_document(reading: Reading, broker_id: int) -> dict[str, Any]:
         "live": node is not None,
         "epoch": None if node is None else node.epoch,
         "rack": None if znode is None else znode.rack,
-        "listeners": [f"{one.name}://{one.host}:{one.port} ({one.security_protocol})" for one in listeners],
+        "listeners": [
+            f"{listener.name}://{listener.host}:{listener.port} ({listener.security_protocol})"
+            for listener in listeners
+        ],
         "replicas": reading.assigned.get(broker_id, 0),
     }
 
@@ -245,8 +248,8 @@ def planned(tree: Tree, reading: Reading, options: PlanOptions) -> Plan:
     """The same, for a tree that is already decoded."""
     image, uncopyable = try_copy(reading.batches, MetadataImage.EMPTY)
     writes = list(reconcile(tree, image, _comparing(reading, options)))
-    known = LoggedClaims() if options.replaces is None else LoggedClaims(own=frozenset({options.replaces}))
-    claim = ownership_of(ClaimZnodes.of(tree), known)
+    logged = LoggedClaims() if options.replaces is None else LoggedClaims(own=frozenset({options.replaces}))
+    claim = ownership_of(ClaimZnodes.of(tree), logged)
     issues = (*reading.issues, *uncopyable, *claim.issues, *_more_issues(tree, reading, options))
     return Plan(
         reading=reading,
@@ -274,20 +277,20 @@ def _more_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator
     """Issues that matter only for a migration."""
     taken = sorted({*reading.brokers, *reading.assigned}.intersection(options.controller_ids))
     for broker_id in taken:
-        words = f"Broker {broker_id} and a controller of the quorum have the same id"
+        message = f"Broker {broker_id} and a controller of the quorum have the same id"
         remedy = "Give the controller another node.id: ids must be unique across both roles"
         path = f"{paths.BROKER_IDS}/{broker_id}"
-        yield _issue(Severity.BLOCKER, Category.BROKERS, "id-taken", path, words, remedy)
+        yield _issue(Severity.BLOCKER, Category.BROKERS, "id-taken", path, message, remedy)
     for issue in kafka_brokers(MetadataImage.EMPTY, kafka_znodes(tree)):
         yield issue if options.is_live else attrs.evolve(issue, severity=Severity.WARNING)
     sequence = tree.get(paths.BROKER_SEQUENCE)
     if sequence is not None and sequence.stat.version > 0:
-        words = (
+        message = (
             f"{sequence.stat.version} broker ids were generated: brokers in KRaft mode need a configured id"
         )
         remedy = "Set broker.id of each such broker to the id in its meta.properties"
         yield _issue(
-            Severity.WARNING, Category.BROKERS, "generated-ids", paths.BROKER_SEQUENCE, words, remedy
+            Severity.WARNING, Category.BROKERS, "generated-ids", paths.BROKER_SEQUENCE, message, remedy
         )
     yield from _epochs(reading, options)
     yield from _unknown_keys(reading)
@@ -296,11 +299,11 @@ def _more_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator
 def _epochs(reading: Reading, options: PlanOptions) -> Iterator[Issue]:
     epoch = reading.controller_epoch
     if epoch is not None and options.quorum_epoch is not None and options.quorum_epoch >= epoch:
-        words = (
+        message = (
             f"The quorum is at epoch {options.quorum_epoch}, ZooKeeper at {epoch}: the claim goes above both, "
             "so that a rollback stays possible"
         )
-        yield _issue(Severity.NOTE, Category.CLUSTER, "epochs", paths.CONTROLLER_EPOCH, words, "")
+        yield _issue(Severity.NOTE, Category.CLUSTER, "epochs", paths.CONTROLLER_EPOCH, message, "")
 
 
 def _unknown_keys(reading: Reading) -> Iterator[Issue]:
@@ -317,11 +320,11 @@ def _unknown_keys(reading: Reading) -> Iterator[Issue]:
             if is_topic
             else paths.broker_config(record.resource_name)
         )
-        words = f"{record.name} is not a config of Kafka 4; it is copied unchanged"
+        message = f"{record.name} is not a config of Kafka 4; it is copied unchanged"
         category = Category.TOPIC_CONFIGS if is_topic else Category.BROKER_CONFIGS
         remedy = "Remove it with kafka-configs if nothing reads it"
-        yield _issue(Severity.NOTE, category, "unknown-key", path, words, remedy)
+        yield _issue(Severity.NOTE, category, "unknown-key", path, message, remedy)
 
 
-def _issue(severity: Severity, category: Category, code: str, path: str, words: str, remedy: str) -> Issue:
-    return Issue(category=category, severity=severity, code=code, path=path, words=words, remedy=remedy)
+def _issue(severity: Severity, category: Category, code: str, path: str, message: str, remedy: str) -> Issue:
+    return Issue(category=category, severity=severity, code=code, path=path, words=message, remedy=remedy)

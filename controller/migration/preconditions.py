@@ -60,31 +60,31 @@ def decide(
     REPLACE the claim to replace."""
     if image.migration is MigrationState.NONE:
         return Reject(_NO_MIGRATION_FLAG)
-    given, now = image.migration_order, order_of(image)
-    current = None if given is None else given.attempt
+    record, order = image.migration_order, order_of(image)
+    current = None if record is None else record.attempt
     if step != REPLACE and attempt.int and attempt != current:
         return Reject("This is not the current attempt at the migration; check the status.")
     if step not in (RUN, REPLACE) and image.migration is MigrationState.POST_MIGRATION:
         return Reject(f"{_FINALIZED} A rollback to ZooKeeper is impossible now.")
     match step:
-        case _ if now is MigrationOrder.ROLLED_BACK:
+        case _ if order is MigrationOrder.ROLLED_BACK:
             return AlreadyDone() if step == ROLL_BACK else Reject(_ROLLED_BACK)
-        case _ if now is MigrationOrder.HAND_BACK:
+        case _ if order is MigrationOrder.HAND_BACK:
             return (
                 AlreadyDone()
                 if step == ROLL_BACK
                 else Reject("The cluster is being rolled back to ZooKeeper now.")
             )
         case "run":
-            return _run(image, now, current or new_attempt(), new_attempt, forced)
+            return _run(image, order, current or new_attempt(), new_attempt, forced)
         case "replace":
-            return _replace(image, now, attempt, new_attempt, forced)
+            return _replace(image, order, attempt, new_attempt, forced)
         case "rollback":
-            if now is MigrationOrder.ROLL_BACK and (not forced or (given is not None and given.forced)):
+            if order is MigrationOrder.ROLL_BACK and (not forced or (record is not None and record.forced)):
                 return AlreadyDone()
-            return WriteOrder(MigrationOrder.ROLL_BACK, current or new_attempt(), forced, now)
+            return WriteOrder(MigrationOrder.ROLL_BACK, current or new_attempt(), forced, order)
         case "withdraw":
-            return _withdraw(image, now, current)
+            return _withdraw(image, order, current)
         case _:
             return Reject(
                 f"The step {step!r} is unknown. The steps are {RUN}, {REPLACE}, {ROLL_BACK} and {WITHDRAW}."
@@ -93,47 +93,50 @@ def decide(
 
 def _run(
     image: MetadataImage,
-    now: MigrationOrder,
+    order: MigrationOrder,
     current: uuid.UUID,
     new_attempt: Callable[[], uuid.UUID],
     forced: bool,
 ) -> Decision:
-    if now is MigrationOrder.ROLL_BACK:
+    if order is MigrationOrder.ROLL_BACK:
         return Reject(_WITHDRAW_FIRST)
-    given = image.migration_order
+    record = image.migration_order
     stronger = (
-        forced and given is not None and not given.forced and image.migration is MigrationState.PRE_MIGRATION
+        forced
+        and record is not None
+        and not record.forced
+        and image.migration is MigrationState.PRE_MIGRATION
     )
-    if now is MigrationOrder.RUN and not stronger:
+    if order is MigrationOrder.RUN and not stronger:
         return AlreadyDone()
     return WriteOrder(
-        MigrationOrder.RUN, current if now is MigrationOrder.RUN else new_attempt(), forced, now
+        MigrationOrder.RUN, current if order is MigrationOrder.RUN else new_attempt(), forced, order
     )
 
 
 def _replace(
     image: MetadataImage,
-    now: MigrationOrder,
-    found: uuid.UUID,
+    order: MigrationOrder,
+    claim_name: uuid.UUID,
     new_attempt: Callable[[], uuid.UUID],
     forced: bool,
 ) -> Decision:
     """Always starts a new attempt: the claim of the previous one may be lost."""
     if image.migration is MigrationState.POST_MIGRATION:
         return Reject(_FINALIZED)
-    if now is MigrationOrder.ROLL_BACK:
+    if order is MigrationOrder.ROLL_BACK:
         return Reject(_WITHDRAW_FIRST)
-    if not found.int:
+    if not claim_name.int:
         return Reject("The claim to replace is missing; the status shows its name.")
-    if found in image.migration_claims and now is MigrationOrder.RUN:
+    if claim_name in image.migration_claims and order is MigrationOrder.RUN:
         return AlreadyDone()
-    return WriteOrder(MigrationOrder.RUN, new_attempt(), forced, now, found)
+    return WriteOrder(MigrationOrder.RUN, new_attempt(), forced, order, claim_name)
 
 
-def _withdraw(image: MetadataImage, now: MigrationOrder, current: uuid.UUID | None) -> Decision:
-    if now is MigrationOrder.WAIT or current is None:
+def _withdraw(image: MetadataImage, order: MigrationOrder, current: uuid.UUID | None) -> Decision:
+    if order is MigrationOrder.WAIT or current is None:
         return AlreadyDone()
     copied = image.migration is MigrationState.MIGRATION
-    if now is MigrationOrder.RUN and copied:
+    if order is MigrationOrder.RUN and copied:
         return Reject("The metadata was already copied. To undo that, run `quorate migrate rollback`.")
-    return WriteOrder(MigrationOrder.RUN if copied else MigrationOrder.WAIT, current, False, now)
+    return WriteOrder(MigrationOrder.RUN if copied else MigrationOrder.WAIT, current, False, order)

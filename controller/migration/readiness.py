@@ -25,10 +25,10 @@ def missing_controllers(image: MetadataImage, voters: Iterable[int]) -> tuple[st
     """The voters that have not registered as ready for the migration."""
     missing = []
     for node_id in sorted(voters):
-        known = image.cluster.registered_controllers.get(NodeId(node_id))
-        if known is None:
+        registration = image.cluster.registered_controllers.get(NodeId(node_id))
+        if registration is None:
             missing.append(f"controller {node_id} has not registered")
-        elif not known.zk_migration_ready:
+        elif not registration.zk_migration_ready:
             missing.append(f"controller {node_id} was started without zookeeper.metadata.migration.enable")
     return tuple(missing)
 
@@ -41,10 +41,10 @@ def missing_brokers(image: MetadataImage, in_zookeeper: Iterable[int]) -> tuple[
     """
     missing = []
     for broker_id in sorted(in_zookeeper):
-        known = image.cluster.broker(broker_id)
-        if known is None:
+        registration = image.cluster.broker(broker_id)
+        if registration is None:
             missing.append(f"broker {broker_id} is in ZooKeeper and has not registered with the quorum")
-        elif not known.is_migrating_zk_broker:
+        elif not registration.is_migrating_zk_broker:
             missing.append(f"broker {broker_id} is in ZooKeeper and has registered in KRaft mode")
     return tuple(missing)
 
@@ -125,8 +125,8 @@ def awaited_brokers(
     image: MetadataImage, in_zookeeper: Iterable[int], of_kafka: frozenset[int]
 ) -> tuple[tuple[str, ...], str]:
     """The brokers that keep the copy from beginning, and a summary. `of_kafka`: see `kafka_znodes`."""
-    if found := kafka_brokers(image, of_kafka):
-        return tuple(one.words for one in found), "Apache Kafka's brokers cannot be migrated"
+    if issues := kafka_brokers(image, of_kafka):
+        return tuple(issue.words for issue in issues), "Apache Kafka's brokers cannot be migrated"
     return missing_brokers(image, in_zookeeper), "not every broker of ZooKeeper has registered"
 
 
@@ -134,9 +134,9 @@ def blockers(
     reading: Reading, cluster_id: str, others: Iterable[Issue] = ()
 ) -> tuple[Mapping[str, str], ...]:
     """The blockers of the copy, for the status. `others`: blockers that are not in the reading."""
-    found = [*reading.of(Severity.BLOCKER), *others]
+    issues = [*reading.of(Severity.BLOCKER), *others]
     if reading.cluster_id is not None and reading.cluster_id != cluster_id:
-        found.append(
+        issues.append(
             _of_the_cluster(
                 "another-cluster",
                 paths.CLUSTER_ID,
@@ -145,7 +145,7 @@ def blockers(
                 f"--cluster-id {reading.cluster_id}",
             )
         )
-    return tuple(map(blocker_document, found))
+    return tuple(map(blocker_document, issues))
 
 
 def blocker_document(issue: Issue) -> Mapping[str, str]:
@@ -158,12 +158,12 @@ def blocker_document(issue: Issue) -> Mapping[str, str]:
     }
 
 
-def _of_the_cluster(code: str, path: str, words: str, remedy: str) -> Issue:
+def _of_the_cluster(code: str, path: str, message: str, remedy: str) -> Issue:
     return Issue(
         category=Category.CLUSTER,
         severity=Severity.BLOCKER,
         code=code,
         path=path,
-        words=words,
+        words=message,
         remedy=remedy,
     )

@@ -75,9 +75,9 @@ class Reconciler:
         """Compares the voters' settings with the brokers'. Returns the blockers; the status gets the warnings."""
         issues = settings_issues(reading, await self.settings.ask_voters(), self.status.accepted)
         self.status.warnings = tuple(
-            blocker_document(one) for one in issues if one.severity is Severity.WARNING
+            blocker_document(issue) for issue in issues if issue.severity is Severity.WARNING
         )
-        return [one for one in issues if one.severity is Severity.BLOCKER]
+        return [issue for issue in issues if issue.severity is Severity.BLOCKER]
 
     async def require_own_cluster(self, zk: ZooKeeper, node_id: int) -> None:
         """Each voter has its own zookeeper.connect. In another tree the claim only seems lost: a new claim would take
@@ -88,13 +88,13 @@ class Reconciler:
         """
         (znode,) = await zk.get_many((paths.CLUSTER_ID,))
         try:
-            found = None if znode is None else decode_cluster_id(znode.data)
+            cluster_id = None if znode is None else decode_cluster_id(znode.data)
         except ZnodeFormatError:
-            found = None
-        if found != self.settings.cluster_id:
-            there = "no cluster id" if found is None else f"the cluster id {one_line(found)}"
+            cluster_id = None
+        if cluster_id != self.settings.cluster_id:
+            description = "no cluster id" if cluster_id is None else f"the cluster id {one_line(cluster_id)}"
             raise StepBlocked(
-                f"zookeeper.connect of controller {node_id} leads to {there} in {paths.CLUSTER_ID}, and this cluster "
+                f"zookeeper.connect of controller {node_id} leads to {description} in {paths.CLUSTER_ID}, and this cluster "
                 f"is {self.settings.cluster_id}. Correct its servers or its chroot, and restart that controller"
             )
 
@@ -103,7 +103,9 @@ class Reconciler:
         options = ReadOptions(metadata_version=level, secrets=self.settings.secrets)
         reading: Reading = await self.settings.run_in_thread(partial(read, tree, options))
         self._kept = reading.kept
-        self.status.kept = tuple({"path": one.path, "words": one.words} for one in reading.kept_issues())
+        self.status.kept = tuple(
+            {"path": issue.path, "words": issue.words} for issue in reading.kept_issues()
+        )
         return tree, reading
 
     async def _read_until_stable(self, zk: ZooKeeper, tree: Tree) -> Tree:
@@ -124,14 +126,17 @@ class Reconciler:
         Raises:
             StepBlocked
         """
-        there = {
+        topics = {
             paths.name(path) for path in tree if path.startswith(f"{paths.TOPICS}/") and path.count("/") == 3
         }
-        deleted = {name for name in there if image.topics.by_name(name) is None}
+        deleted = {name for name in topics if image.topics.by_name(name) is None}
         deleted -= {paths.name(path) for path in tree if path.startswith(f"{paths.DELETE_TOPICS}/")}
-        if len(deleted) > _FEW_TOPICS and len(deleted) * 100 > len(there) * self.settings.max_deleted_percent:
+        if (
+            len(deleted) > _FEW_TOPICS
+            and len(deleted) * 100 > len(topics) * self.settings.max_deleted_percent
+        ):
             raise StepBlocked(
-                f"Making ZooKeeper equal to the log would delete {len(deleted)} of its {len(there)} topics. "
+                f"Making ZooKeeper equal to the log would delete {len(deleted)} of its {len(topics)} topics. "
                 "Nothing was written. If that is intended, raise quorate.migration.max.deleted.percent on the "
                 "controllers."
             )
@@ -157,8 +162,8 @@ class Reconciler:
     async def differing(self, tree: Tree, image: MetadataImage, controller_epoch: int) -> list[Write]:
         """The writes that make ZooKeeper equal to the log."""
         options = self.write_options(controller_epoch)
-        found: list[Write] = await self.settings.run_in_thread(lambda: list(reconcile(tree, image, options)))
-        return found
+        writes: list[Write] = await self.settings.run_in_thread(lambda: list(reconcile(tree, image, options)))
+        return writes
 
     def write_options(self, controller_epoch: int) -> WriteOptions:
         """The options for writes under a claim of that epoch."""
@@ -173,31 +178,33 @@ class Reconciler:
         A tree that is read during a write of ACLs may be inconsistent: after a difference it is read again until two
         readings are equal.
         """
-        found = await self.compared(tree or await read_tree(zk, progress=self._progress), image)
-        if not found.is_equal:
-            found = await self.compared(await self._read_until_stable(zk, await read_tree(zk)), image)
+        verification = await self.compared(tree or await read_tree(zk, progress=self._progress), image)
+        if not verification.is_equal:
+            verification = await self.compared(await self._read_until_stable(zk, await read_tree(zk)), image)
         self.status.verified = {
-            "equal": found.is_equal,
-            "differences": len(found.differences),
+            "equal": verification.is_equal,
+            "differences": len(verification.differences),
             "offset": image.offset,
             "ms": self.wall_ms(),
-            "digests": {"zookeeper": found.total_zookeeper, "log": found.total_log},
+            "digests": {"zookeeper": verification.total_zookeeper, "log": verification.total_log},
         }
-        if not found.is_equal:
-            first = found.differences[0] if found.differences else None
-            failed = next((f"{one.about}: {one.words}" for one in found.checks if not one.is_passed), "")
+        if not verification.is_equal:
+            first = verification.differences[0] if verification.differences else None
+            failed = next(
+                (f"{check.about}: {check.words}" for check in verification.checks if not check.is_passed), ""
+            )
             what = (
                 failed if first is None else f"first {first.kind.value}: {first.key} {first.field}".rstrip()
             )
             self.status.failed(
                 f"both sides differ; {what}", "" if first is None else first.path, self.wall_ms()
             )
-        return found.is_equal
+        return verification.is_equal
 
     async def compared(self, tree: Tree, image: MetadataImage) -> Verification:
         """The result that `migrate verify` would have."""
         # Live brokers are not metadata: `readiness` checks them, and they change while both sides are read.
         facts = Facts(cluster_id=self.settings.cluster_id, brokers_registered=False)
         options = VerifyOptions(phase=Phase.DUAL_WRITE, secrets=self.settings.secrets, facts=facts)
-        found: Verification = await self.settings.run_in_thread(partial(verify, tree, image, options))
-        return found
+        verification: Verification = await self.settings.run_in_thread(partial(verify, tree, image, options))
+        return verification

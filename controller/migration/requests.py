@@ -136,10 +136,10 @@ class MigrationRequests:
     async def _finalize(self, epoch: Epoch, *, validate_only: bool) -> None:
         if self._is_finished():
             return
-        against = self.driver.finalize_blockers()
-        if against:
+        blockers = self.driver.finalize_blockers()
+        if blockers:
             raise RequestRejected(
-                ErrorCode.invalid_request, "The migration cannot be finalized yet: " + "; ".join(against)
+                ErrorCode.invalid_request, "The migration cannot be finalized yet: " + "; ".join(blockers)
             )
         if validate_only:
             return

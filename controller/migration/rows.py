@@ -86,13 +86,13 @@ def hider(cluster_id: str | None) -> Hider:
     """Hides passwords. The hash is the same in every run on one cluster, so that digests of different days can be
     compared."""
     salt = f"quorate verify {cluster_id}".encode()
-    made: dict[tuple[str, str], str] = {}
+    cache: dict[tuple[str, str], str] = {}
 
     def hide(owner: str, secret: str) -> str:
-        if (owner, secret) not in made:  # cached for the other side: the hash is slow on purpose
+        if (owner, secret) not in cache:  # cached for the other side: the hash is slow on purpose
             hashed = hashlib.pbkdf2_hmac("sha256", secret.encode(), salt + owner.encode(), _ROUNDS)
-            made[owner, secret] = f"hidden:{hashed.hex()[:32]}"
-        return made[owner, secret]
+            cache[owner, secret] = f"hidden:{hashed.hex()[:32]}"
+        return cache[owner, secret]
 
     return hide
 

@@ -111,10 +111,10 @@ TRANSITIONS: Final[Mapping[DriverState, frozenset[DriverState]]] = {
 """state -> the next states, besides itself and INACTIVE."""
 
 
-def check_move(now: DriverState, following: DriverState) -> None:
+def check_move(current: DriverState, following: DriverState) -> None:
     """
     Raises:
         InvariantViolated: the table does not have this move.
     """
-    allowed = following in (now, _S.INACTIVE) or following in TRANSITIONS[now]
-    check(allowed, f"the migration driver cannot go from {now} to {following}")
+    allowed = following in (current, _S.INACTIVE) or following in TRANSITIONS[current]
+    check(allowed, f"the migration driver cannot go from {current} to {following}")

@@ -77,12 +77,12 @@ class Progress:
     def document(self) -> dict[str, Any]:
         elapsed_ms = self.last_ms - self.began_ms
         rate = self.done * 1000 / elapsed_ms if elapsed_ms > 0 else None
-        left = None if not rate else round((self.total - self.done) / rate, 1)
+        seconds_left = None if not rate else round((self.total - self.done) / rate, 1)
         return {
             "done": self.done,
             "total": self.total,
             "per_second": None if rate is None else round(rate, 1),
-            "seconds_left": left if self.done < self.total else 0.0,
+            "seconds_left": seconds_left if self.done < self.total else 0.0,
         }
 
 
@@ -303,10 +303,10 @@ class MigrationStatus:
             "copied": self.copied,
             "verified": self.verified,
             "blockers": [
-                dict(one) for one in (*map(readiness.blocker_document, kafka_brokers), *self.blockers)
+                dict(blocker) for blocker in (*map(readiness.blocker_document, kafka_brokers), *self.blockers)
             ],
-            "warnings": [dict(one) for one in self.warnings],
-            "kept": [dict(one) for one in self.kept],
+            "warnings": [dict(warning) for warning in self.warnings],
+            "kept": [dict(znode) for znode in self.kept],
             "last_error": None
             if self.last_failure is None
             else {
@@ -316,7 +316,7 @@ class MigrationStatus:
                 "ms": self.last_failure.wall_ms,
                 "errors": self.failures,
             },
-            "controllers": [_controller(image, one) for one in voters],
+            "controllers": [_controller(image, voter_id) for voter_id in voters],
             "brokers": [
                 {
                     "id": broker.id,
@@ -329,9 +329,9 @@ class MigrationStatus:
 
 
 def _controller(image: MetadataImage, node_id: int) -> dict[str, Any]:
-    known = image.cluster.registered_controllers.get(NodeId(node_id))
+    registration = image.cluster.registered_controllers.get(NodeId(node_id))
     return {
         "id": node_id,
-        "registered": known is not None,
-        "ready": known is not None and known.zk_migration_ready,
+        "registered": registration is not None,
+        "ready": registration is not None and registration.zk_migration_ready,
     }
