@@ -42,7 +42,7 @@ _FIRST_BIT: Final = 1 << 127
 
 @attrs.frozen(kw_only=True)
 class ClaimZnodes:
-    """The three znodes of one reading; None: the znode does not exist."""
+    """The three znodes of a claim, as read at one time. A field is None if its znode does not exist."""
 
     epoch: Znode | None
     controller: Znode | None
@@ -50,19 +50,20 @@ class ClaimZnodes:
 
     @classmethod
     def of(cls, tree: Mapping[str, Znode]) -> "ClaimZnodes":
-        """From a whole tree."""
+        """Picks the claim's znodes from a whole tree."""
         epoch, controller, migration = (tree.get(path) for path in CLAIM_PATHS)
         return cls(epoch=epoch, controller=controller, migration=migration)
 
     @property
     def controller_content(self) -> ControllerZnode | None:
-        """/controller; None also if it cannot be decoded."""
+        """The decoded /controller, or None if it is missing or cannot be decoded."""
         return _read(self.controller, decode_controller)
 
     @property
     def migration_content(self) -> MigrationZnode | None:
-        """/migration; None also if it cannot be decoded or is empty: Kafka's security tool creates an empty one
-        (KAFKA-19480)."""
+        """The decoded /migration, or None if it is missing, undecodable or empty. Kafka's security tool creates an
+        empty one (KAFKA-19480).
+        """
         return _read(self.migration, decode_migration)
 
     @property
@@ -129,7 +130,7 @@ class LoggedClaims:
 
     @classmethod
     def of(cls, image: MetadataImage, voters: Iterable[int]) -> "LoggedClaims":
-        """From the committed image."""
+        """Reads the claims from the committed image."""
         order, claims = image.migration_order, image.migration_claims
         current = ZERO_UUID if order is None else order.attempt
         is_copied = image.migration in (MigrationState.MIGRATION, MigrationState.POST_MIGRATION)
@@ -165,7 +166,7 @@ class OwnershipState(enum.StrEnum):
 
 @attrs.frozen(kw_only=True)
 class Ownership:
-    """The result of `ownership_of`."""
+    """Describes who has claimed the cluster in ZooKeeper, and what replacing that claim would cost."""
 
     standing: OwnershipState
     words: str
@@ -176,7 +177,7 @@ class Ownership:
     """The name of the claim for such an order."""
     path: str = paths.MIGRATION
     is_signed: bool = False
-    """By this quorum: the Raft epoch in /controller is one of its own."""
+    """Whether this quorum signed the claim, so that the Raft epoch in /controller is one of its own."""
 
     @property
     def may_claim(self) -> bool:
@@ -215,7 +216,7 @@ class Ownership:
         )
 
     def document(self) -> dict[str, Any]:
-        """As JSON."""
+        """Returns the claim's state as a JSON object."""
         return {
             "standing": self.standing.value,
             "name": uuid_to_text(self.name),
@@ -225,7 +226,7 @@ class Ownership:
 
 
 def ownership_of(znodes: ClaimZnodes, logged: LoggedClaims = LoggedClaims()) -> Ownership:
-    """Evaluates the claim. `known`: empty without a quorum."""
+    """Determines who owns the claim. `logged` is empty if there is no quorum."""
     name = znodes.name
     is_signed = znodes.signature in logged.own or _was_not_signed_yet(znodes, logged)
     if is_signed or name in logged.own:

@@ -68,7 +68,7 @@ class PlanOptions:
 
 @attrs.frozen(kw_only=True)
 class Estimate:
-    """Seconds of each part. `basis` has the assumptions."""
+    """The estimated duration of each phase, in seconds. `basis` states the assumptions."""
 
     reading: float | None
     """Before the claim: the brokers' controller is still active."""
@@ -87,7 +87,7 @@ class Estimate:
 
 @attrs.frozen(kw_only=True)
 class Plan:
-    """The result of `plan`."""
+    """What a migration would copy and write, and the issues that it would meet."""
 
     reading: Reading
     znodes: int
@@ -154,7 +154,7 @@ class Plan:
         )
 
     def document(self, estimate: Estimate) -> dict[str, Any]:
-        """As JSON."""
+        """Returns the plan as a JSON object."""
         return {
             "can_run": self.can_run,
             "cluster_id": self.reading.cluster_id,
@@ -245,7 +245,7 @@ def plan(tree: Tree, options: PlanOptions) -> Plan:
 
 
 def planned(tree: Tree, reading: Reading, options: PlanOptions) -> Plan:
-    """The same, for a tree that is already decoded."""
+    """Simulates the migration of a tree that is already decoded."""
     image, uncopyable = try_copy(reading.batches, MetadataImage.EMPTY)
     writes = list(reconcile(tree, image, _comparing(reading, options)))
     logged = LoggedClaims() if options.replaces is None else LoggedClaims(own=frozenset({options.replaces}))

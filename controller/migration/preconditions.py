@@ -121,7 +121,7 @@ def _replace(
     new_attempt: Callable[[], uuid.UUID],
     forced: bool,
 ) -> Decision:
-    """Always starts a new attempt: the claim of the previous one may be lost."""
+    """Decides about REPLACE. It starts a new attempt, because the claim of the previous one may be lost."""
     if image.migration is MigrationState.POST_MIGRATION:
         return Reject(_FINALIZED)
     if order is MigrationOrder.ROLL_BACK:

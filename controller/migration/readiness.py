@@ -75,7 +75,9 @@ def former_sessions(image: MetadataImage, in_zookeeper: Iterable[int]) -> tuple[
 
 
 def kafka_znodes(tree: Tree) -> frozenset[int]:
-    """The live brokers of a tree that are Apache Kafka's. Quorate's name a feature in their znodes."""
+    """Returns the ids of the live Apache Kafka brokers in a tree. Quorate brokers are recognized by a feature in
+    their znodes.
+    """
     return frozenset(
         int(name)
         for path, znode in tree.items()

@@ -60,8 +60,8 @@ class Reconciler:
     async def read_again(
         self, zk: ZooKeeper, level: int, before: Tree, reading: Reading
     ) -> tuple[Tree, Reading]:
-        """A consistent reading after a claim; the previous one if nothing but the claim has changed. A claim fences
-        other controllers, but not the writers of ACLs and tokens.
+        """Returns a consistent reading after a claim, reusing the previous one if only the claim has changed. A
+        claim fences other controllers, but not the writers of ACLs and tokens.
 
         Raises:
             StepBlocked: the znodes change in every reading.
@@ -80,8 +80,10 @@ class Reconciler:
         return [issue for issue in issues if issue.severity is Severity.BLOCKER]
 
     async def require_own_cluster(self, zk: ZooKeeper, node_id: int) -> None:
-        """Each voter has its own zookeeper.connect. In another tree the claim only seems lost: a new claim would take
-        over a foreign cluster, and a rollback would leave the real claim in place.
+        """Checks that this controller's zookeeper.connect leads to its own cluster.
+
+        In another tree the claim would only seem lost: a new claim would take over a foreign cluster, and a
+        rollback would leave the real claim in place.
 
         Raises:
             StepBlocked, ZooKeeperError

@@ -39,7 +39,7 @@ _QUEUE: Final = 100
 
 
 class MigrationRequests:
-    """`submit` may be called at any time; `run` responds, and runs the driver."""
+    """Queues and handles SteerMigration requests. `run` responds to them, and also runs the driver."""
 
     def __init__(
         self, driver: MigrationDriver, controller: ControllerAccess, new_attempt: Callable[[], uuid.UUID]
@@ -64,7 +64,7 @@ class MigrationRequests:
             )
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Runs the driver and responds to requests until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.driver.run)
             nursery.start_soon(keep_running, "estimating the migration", self.driver.dry_run.run)
@@ -128,7 +128,7 @@ class MigrationRequests:
         return SteerMigrationResponse(offset=self._controller.image.offset, status=self.driver.status_text())
 
     def _note_accepted(self, request: SteerMigrationRequest) -> None:
-        """A dry run must not change what a pending order accepts."""
+        """Stores the differences that the operator accepts. A dry run does not change those of a pending order."""
         is_pending = operations.order_of(self._controller.image) is MigrationOrder.RUN
         if request.step in (RUN, REPLACE) and not (request.validate_only and is_pending):
             self.driver.status.accepted = members(request.accepted, ",")

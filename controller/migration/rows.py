@@ -83,8 +83,9 @@ Hider: TypeAlias = Callable[[str, str], str]
 
 
 def hider(cluster_id: str | None) -> Hider:
-    """Hides passwords. The hash is the same in every run on one cluster, so that digests of different days can be
-    compared."""
+    """Returns a function that hashes passwords. The hash is stable for one cluster, so digests from different runs
+    can be compared.
+    """
     salt = f"quorate verify {cluster_id}".encode()
     cache: dict[tuple[str, str], str] = {}
 
@@ -175,7 +176,7 @@ def acl_key(
 
 
 def acl_row_key(acl: Acl) -> str:
-    """The same, for an ACL of the image."""
+    """Returns the `acl_key` of an ACL from the image."""
     return acl_key(
         acl.resource_type,
         acl.pattern_type,

@@ -112,9 +112,6 @@ TRANSITIONS: Final[Mapping[DriverState, frozenset[DriverState]]] = {
 
 
 def check_move(current: DriverState, following: DriverState) -> None:
-    """
-    Raises:
-        InvariantViolated: the table does not have this move.
-    """
+    """Raises `InvariantViolated` unless `TRANSITIONS` allows this state change."""
     allowed = following in (current, _S.INACTIVE) or following in TRANSITIONS[current]
     check(allowed, f"the migration driver cannot go from {current} to {following}")

@@ -156,7 +156,7 @@ class MigrationStatus:
                 return self.state in _ROLLBACK_STATES
 
     def kafka_brokers(self, image: MetadataImage) -> tuple[Issue, ...]:
-        """See `readiness.kafka_brokers`; none once the migration is over."""
+        """Returns the blockers of `readiness.kafka_brokers`, or none once the migration is over."""
         if not is_migrating(image) or is_handed_back(image):
             return ()
         return readiness.kafka_brokers(image, self.kafka_znodes)
@@ -238,7 +238,7 @@ class MigrationStatus:
             self.behind_since_wall_ms = wall_ms
 
     def clear_lag(self) -> None:
-        """ZooKeeper is in sync, or this driver no longer has to write to it."""
+        """Resets the lag, because ZooKeeper is in sync or this driver no longer has to write to it."""
         self.behind_since_wall_ms = None
         self.is_failing = False
 
@@ -271,7 +271,7 @@ class MigrationStatus:
         self.failures += 1
 
     def document(self, image: MetadataImage, wall_ms: int, voters: Sequence[int]) -> dict[str, Any]:
-        """The status. Keys may be added, and never change their meaning."""
+        """Returns the status as a JSON object. Keys may be added, but never change their meaning."""
         order = image.migration_order
         kafka_brokers = self.kafka_brokers(image)
         return {
