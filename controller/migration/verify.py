@@ -126,76 +126,81 @@ class Verification:
             "offset": self.offset,
             "epoch": self.epoch,
             "digests": {"zookeeper": self.total_zookeeper, "log": self.total_log},
-            "categories": [_category_document(one) for one in self.categories],
-            "checks": [one.document() for one in self.checks],
-            "differences": [_difference_document(one) for one in self.differences],
-            "expected": [_difference_document(one) for one in self.expected],
+            "categories": [_category_document(summary) for summary in self.categories],
+            "checks": [check.document() for check in self.checks],
+            "differences": [_difference_document(difference) for difference in self.differences],
+            "expected": [_difference_document(difference) for difference in self.expected],
             "expected_codes": dict(EXPECTED),
             "defaulted": list(self.defaulted),
             "not_compared": list(NOT_COMPARED),
         }
 
 
-def _category_document(one: CategoryResult) -> dict[str, Any]:
+def _category_document(summary: CategoryResult) -> dict[str, Any]:
     return {
-        "category": one.category.value,
-        "rows": {"zookeeper": one.zookeeper, "log": one.log},
-        "digests": {"zookeeper": one.digest_zookeeper, "log": one.digest_log},
-        "different": one.different,
-        "expected": one.expected,
+        "category": summary.category.value,
+        "rows": {"zookeeper": summary.zookeeper, "log": summary.log},
+        "digests": {"zookeeper": summary.digest_zookeeper, "log": summary.digest_log},
+        "different": summary.different,
+        "expected": summary.expected,
     }
 
 
-def _difference_document(one: Difference) -> dict[str, Any]:
+def _difference_document(difference: Difference) -> dict[str, Any]:
     def plain(value: Value | Fields) -> Any:
         return dict(value) if isinstance(value, Mapping) else value
 
     return {
-        "category": one.category.value,
-        "kind": one.kind.value,
-        "key": one.key,
-        "field": one.field or None,
-        "path": one.path or None,
-        "version": one.version if one.version >= 0 else None,
-        "mzxid": one.mzxid if one.mzxid >= 0 else None,
-        "zookeeper": plain(one.zookeeper),
-        "log": plain(one.log),
-        "expected": one.expected or None,
+        "category": difference.category.value,
+        "kind": difference.kind.value,
+        "key": difference.key,
+        "field": difference.field or None,
+        "path": difference.path or None,
+        "version": difference.version if difference.version >= 0 else None,
+        "mzxid": difference.mzxid if difference.mzxid >= 0 else None,
+        "zookeeper": plain(difference.zookeeper),
+        "log": plain(difference.log),
+        "expected": difference.expected or None,
     }
 
 
 def verify(tree: Tree, image: MetadataImage, options: VerifyOptions) -> Verification:
     """Compares all metadata."""
     hide = hider(options.facts.cluster_id)
-    left = model_of_tree(tree, hide, options.secrets)
+    zookeeper = model_of_tree(tree, hide, options.secrets)
     right = model_of_image(image, hide)
-    comparison = _Comparison(left, right, options, tree, keys_without_form(image, bool(options.secrets)))
+    comparison = _Comparison(zookeeper, right, options, tree, keys_without_form(image, bool(options.secrets)))
     compared = (*comparison.differences(), *_other_resources(image))
     shown = (_without_secrets(difference, hide) for difference in compared)
-    found = tuple(
-        attrs.evolve(one, expected="on-its-way") if _is_moving(one, options.before) else one for one in shown
+    all_differences = tuple(
+        attrs.evolve(difference, expected="on-its-way")
+        if _is_moving(difference, options.before)
+        else difference
+        for difference in shown
     )
-    differences = tuple(one for one in found if not one.expected)
-    expected = tuple(one for one in found if one.expected)
+    differences = tuple(difference for difference in all_differences if not difference.expected)
+    expected = tuple(difference for difference in all_differences if difference.expected)
     forgotten = {
         (original.category, original.key)
-        for original, one in zip(compared, found, strict=True)
-        if one.expected not in ("", "partition-epoch")
+        for original, difference in zip(compared, all_differences, strict=True)
+        if difference.expected not in ("", "partition-epoch")
     }
-    for model in (left, right):
+    for model in (zookeeper, right):
         _forget_what_may_differ(model, options, forgotten)
     return Verification(
         phase=options.phase,
         offset=image.offset,
         epoch=image.provenance.epoch,
-        categories=tuple(_result(category, left, right, found) for category in Category),
-        total_zookeeper=left.total_digest(),
+        categories=tuple(_result(category, zookeeper, right, all_differences) for category in Category),
+        total_zookeeper=zookeeper.total_digest(),
         total_log=right.total_digest(),
         differences=differences,
         expected=expected,
-        defaulted=tuple(left.defaulted),
+        defaulted=tuple(zookeeper.defaulted),
         checks=tuple(
-            all_checks(tree, image, left, right, found, options.facts, options.phase is Phase.COPIED)
+            all_checks(
+                tree, image, zookeeper, right, all_differences, options.facts, options.phase is Phase.COPIED
+            )
         ),
     )
 
@@ -222,20 +227,22 @@ def _without_secrets(difference: Difference, hide: Hider) -> Difference:
     return attrs.evolve(difference, zookeeper=hidden(difference.zookeeper), log=hidden(difference.log))
 
 
-def _is_moving(one: Difference, before: frozenset[tuple[str, ...]] | None) -> bool:
-    return not one.expected and before is not None and one.identity not in before
+def _is_moving(difference: Difference, before: frozenset[tuple[str, ...]] | None) -> bool:
+    return not difference.expected and before is not None and difference.identity not in before
 
 
-def _result(category: Category, left: Model, right: Model, found: tuple[Difference, ...]) -> CategoryResult:
-    mine = [one for one in found if one.category is category]
+def _result(
+    category: Category, zookeeper: Model, log: Model, all_differences: tuple[Difference, ...]
+) -> CategoryResult:
+    in_category = [difference for difference in all_differences if difference.category is category]
     return CategoryResult(
         category=category,
-        zookeeper=len(left.rows[category]),
-        log=len(right.rows[category]),
-        digest_zookeeper=left.digest(category),
-        digest_log=right.digest(category),
-        different=sum(not one.expected for one in mine),
-        expected=sum(bool(one.expected) for one in mine),
+        zookeeper=len(zookeeper.rows[category]),
+        log=len(log.rows[category]),
+        digest_zookeeper=zookeeper.digest(category),
+        digest_log=log.digest(category),
+        different=sum(not difference.expected for difference in in_category),
+        expected=sum(bool(difference.expected) for difference in in_category),
     )
 
 
@@ -266,30 +273,32 @@ class _Comparison:
         for category in Category:
             if category is Category.BROKERS and not self.options.facts.brokers_registered:
                 continue
-            ours, theirs = self.left.rows[category], self.right.rows[category]
-            for key in sorted({*ours, *theirs}):
-                yield from self._of(category, key, ours.get(key), theirs.get(key))
+            zookeeper_rows, log_rows = self.left.rows[category], self.right.rows[category]
+            for key in sorted({*zookeeper_rows, *log_rows}):
+                yield from self._of(category, key, zookeeper_rows.get(key), log_rows.get(key))
             for key, row in sorted(self.left.not_copied[category].items()):
                 yield self._not_copied(category, key, row)
         for path, why in sorted(self.left.unreadable):
             yield self._unreadable(path, why)
 
-    def _of(self, category: Category, key: str, ours: Row | None, theirs: Row | None) -> Iterator[Difference]:
-        if ours is not None and theirs is not None:
-            for field in sorted({*ours.fields, *theirs.fields}):
-                yield from self._field(category, key, field, ours, theirs)
-        elif ours is not None:
+    def _of(
+        self, category: Category, key: str, zookeeper_row: Row | None, log_row: Row | None
+    ) -> Iterator[Difference]:
+        if zookeeper_row is not None and log_row is not None:
+            for field in sorted({*zookeeper_row.fields, *log_row.fields}):
+                yield from self._field(category, key, field, zookeeper_row, log_row)
+        elif zookeeper_row is not None:
             yield Difference(
                 category=category,
                 kind=Kind.ONLY_ZOOKEEPER,
                 key=key,
-                path=ours.path,
-                version=ours.version,
-                mzxid=ours.mzxid,
-                zookeeper=ours.fields,
+                path=zookeeper_row.path,
+                version=zookeeper_row.version,
+                mzxid=zookeeper_row.mzxid,
+                zookeeper=zookeeper_row.fields,
             )
-        elif theirs is not None:
-            yield self._only_log(category, key, theirs)
+        elif log_row is not None:
+            yield self._only_log(category, key, log_row)
 
     def _only_log(self, category: Category, key: str, row: Row) -> Difference:
         return Difference(
@@ -306,9 +315,9 @@ class _Comparison:
         return "no-form" if (category, key) in self.without_form else ""
 
     def _field(
-        self, category: Category, key: str, field: str, ours: Row, theirs: Row
+        self, category: Category, key: str, field: str, zookeeper_row: Row, log_row: Row
     ) -> Iterator[Difference]:
-        left, right = ours.fields.get(field), theirs.fields.get(field)
+        left, right = zookeeper_row.fields.get(field), log_row.fields.get(field)
         # True is 1 and 1.0 is 1 to Python; here they are not.
         if type(left) is type(right) and left == right:
             return
@@ -318,9 +327,9 @@ class _Comparison:
             kind=Kind.DIFFERENT,
             key=key,
             field=field,
-            path=ours.path,
-            version=ours.version,
-            mzxid=ours.mzxid,
+            path=zookeeper_row.path,
+            version=zookeeper_row.version,
+            mzxid=zookeeper_row.mzxid,
             zookeeper=left,
             log=right,
             expected="partition-epoch" if drifted else "",
@@ -354,12 +363,12 @@ class _Comparison:
 
 def _other_resources(image: MetadataImage) -> Iterator[Difference]:
     """Configs that ZooKeeper mode does not support: those of client metrics and groups."""
-    for one in unwritable(image, with_secret=True):
-        if one.category is Category.BROKER_CONFIGS:
+    for unsupported in unwritable(image, with_secret=True):
+        if unsupported.category is Category.BROKER_CONFIGS:
             yield Difference(
-                category=one.category,
+                category=unsupported.category,
                 kind=Kind.ONLY_LOG,
-                key=one.about,
-                log=one.words,
+                key=unsupported.about,
+                log=unsupported.words,
                 expected="no-form",
             )

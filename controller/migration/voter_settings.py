@@ -13,20 +13,20 @@ from quorate.metadata.network.connection import ClientSecurity
 
 
 async def voter_settings(
-    config: ControllerConfig, machine: ControllerMachine, login: ClientSecurity
+    config: ControllerConfig, machine: ControllerMachine, security: ClientSecurity
 ) -> dict[int, ComparedSettings | None]:
     """Returns them by id; None for a voter that does not describe them in time."""
     voters = machine.node.voters.last
-    found: dict[int, ComparedSettings | None] = dict.fromkeys(sorted(voters.ids))
-    found[config.node_id] = ComparedSettings.of_config(config)
+    settings: dict[int, ComparedSettings | None] = dict.fromkeys(sorted(voters.ids))
+    settings[config.node_id] = ComparedSettings.of_config(config)
 
     async def ask(node_id: NodeId, endpoint: Endpoint) -> None:
-        answer = await ask_controller(config, endpoint, voters.key(node_id), login)
-        found[node_id] = None if answer is None else answer.settings
+        response = await ask_controller(config, endpoint, voters.key(node_id), security)
+        settings[node_id] = None if response is None else response.settings
 
     async with trio.open_nursery() as nursery:
         for node_id in voters.ids:
             endpoint = voters.endpoint(node_id, config.controller_listener_names[0])
             if node_id != config.node_id and endpoint is not None:
                 nursery.start_soon(ask, node_id, endpoint)
-    return found
+    return settings

@@ -118,7 +118,8 @@ class _TreeModel:
 
     def _partition(self, name: str, index: int, topic: Mapping[str, Any], topic_node: Znode) -> None:
         moving = {
-            word: (topic.get(f"{word}_replicas") or {}).get(str(index), []) for word in ("adding", "removing")
+            direction: (topic.get(f"{direction}_replicas") or {}).get(str(index), [])
+            for direction in ("adding", "removing")
         }
         replicas = topic["partitions"][str(index)]
         node = self.tree.get(f"/brokers/topics/{name}/partitions/{index}/state")
@@ -229,7 +230,7 @@ class _TreeModel:
         user = parts.get("user")
         if user is None or len(parts) > 1:
             raise ValueError(f"a {mechanism} credential needs a user")
-        part = dict(one.split("=", 1) for one in value.split(","))
+        part = dict(pair.split("=", 1) for pair in value.split(","))
         self._put(
             Category.CREDENTIALS,
             credential_key(user, _MECHANISMS[mechanism]),
@@ -274,7 +275,7 @@ class _TreeModel:
                 return
             token = json.loads(node.data)
             owner = unquote_plus(token["owner"])
-            renewers = sorted({unquote_plus(one) for one in token["renewers"]})
+            renewers = sorted({unquote_plus(renewer) for renewer in token["renewers"]})
             self._put(
                 Category.TOKENS,
                 f"token {token['tokenId']}",

@@ -197,7 +197,7 @@ class NodeReport:
                 "settings": settings,
                 "findings": findings,
                 "unmarked_voters": self.unmarked_voters,
-                "advertised": [(one.name, one.host, one.port) for one in self.advertised],
+                "advertised": [(endpoint.name, endpoint.host, endpoint.port) for endpoint in self.advertised],
                 "standing": "unfit" if self.is_yielding else "open",
             }
         )
@@ -293,7 +293,9 @@ def _dynamic(texts: Texts) -> Texts:
 
 def _overridden(texts: Texts) -> tuple[str, ...]:
     dynamic = _dynamic(texts)
-    of_topics = [name for name, key in TOPIC_KEYS.items() if any(one.name in dynamic for one in key.synonyms)]
+    of_topics = [
+        name for name, key in TOPIC_KEYS.items() if any(synonym.name in dynamic for synonym in key.synonyms)
+    ]
     return tuple(sorted({*dynamic, *of_topics}))
 
 
@@ -379,7 +381,7 @@ def _canonical(key: str, text: str | None) -> str | None:
     if key in (MECHANISMS, ADDRESS_OVERRIDES):
         return ",".join(sorted(members(text.replace(" ", ""), ",")))
     if key == TLS_VERSIONS:
-        return ",".join([one for one in _TLS_IN_USE if one in members(text, ",")] or _TLS_IN_USE)
+        return ",".join([version for version in _TLS_IN_USE if version in members(text, ",")] or _TLS_IN_USE)
     if key in (ALLOW_EVERYONE, FORMER_SPELLING):
         return str(text.lower() == "true").lower()
     if key in (CLIENT_AUTH, HOST_CHECK):
@@ -410,12 +412,12 @@ def _mapping_rules(text: str) -> str:
         return text
 
 
-def _users(login: str) -> str:
+def _users(jaas_config: str) -> str:
     """Only the accepted users count: each controller may log in under a name of its own."""
     try:
-        return json.dumps(sorted(parse_login(login).users.items()))
+        return json.dumps(sorted(parse_login(jaas_config).users.items()))
     except ValueError:
-        return login.strip()
+        return jaas_config.strip()
 
 
 def _parsed_text(definitions: Mapping[str, ConfigKey], key: str, text: str) -> str:

@@ -89,7 +89,9 @@ class PeerSettings:
         has_tried_all = all(key.id in self.answers or key.id in self._silent for key in self._questions)
         needs_all = has_drift and not (is_follower and has_tried_all)
         needed = len(node.voters.last) if needs_all else node.voters.last.majority
-        tried = {None if asked.ended_ms is None else asked.led_epoch for asked in self._questions.values()}
+        tried = {
+            None if question.ended_ms is None else question.led_epoch for question in self._questions.values()
+        }
         if node.is_voter and (len(self.answers) + 1 >= needed or tried == {node.leader.epoch}):
             self.has_asked_enough = True
 
@@ -126,13 +128,13 @@ class PeerSettings:
         self.answers[node_id] = answer._replace(settings=answer.settings or self.settings().get(node_id))
 
     async def ask(
-        self, question: Question, login: ClientSecurity, cluster_id: str, on_end: Callable[[], None]
+        self, question: Question, security: ClientSecurity, cluster_id: str, on_end: Callable[[], None]
     ) -> None:
         answer = None
         try:
             if question.endpoint is not None:
                 answer = await ask_controller(
-                    self._config, question.endpoint, question.key, login, cluster_id
+                    self._config, question.endpoint, question.key, security, cluster_id
                 )
             if answer is not None and answer.is_denied and question.key.id not in self.answers:
                 _log.warning(
@@ -170,7 +172,9 @@ class PeerSettings:
         if image is None or leader_id is None or leader_id == self._config.node_id:
             return {}
         registered = image.cluster.registered_controllers.values()
-        is_beside_kafka = node.voters.kraft_version == 0 or not all(one.is_quorate for one in registered)
+        is_beside_kafka = node.voters.kraft_version == 0 or not all(
+            controller.is_quorate for controller in registered
+        )
         return {ReplicaKey(leader_id): node.leader.endpoint} if is_beside_kafka else {}
 
 
@@ -178,7 +182,7 @@ async def ask_controller(
     config: ControllerConfig,
     endpoint: Endpoint,
     key: ReplicaKey,
-    login: ClientSecurity,
+    security: ClientSecurity,
     cluster_id: str | None = None,
 ) -> Answer | None:
     """Returns None if that controller does not answer there now."""
@@ -187,7 +191,7 @@ async def ask_controller(
             Address(endpoint.host, endpoint.port),
             timeout_ms=config.request_timeout_ms,
             client_id=f"controller-{config.node_id}",
-            security=login,
+            security=security,
         )
     except ConnectFailed:
         return None

@@ -69,11 +69,11 @@ class MixedQuorumWatch:
     def observed(self) -> dict[str, str]:
         """Returns the report for the commands that add a voter. A quorum that is not mixed yet needs it too."""
         findings = self._replayed_findings()
-        kafkas = registered_as_kafkas(self._machine.image.cluster, self._machine.node.voters.last)
+        kafka_voters = registered_as_kafkas(self._machine.image.cluster, self._machine.node.voters.last)
         report = NodeReport(
             settings=self.settings,
             findings=None if findings is None else tuple(findings),
-            unmarked_voters=tuple(kafkas),
+            unmarked_voters=tuple(kafka_voters),
             is_yielding=self.is_yielding,
             advertised=self._config.advertised_listeners,
         )
@@ -136,12 +136,12 @@ class MixedQuorumWatch:
         return self._machine.caught_up_image is not None and self._machine.node.voters.kraft_version == 0
 
     def _judge(self) -> list[MixedFinding] | None:
-        kafkas = [answer for answer in self.peers.answers.values() if answer.is_kafka]
+        kafka_peers = [answer for answer in self.peers.answers.values() if answer.is_kafka]
         denials = list(self.denied.findings())
-        if not (kafkas or denials or self._is_static()) and self._machine.node.replay_problem is None:
+        if not (kafka_peers or denials or self._is_static()) and self._machine.node.replay_problem is None:
             return None
         compared = settings_findings(
-            self.settings, [one.settings for one in kafkas if one.settings is not None]
+            self.settings, [peer.settings for peer in kafka_peers if peer.settings is not None]
         )
         visible = [finding for finding in compared if finding.severity is not Severity.UNKNOWN]
         self._advisory = [*denials, *(visible if self._machine.node.is_voter else ())]
