@@ -165,7 +165,7 @@ def _difference_document(difference: Difference) -> dict[str, Any]:
 
 
 def verify(tree: Tree, image: MetadataImage, options: VerifyOptions) -> Verification:
-    """Compares all metadata."""
+    """Compares all metadata in a ZooKeeper tree with an image of the log."""
     hide = hider(options.facts.cluster_id)
     zookeeper = model_of_tree(tree, hide, options.secrets)
     right = model_of_image(image, hide)

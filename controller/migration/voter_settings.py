@@ -15,7 +15,7 @@ from quorate.metadata.network.connection import ClientSecurity
 async def voter_settings(
     config: ControllerConfig, machine: ControllerMachine, security: ClientSecurity
 ) -> dict[int, ComparedSettings | None]:
-    """Returns them by id; None for a voter that does not describe them in time."""
+    """Returns each voter's settings by id, or None for a voter that does not describe them in time."""
     voters = machine.node.voters.last
     settings: dict[int, ComparedSettings | None] = dict.fromkeys(sorted(voters.ids))
     settings[config.node_id] = ComparedSettings.of_config(config)

@@ -1,4 +1,4 @@
-"""What a controller does beside Apache Kafka's controllers, as their standby or in a mixed quorum.
+"""Checks and safeguards for running beside Apache Kafka controllers, as their standby or in a mixed quorum.
 
 findings.py             what the log rules out; read it first
 compared_settings.py    the settings by which a controller of either kind decides

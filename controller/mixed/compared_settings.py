@@ -1,7 +1,8 @@
-"""What the settings of a controller of either kind do, in one form whatever their source (pure).
+"""Normalizes the settings of Kafka and Quorate controllers, so that they can be compared (pure).
 
-They come from a file, from the DescribeConfigs of Kafka's controller, or from the report of Quorate's. Kafka hides the
-value of every key that its broker does not define, so `super.users` is as invisible from outside as a password.
+They come from a configuration file, a Kafka controller's DescribeConfigs response or a Quorate controller's report.
+Kafka hides the value of every key that its broker does not define, so `super.users` is as invisible from outside as
+a password.
 """
 
 import functools
@@ -107,7 +108,7 @@ OBSERVED_REPORT: Final = "quorate.observed.mixed.quorum"
 
 @attrs.frozen(kw_only=True)
 class ListenerView:
-    """One controller listener, with the keys that decide who a client is."""
+    """One controller listener, with its authentication and connection settings."""
 
     protocol: str
     values: Texts = attrs.field(repr=False)
@@ -129,7 +130,7 @@ class ComparedSettings:
 
     @classmethod
     def of(cls, node_id: int, texts: Texts, *, is_kafka: bool = True) -> "ComparedSettings":
-        """Returns what the texts do on a node of Kafka, or of Quorate."""
+        """Computes the effective settings from the raw values, as a Kafka or a Quorate node would."""
         dynamic = _overridden(texts)
         texts = in_effect(texts, is_kafka=is_kafka)
         keys = (*MOVING, *OF_THE_QUORUM, *CONNECTION_LIMITS, QUOTA_CALLBACK, AUTO_JOIN, ACCEPTED, CHROOT)
@@ -176,13 +177,13 @@ class ComparedSettings:
 
 @attrs.frozen(kw_only=True)
 class NodeReport:
-    """What a running controller of Quorate tells the commands that change the voters."""
+    """The settings and findings that a running Quorate controller reports to the commands that change the voters."""
 
     settings: ComparedSettings
     findings: tuple[MixedFinding, ...] | None
-    """What its log says against a mixed quorum; None until it has replayed that log."""
+    """The problems in its log that affect a mixed quorum, or None until it has replayed that log."""
     unmarked_voters: tuple[int, ...] = ()
-    """The voters whose registration is one of Kafka's. So a voter of Kafka is known while it is stopped."""
+    """The voters that are registered as Kafka controllers. This identifies a Kafka voter even while it is stopped."""
     advertised: tuple[Endpoint, ...] = ()
     """The endpoints that it will ask for as a voter. Release 0.4.0 does not report them."""
     is_yielding: bool = False
@@ -245,7 +246,9 @@ def published_texts(config: NodeConfig) -> Texts:
 
 
 def with_hidden_from(running: Texts, file: Texts) -> Texts:
-    """What a running node shows counts more than its file, which may have been edited since its start."""
+    """Fills in a running node's hidden values from its file. Visible values take precedence, because the file may
+    have been edited since the start.
+    """
     return {key: file.get(key) if text is None else text for key, text in running.items()}
 
 
@@ -307,7 +310,9 @@ def _first(texts: Texts, key: str, *prefixes: str) -> str | None:
 
 
 def _listener(name: str, texts: Texts, *, is_kafka: bool, connects: bool) -> ListenerView:
-    """`connects`: the controller reaches the other voters with this listener's settings."""
+    """Returns a listener's effective settings. `connects` means that the controller also uses them to reach the
+    other voters.
+    """
     prefix = listener_prefix(name)
     protocol = _protocol(name, texts)
     values = {PRINCIPAL_BUILDER: _first(texts, PRINCIPAL_BUILDER, prefix, "")}
@@ -354,7 +359,7 @@ def _sasl_values(prefix: str, texts: Texts, *, is_kafka: bool) -> Texts:
 
 
 def _protocol(name: str, texts: Texts) -> SecurityProtocol:
-    """Kafka's rule: a controller listener that no map names is PLAINTEXT."""
+    """Returns a listener's security protocol. As in Kafka, an unmapped controller listener is PLAINTEXT."""
     key = "listener.security.protocol.map"
     try:
         return parse_protocol_map(texts.get(key) or _default(key)).get(name, SecurityProtocol.PLAINTEXT)
@@ -400,7 +405,7 @@ def _canonical(key: str, text: str | None) -> str | None:
 
 
 def _respelled(values: Texts) -> Texts:
-    """Release 0.4.0 reports these values of a listener as they are written."""
+    """Normalizes the listener values that release 0.4.0 reports verbatim."""
     keys = (*PLUGINS, CLIENT_AUTH, MAPPING_RULES)
     return {key: _canonical(key, text) if key in keys else text for key, text in values.items()}
 
@@ -413,7 +418,9 @@ def _mapping_rules(text: str) -> str:
 
 
 def _users(jaas_config: str) -> str:
-    """Only the accepted users count: each controller may log in under a name of its own."""
+    """Returns the users that a JAAS config accepts. Its own credentials are ignored, because each controller may
+    have different ones.
+    """
     try:
         return json.dumps(sorted(parse_login(jaas_config).users.items()))
     except ValueError:

@@ -1,4 +1,5 @@
-"""What keeps a controller of Quorate and one of Apache Kafka from sharing a quorum, as far as the log says (pure).
+"""Finds the conditions in the metadata log that prevent Quorate and Apache Kafka controllers from sharing a quorum
+(pure).
 
 `settings_check` compares their settings. The commands that check a controller and the running node use both.
 """
@@ -36,7 +37,7 @@ class Severity(enum.StrEnum):
 
 @attrs.frozen
 class MixedFinding:
-    """One result of the check. No text contains a secret."""
+    """One compatibility problem, with its severity, reason and remedy. No text contains a secret."""
 
     code: str
     severity: Severity
@@ -114,7 +115,7 @@ def unreadable_log(problem: str) -> MixedFinding:
 
 
 def image_findings(image: MetadataImage, node_id: int) -> Iterator[MixedFinding]:
-    """Judges the cluster's metadata for the controller of Quorate that has this id."""
+    """Checks the cluster's metadata on behalf of the Quorate controller with this id."""
     for feature, level in sorted(image.features.levels.items()):
         if level > 0 and level not in SUPPORTED.get(feature, ()):
             yield _unsupported_level(feature, level)

@@ -37,6 +37,8 @@ _log = structlog.get_logger("controller")
 
 
 class Answer(NamedTuple):
+    """A controller's response to a request for its settings."""
+
     is_kafka: bool
     settings: ComparedSettings | None = None
     is_yielding: bool = False
@@ -185,7 +187,7 @@ async def ask_controller(
     security: ClientSecurity,
     cluster_id: str | None = None,
 ) -> Answer | None:
-    """Returns None if that controller does not answer there now."""
+    """Asks a controller for its settings. Returns None if that controller does not respond at the endpoint."""
     try:
         connection = await connect(
             Address(endpoint.host, endpoint.port),
@@ -207,7 +209,10 @@ async def ask_controller(
 async def _is_connected_to(
     config: ControllerConfig, connection: Connection, key: ReplicaKey, cluster_id: str | None
 ) -> bool:
-    """A Kafka controller does not reveal its directory id, so only its cluster id can show a reused address."""
+    """Whether the connection leads to the expected controller.
+
+    A Kafka controller does not reveal its directory id, so only its cluster id can expose a reused address.
+    """
     if connection.replica is not None:
         quorum_name = connection.peer.quorum_name
         if cluster_id is not None and quorum_name and not is_quorum_of(quorum_name, cluster_id):
@@ -240,7 +245,7 @@ async def _ask_on(config: ControllerConfig, connection: Connection, node_id: Nod
 
 
 def _described(node_id: NodeId, result: DescribeConfigsResult, *, is_kafka: bool) -> Answer:
-    """Releases before 0.4.0 report nothing."""
+    """Parses a controller's DescribeConfigs result. Quorate releases before 0.4.0 report no settings."""
     if is_kafka:
         return Answer(is_kafka, ComparedSettings.of(node_id, described_texts(result)))
     reports = [config.value for config in result.configs if config.name == OBSERVED_REPORT and config.value]

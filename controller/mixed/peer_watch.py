@@ -1,8 +1,9 @@
-"""Reports what speaks against this controller's place beside Apache Kafka's: in its log, /readyz and a metric (shell).
+"""Reports this controller's incompatibilities with Apache Kafka controllers in its log, /readyz and a metric
+(shell).
 
-Kafka's tools add a voter without Quorate's check, and a controller may restart with another file. So the controller
-repeats the check itself, on the answers of `peer_settings`. Hidden settings are not reported: only the files can settle
-them.
+Kafka's tools add a voter without `quorate quorum check-controller`, and a controller may restart with another
+configuration. So the controller repeats those checks on the responses of `peer_settings`. Hidden settings are not
+reported, because only the configuration files can show them.
 """
 
 import functools
@@ -41,7 +42,9 @@ MIXED_FINDINGS: Final = gauge(
 
 _POLL_INTERVAL_S: Final = 1.0
 _OBSTACLES_TO_LEADING: Final = ("feature-level", "zookeeper-migration")
-"""Kafka's voters do better in these cases. The log's other findings say that they are the ones that do not fit."""
+"""The findings for which a Kafka voter should lead instead. For the log's other findings, the Kafka voters are the
+incompatible ones.
+"""
 
 _log = structlog.get_logger("controller")
 
@@ -107,7 +110,7 @@ class MixedQuorumWatch:
         yield MIXED_FINDINGS.of(warnings, "warning")
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Updates the findings and logs new ones, until cancelled."""
         logged: set[tuple[MixedFinding, bool]] = set()
         while True:
             self.update()
@@ -148,7 +151,7 @@ class MixedQuorumWatch:
         return worst_first([*(self._replayed_findings() or ()), *denials, *visible])
 
     def _replayed_findings(self) -> list[MixedFinding] | None:
-        """Returns what the log says against a mixed quorum; None until it has been replayed."""
+        """Returns the compatibility problems in the metadata log, or None until it has been replayed."""
         problem = self._machine.node.replay_problem
         if problem is not None:
             return [unreadable_log(problem)]

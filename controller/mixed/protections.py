@@ -1,4 +1,4 @@
-"""Which differences in a setting block a handover, and why (pure).
+"""Rules that decide which configuration differences block a handover to another controller, and why (pure).
 
 A difference blocks if the successor loses a protection, or may lock out a node or a client. Any other is a warning.
 """
@@ -35,7 +35,7 @@ def _is_lower(new: str, old: str) -> bool:
 
 
 def _is_higher(new: str, old: str) -> bool:
-    """An empty value is no limit."""
+    """Whether the new limit is higher. An empty value means no limit."""
     return not new or _is_lower(old, new)
 
 
@@ -58,10 +58,12 @@ class Rule(NamedTuple):
     blocks: Callable[[str, str], bool] = _never
     """Gets the successor's value and the predecessor's, which differ."""
     code: str = LOST_PROTECTION
-    """Of the finding, if it blocks."""
+    """The code of the finding, if the difference blocks."""
     remedy: str = "give it the same value in both files"
     allows_more: Callable[[str, str], bool] = _always
-    """Of a difference that blocks: whether the successor may allow more. Otherwise it only locks out."""
+    """For a blocking difference, whether the successor may allow more. Otherwise it only locks out nodes or
+    clients.
+    """
 
 
 _ONLY_ONE_ADMITS: Final = Rule("a node or a client could be admitted by only one of them", _always, ADMISSION)

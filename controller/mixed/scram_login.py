@@ -1,7 +1,7 @@
-"""A controller that logs in by SCRAM can be a standby, and never a voter (pure).
+"""Keeps a controller that authenticates with SCRAM from being a voter; it can only be a standby (pure).
 
-The credentials are in the log, which a voter replays only once there is a leader. So after a stop of all voters, none
-could log in to another. A standby can wait until they have elected one.
+The credentials are in the log, which a voter replays only once there is a leader. So after all voters have stopped,
+none could authenticate to another. A standby can wait until they have elected a leader.
 """
 
 from typing import Final
@@ -21,11 +21,7 @@ SCRAM_LOGIN: Final = MixedFinding(
 
 
 def check_voters_login(config: ControllerConfig) -> None:
-    """Checks the file of a controller that is a voter, or would make itself one.
-
-    Raises:
-        InvalidSettings: it logs in by SCRAM.
-    """
+    """Raises `InvalidSettings` if a controller that is a voter, or would make itself one, authenticates with SCRAM."""
     if config.logs_in_by_scram:
         reader = Reader(config.source.raw)
         why = f"Only a standby may use SCRAM: {SCRAM_LOGIN.why}. Use PLAIN over TLS, or certificates, between voters."
