@@ -111,13 +111,13 @@ class IsrCounter:
     def count(self, image: MetadataImage) -> Steps[None]:
         """Sets `counts` to those of the image, with one step for each page that it has to read."""
         table = image.topics.table
-        known = self._by_page if image.configs is self._configs else {}
+        cached = self._by_page if image.configs is self._configs else {}
         default = min_isr_number(effective_topic_value(MIN_ISR, {}, node_configs(image, self._config)))
         by_page: dict[Page, IsrCounts] = {}
         if not _is_healthy(table):
             for page in table.pages:
-                if page in known:
-                    by_page[page] = known[page]
+                if page in cached:
+                    by_page[page] = cached[page]
                 else:
                     by_page[page] = _count_page(page, image, default)
                     yield

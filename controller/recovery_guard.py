@@ -41,7 +41,7 @@ class RecoveryGuard:
         broker_id = asked.replica.id
         if self._recovery_id is None or broker_id < 0:  # a tool that only reads has no partitions to lose
             return None
-        is_loaded = any(one.recovery_id == self._recovery_id for one in image.recoveries)
+        is_loaded = any(record.recovery_id == self._recovery_id for record in image.recoveries)
         if not is_loaded:
             return _COMPLETING
         why = self._refusal(image, asked, now_ms)
@@ -54,19 +54,19 @@ class RecoveryGuard:
         return _COMPLETING if self._holds_all(image, now_ms) else None
 
     def _refusal(
-        self, image: MetadataImage, asked: FetchRequest | FetchSnapshotRequest, now_ms: int
+        self, image: MetadataImage, request: FetchRequest | FetchSnapshotRequest, now_ms: int
     ) -> str | None:
-        broker_id = asked.replica.id
+        broker_id = request.replica.id
         if recovery.holds_kafka_brokers(image):
             return recovery.HELD
-        if why := absence.refusal(image, broker_id, [asked.replica.directory_id]):
+        if why := absence.refusal(image, broker_id, [request.replica.directory_id]):
             return why
-        if isinstance(asked, FetchSnapshotRequest):  # it does not say where the broker's log ends
+        if isinstance(request, FetchSnapshotRequest):  # it does not say where the broker's log ends
             return self._refused.recent(now_ms).get(broker_id)
         lost = absence.lost_broker(image, broker_id)
-        if lost is not None and asked.offset > 0 and asked.last_fetched_epoch < lost.epoch:
+        if lost is not None and request.offset > 0 and request.last_fetched_epoch < lost.epoch:
             return absence.why_lost_disks_are_refused(broker_id)
-        return _why_ahead(image, broker_id) if _has_lost_records(image, asked) else None
+        return _why_ahead(image, broker_id) if _has_lost_records(image, request) else None
 
     def _note_answer(self, image: MetadataImage, broker_id: int, now_ms: int, *, is_ahead: bool) -> None:
         if not is_ahead:
@@ -86,7 +86,7 @@ class RecoveryGuard:
         refused = self._refused.recent(now_ms)
         if called_brokers(image):
             yield self._roll_call_finding(image)
-            refused = {one: why for one, why in refused.items() if one not in self._ahead}
+            refused = {broker_id: why for broker_id, why in refused.items() if broker_id not in self._ahead}
         elif recovery.is_raising(image):
             text = "The active controller is raising the partitions' epochs after a recovery. Brokers and writes wait."
             yield Finding("raising epochs", text, is_logged=False)
@@ -130,7 +130,9 @@ def _missing_brokers(image: MetadataImage) -> Iterator[Finding]:
             "have compared the logs with the command that `quorate quorum check-recovery` prints.",
             is_outage=image.topics.table.count(Trait.LEADERLESS) > 0,
         )
-    if inspected := [one for one in image.awaited_brokers if one not in image.absent_brokers]:
+    if inspected := [
+        broker_id for broker_id in image.awaited_brokers if broker_id not in image.absent_brokers
+    ]:
         yield Finding(
             "awaited brokers",
             f"Broker {listed(inspected)} has not returned since the recovery. Until it has, no leader "
@@ -148,13 +150,13 @@ def _why_ahead(image: MetadataImage, broker_id: int) -> str:
     )
 
 
-def _has_lost_records(image: MetadataImage, asked: FetchRequest) -> bool:
+def _has_lost_records(image: MetadataImage, request: FetchRequest) -> bool:
     """Tells whether the broker's log goes beyond the copy that a later recovery continued from.
 
     A snapshot would replace that log, and a running broker would then delete the topics that the snapshot lacks.
     """
-    later = next((one for one in image.recoveries if one.epoch > asked.last_fetched_epoch), None)
+    later = next((record for record in image.recoveries if record.epoch > request.last_fetched_epoch), None)
     if later is None or image.recovery_state is None:
         return False
     # Kafka's leader sends uncommitted records too. What a later epoch has replaced was never acted on.
-    return (asked.last_fetched_epoch, asked.offset) > (later.source_epoch, later.source_end_offset)
+    return (request.last_fetched_epoch, request.offset) > (later.source_epoch, later.source_end_offset)

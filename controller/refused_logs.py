@@ -75,21 +75,23 @@ class RefusedLogs:
         if refused := sorted(self._recent.recent(self._node.now_ms())):
             yield Finding("refused logs", self._explanation(listed(refused)), is_outage=True)
 
-    def _certain_end(self, asked: FetchRequest) -> Offset:
+    def _certain_end(self, request: FetchRequest) -> Offset:
         """A leader's log has all that was committed up to its epoch. Otherwise only the committed part counts."""
         node = self._node
-        if node.leads and asked.epoch <= node.election.epoch:
+        if node.leads and request.epoch <= node.election.epoch:
             return node.log_state.end.offset
         return node.high_watermark or FIRST_OFFSET
 
-    def _was_committed(self, asked: FetchRequest, end: OffsetAndEpoch) -> bool:
+    def _was_committed(self, request: FetchRequest, end: OffsetAndEpoch) -> bool:
         """Our leaders give a broker only committed records. Kafka's give it all, and a deposed one's must be cut."""
         log = self._node.log_state
         shared = log.epochs.end_for(end.epoch, log.end.offset)
-        if shared is not None and shared.offset < (asked.high_watermark or 0) <= end.offset:
+        if shared is not None and shared.offset < (request.high_watermark or 0) <= end.offset:
             return True
         cluster = self._machine.image.cluster
-        is_controller = asked.replica.id in cluster.controllers and cluster.broker(asked.replica.id) is None
+        is_controller = (
+            request.replica.id in cluster.controllers and cluster.broker(request.replica.id) is None
+        )
         if is_controller or self._has_kafkas_voter():
             return False
         return set_back.has_kept_its_voters(log, end)

@@ -89,11 +89,11 @@ def _is_registered(image: MetadataImage, registration: ControllerRegistrationReq
     """
     if image.features.metadata_version < features.CONTROLLER_REGISTRATION_SINCE:
         return features.METADATA_VERSION in image.features.levels
-    known = image.cluster.controllers.get(NodeId(registration.controller_id))
-    if known is None or known.incarnation_id != registration.incarnation_id:
+    registered = image.cluster.controllers.get(NodeId(registration.controller_id))
+    if registered is None or registered.incarnation_id != registration.incarnation_id:
         return False
-    theirs = {(one.name, one.host, one.port) for one in known.listeners}
-    return theirs == {(one.name, one.host, one.port) for one in registration.listeners}
+    addresses = {(listener.name, listener.host, listener.port) for listener in registered.listeners}
+    return addresses == {(listener.name, listener.host, listener.port) for listener in registration.listeners}
 
 
 async def _register(

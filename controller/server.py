@@ -100,7 +100,7 @@ def _would_report_absence(request: object) -> bool:
     if isinstance(request, cluster.DescribeClusterRequest):
         return request.endpoint_type == BROKERS
     if isinstance(request, configs.DescribeConfigsRequest):
-        return any(one.resource_type == ResourceType.TOPIC for one in request.resources)
+        return any(resource.resource_type == ResourceType.TOPIC for resource in request.resources)
     return isinstance(request, (topics.DescribeTopicPartitionsRequest, *_NAMING_NO_CONTROLLER))
 
 
@@ -199,7 +199,9 @@ class ControllerServer:
         )
         if self._node.replay_problem is not None or self._logs_in_by_scram:
             # A leader of either kind adds no voter that lacks this feature. As a voter this node could not run.
-            supported = tuple(one for one in response.supported_features if one.name != KRAFT_VERSION)
+            supported = tuple(
+                feature for feature in response.supported_features if feature.name != KRAFT_VERSION
+            )
             response = attrs.evolve(response, supported_features=supported)
         if self._denied.is_blocking_votes():
             response = attrs.evolve(response, denies_voters=True)
@@ -442,6 +444,9 @@ class ControllerServer:
             has_brokers=bool(self._machine.image.cluster.brokers),
         )
         findings = [*self._findings(), *of_bootstrap, *self._bootstrap.outdated_list(self._node.voters.last)]
-        problems = [*response.remarks.splitlines(), *(one.text for one in findings if one.is_outage)]
-        warnings = [one.text for one in findings if not one.is_outage]
+        problems = [
+            *response.remarks.splitlines(),
+            *(finding.text for finding in findings if finding.is_outage),
+        ]
+        warnings = [finding.text for finding in findings if not finding.is_outage]
         return attrs.evolve(response, remarks="\n".join(problems), warnings="\n".join(warnings))

@@ -152,9 +152,9 @@ class ControllerMachine(ImageMachine):
         """Returns what this leader knows about the kinds of the other replicas."""
         voters = self.node.quorum_status().voters
         fetching = [voter.replica for voter in voters if voter.last_fetch_ms != UNKNOWN]
-        kafkas = frozenset(self.kafkas_replicas())
-        joining = self._admission.joining(kafkas, self.node.now_ms())
-        return Fetchers(in_kafkas_form=kafkas, in_any_form=frozenset(fetching), joining=joining)
+        kafka_replicas = frozenset(self.kafkas_replicas())
+        joining = self._admission.joining(kafka_replicas, self.node.now_ms())
+        return Fetchers(in_kafkas_form=kafka_replicas, in_any_form=frozenset(fetching), joining=joining)
 
     def on_add_voter(self, voter: ReplicaKey, timeout_ms: int) -> RequestRejected | None:
         """Returns the rejection of a request to add a controller of Kafka, or None if Raft may handle the request."""

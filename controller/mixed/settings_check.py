@@ -135,9 +135,9 @@ def _pairs(new: ComparedSettings, old: ComparedSettings, handover: Handover) -> 
         default = TOPIC_KEYS.by_name[key].default or ""
         values = [side.topic_defaults.get(key, default) for side in (new, old)]
         yield Difference(key, values[0], values[1], f"The default of the topic config {key}")
-    for name, own, theirs in _listener_pairs(new, old, handover):
-        if own is not None and own.protocol == theirs.protocol:
-            yield from _listener_values(name, own, theirs, new)
+    for name, own, previous in _listener_pairs(new, old, handover):
+        if own is not None and own.protocol == previous.protocol:
+            yield from _listener_values(name, own, previous, new)
 
 
 def _listener_pairs(
@@ -146,17 +146,17 @@ def _listener_pairs(
     """Yields each listener of the predecessor with the successor's. After an import, the first may have a new name."""
     if handover is Handover.MIGRATION:
         return
-    for position, (name, theirs) in enumerate(old.listeners.items()):
+    for position, (name, previous) in enumerate(old.listeners.items()):
         own = new.listeners.get(name)
         if own is None and position == 0 and handover is Handover.IMPORT:
             own = next(iter(new.listeners.values()), None)
-        yield name, own, theirs
+        yield name, own, previous
 
 
 def _listener_values(
-    name: str, own: ListenerView, theirs: ListenerView, new: ComparedSettings
+    name: str, own: ListenerView, previous: ListenerView, new: ComparedSettings
 ) -> Iterator[Difference]:
-    for spelling, value in theirs.values.items():
+    for spelling, value in previous.values.items():
         key = keys.REAUTHENTICATION if spelling.endswith(keys.REAUTHENTICATION) else spelling
         named = f"{spelling} of the listener {one_line(name)}"
         if spelling in own.values:
@@ -185,9 +185,9 @@ def _compare(
         hidden.append("the authorizer's own keys")
     if hidden:
         yield "", _hidden(hidden, handover)
-    only_kafkas = [key for key in old.dynamic if keys.is_applied_by_kafka_alone(key)]
-    if only_kafkas and handover is not Handover.MIGRATION:
-        yield "", _dynamic(only_kafkas)
+    kafka_only = [key for key in old.dynamic if keys.is_applied_by_kafka_alone(key)]
+    if kafka_only and handover is not Handover.MIGRATION:
+        yield "", _dynamic(kafka_only)
 
 
 def _noun(settings: ComparedSettings) -> str:
@@ -301,7 +301,7 @@ def _listeners(
         yield _NAMES, finding
         if is_mixed:
             return
-    for name, own, theirs in _listener_pairs(new, old, handover):
+    for name, own, previous in _listener_pairs(new, old, handover):
         if own is None:
             finding = MixedFinding(
                 "listener-name",
@@ -311,11 +311,11 @@ def _listeners(
                 remedy=f"add it to listeners and {_NAMES}",
             )
             yield _NAMES, finding
-        elif own.protocol != theirs.protocol:
+        elif own.protocol != previous.protocol:
             finding = MixedFinding(
                 "security-protocol",
                 Severity.REFUSED if is_mixed and name == old_first else Severity.NO_VOTE,
-                f"The listener {one_line(name)} uses {own.protocol} on {who}, and {theirs.protocol} on {_OLD}.",
+                f"The listener {one_line(name)} uses {own.protocol} on {who}, and {previous.protocol} on {_OLD}.",
                 why="a node connects to all controllers with one protocol",
                 remedy=f"give it the same protocol in {_PROTOCOLS}",
             )

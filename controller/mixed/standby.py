@@ -51,14 +51,14 @@ class StandbyIdentity:
                 return
             self._is_id_unused = True
 
-    async def _voter_ids(self, login: ClientSecurity) -> set[int] | None:
+    async def _voter_ids(self, security: ClientSecurity) -> set[int] | None:
         """Returns the ids of the voters, or None if the leader does not say them now."""
         endpoint = self._machine.node.leader.endpoint
         if endpoint is None:
             return None
         address = Address(endpoint.host, endpoint.port)
         async with open_client(
-            [address], client_id=f"controller-{self._config.node_id}", security=login
+            [address], client_id=f"controller-{self._config.node_id}", security=security
         ) as client:
             try:
                 response = await client.call_at(address, DESCRIBE_QUORUM, self._config.request_timeout_ms)

@@ -46,7 +46,7 @@ class VoterAdmission:
         """Replicas that had not fetched in Kafka's form when their request passed. They may still be Kafka's."""
 
     def on_request(
-        self, voter: ReplicaKey, timeout_ms: int, kafkas: Collection[ReplicaKey], now_ms: int
+        self, voter: ReplicaKey, timeout_ms: int, kafka_replicas: Collection[ReplicaKey], now_ms: int
     ) -> RequestRejected | None:
         """Returns the rejection of a request to add this voter, or None if Raft may handle it."""
         self._asked_until_ms = {
@@ -54,9 +54,9 @@ class VoterAdmission:
         }
         self._unchecked.intersection_update(self._asked_until_ms)
         self._unchecked.discard(voter)
-        if voter not in kafkas:
+        if voter not in kafka_replicas:
             self._unchecked.add(voter)
-        rejection = self._rejection(voter) if voter in kafkas else None
+        rejection = self._rejection(voter) if voter in kafka_replicas else None
         if rejection is None or rejection.code is ErrorCode.request_timed_out:
             end_ms = now_ms + max(timeout_ms, _SHORTEST_WAIT_MS)
             self._asked_until_ms[voter] = max(end_ms, self._asked_until_ms.get(voter, end_ms))
@@ -74,10 +74,12 @@ class VoterAdmission:
             return None
         return rejection.message
 
-    def joining(self, kafkas: Collection[ReplicaKey], now_ms: int) -> frozenset[NodeId]:
+    def joining(self, kafka_replicas: Collection[ReplicaKey], now_ms: int) -> frozenset[NodeId]:
         """Returns the controllers of Kafka that Raft may add at any moment."""
-        asked = [key for key, end_ms in self._asked_until_ms.items() if now_ms < end_ms]
-        return frozenset([key.id for key in asked if key in kafkas and key not in self._unchecked])
+        requested = [key for key, end_ms in self._asked_until_ms.items() if now_ms < end_ms]
+        return frozenset(
+            [key.id for key in requested if key in kafka_replicas and key not in self._unchecked]
+        )
 
     def _rejection(self, voter: ReplicaKey) -> RequestRejected | None:
         obstacle = lasting_obstacle(self._active.newest_image)

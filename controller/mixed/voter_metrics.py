@@ -77,11 +77,13 @@ class VoterMetrics:
                 await self._poll_leader(Address(endpoint.host, endpoint.port), login)
                 self._reported = []
 
-    async def _poll_leader(self, address: Address, login: ClientSecurity) -> None:
+    async def _poll_leader(self, address: Address, security: ClientSecurity) -> None:
         """Returns when this leader's epoch has ended."""
         node, config = self._machine.node, self._config
         leader, began_s = node.leader, trio.current_time()
-        async with open_client([address], client_id=f"controller-{config.node_id}", security=login) as client:
+        async with open_client(
+            [address], client_id=f"controller-{config.node_id}", security=security
+        ) as client:
             while node.leader == leader and follows_kafka(self._machine):
                 try:
                     response = await client.call_at(address, DESCRIBE_QUORUM, config.request_timeout_ms)
