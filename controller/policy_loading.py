@@ -16,10 +16,7 @@ _ALTER_KEY: Final = "alter.config.policy.class.name"
 
 
 def load_policies(config: ControllerConfig) -> Policies:
-    """
-    Raises:
-        InvalidSettings: one of them cannot be found or instantiated.
-    """
+    """Loads the configured policies. Raises `InvalidSettings` if one cannot be found or instantiated."""
     problems: list[Problem] = []
     create = _load(config, _CREATE_KEY, config.create_topic_policy, CREATE_TOPIC_GROUP, problems)
     alter = _load(config, _ALTER_KEY, config.alter_config_policy, ALTER_CONFIG_GROUP, problems)

@@ -24,7 +24,7 @@ class PortProber:
         self._submitted.send_nowait(probe)
 
     async def run(self) -> None:
-        """Runs until cancelled."""
+        """Starts each submitted probe, until cancelled."""
         async with trio.open_nursery() as nursery:
             async for probe in self._waiting:
                 nursery.start_soon(self._run_probe, probe)

@@ -1,4 +1,4 @@
-"""Keeps the log of a recovered quorum from those of Kafka's brokers that it would harm, and says why (pure).
+"""Rejects metadata fetches from Kafka brokers that would lose data by loading a recovered quorum's log (pure).
 
 A broker acts on the metadata that it has fetched, even before it is registered: it sets aside or deletes the partitions
 that it does not find there. So a refused registration alone would protect nothing.
@@ -24,7 +24,10 @@ _COMPLETING: Final = "The controllers are still completing a recovery."
 
 
 class RecoveryGuard:
-    """Each controller has one, and judges by its committed image, so a failover changes nothing."""
+    """Decides which Kafka brokers may fetch after a recovery.
+
+    Every controller has one and decides from its committed image, so the rules also hold after a failover.
+    """
 
     def __init__(self, recovery_id: uuid.UUID | None) -> None:
         """`recovery_id` is that of this node's directory."""
@@ -37,7 +40,9 @@ class RecoveryGuard:
     def judge(
         self, image: MetadataImage, asked: FetchRequest | FetchSnapshotRequest, now_ms: int
     ) -> str | None:
-        """Returns why a request in Kafka's form is not served, or None. Refused brokers are noted for `findings`."""
+        """Returns why a fetch in Kafka's record format is rejected, or None. Rejected brokers are recorded for
+        `findings`.
+        """
         broker_id = asked.replica.id
         if self._recovery_id is None or broker_id < 0:  # a tool that only reads has no partitions to lose
             return None

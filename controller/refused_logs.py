@@ -1,11 +1,12 @@
-"""Keeps the log from those of Kafka's brokers that would cut the last copy of committed records for it (shell).
+"""Rejects metadata fetches from a Kafka broker whose log has committed records that this quorum lacks (shell).
 
-Controllers that were formatted again, or set back to older disks, use epochs and offsets a second time. Kafka's broker
-sends nothing else, and cuts its log where it is told to. `set_back.lacks_record` has what those two numbers can show.
+Controllers that were reformatted, or reverted to older disks, reuse epochs and offsets. A Kafka broker identifies
+its log by nothing else, and a normal response would make it truncate what may be the last copy of those records.
+`set_back.lacks_record` detects the mismatch from these two numbers.
 
-A refusal must outlast its evidence. A log that is too short in the leader's epoch would grow past the broker's, so the
-leader ends that epoch, and every later leader finds the same contradiction. Retention removes even that, so each
-controller also stores where the refused logs end. A broker is served again as soon as its log ends elsewhere.
+A rejection must outlast its evidence. A log that is too short in the leader's epoch would grow past the broker's,
+so the leader ends that epoch, and every later leader finds the same contradiction. Retention removes even that, so
+each controller also stores where the rejected logs end. A broker is served again as soon as its log ends elsewhere.
 """
 
 import contextlib
@@ -38,7 +39,9 @@ _log = structlog.get_logger("controller")
 
 
 class RefusedLogs:
-    """Each controller has one. A refused broker asks them all in turn, so followers learn of it too."""
+    """Tracks the brokers whose fetches this controller rejects. Followers track them too, because a rejected broker
+    tries every controller.
+    """
 
     def __init__(self, node: Replica, machine: ControllerMachine, directory: Path) -> None:
         self._machine = machine
@@ -49,7 +52,9 @@ class RefusedLogs:
         self._is_confirming = False
 
     def judge(self, asked: FetchRequest | FetchSnapshotRequest) -> str | None:
-        """Returns why a request in Kafka's form is not served, or None. Only a Fetch leads to a snapshot."""
+        """Returns why a fetch in Kafka's record format is rejected, or None. FetchSnapshot is not checked, because
+        a Fetch always precedes it.
+        """
         node, broker_id = self._node, asked.replica.id
         if not isinstance(asked, FetchRequest) or broker_id < 0 or node.voters.last.contains(asked.replica):
             return None
@@ -76,14 +81,21 @@ class RefusedLogs:
             yield Finding("refused logs", self._explanation(listed(refused)), is_outage=True)
 
     def _certain_end(self, request: FetchRequest) -> Offset:
-        """A leader's log has all that was committed up to its epoch. Otherwise only the committed part counts."""
+        """Returns the offset up to which this node's log is authoritative.
+
+        A leader's log has everything that was committed up to its epoch. Otherwise only the committed part counts.
+        """
         node = self._node
         if node.leads and request.epoch <= node.election.epoch:
             return node.log_state.end.offset
         return node.high_watermark or FIRST_OFFSET
 
     def _was_committed(self, request: FetchRequest, end: OffsetAndEpoch) -> bool:
-        """Our leaders give a broker only committed records. Kafka's give it all, and a deposed one's must be cut."""
+        """Whether the broker's extra records were committed.
+
+        A Quorate leader sends brokers only committed records. A Kafka leader also sends uncommitted ones, which
+        must be truncated if it is deposed.
+        """
         log = self._node.log_state
         shared = log.epochs.end_for(end.epoch, log.end.offset)
         if shared is not None and shared.offset < (request.high_watermark or 0) <= end.offset:
@@ -102,7 +114,9 @@ class RefusedLogs:
         return VoterKind.KAFKA in kinds.values()
 
     def _if_still_leading(self, action: Callable[[], None]) -> None:
-        """Records of a later epoch are no contradiction if this leader has been deposed."""
+        """Runs the action once the leadership is confirmed. Records of a later epoch are no contradiction if this
+        leader has been deposed.
+        """
 
         def on_result(leads: bool) -> None:
             self._is_confirming = False

@@ -41,7 +41,9 @@ async def keep_registered(
     security: ClientSecurity | None = None,
     withheld: Callable[[], Mapping[Endpoint, Endpoint]] = dict,
 ) -> None:
-    """Runs until cancelled. `withheld` returns the untested addresses, each with the one that stays in its place."""
+    """Registers this controller whenever needed, until cancelled. `withheld` maps each untested address to the one
+    that stays in its place.
+    """
     pause = _FIRST_PAUSE_S
     while True:
         registration = _with_addresses(advertised, withheld())
@@ -71,7 +73,9 @@ async def keep_registered(
 def _with_addresses(
     registration: ControllerRegistrationRequest, kept: Mapping[Endpoint, Endpoint]
 ) -> ControllerRegistrationRequest:
-    """Kafka's tools find the active controller by its registration."""
+    """Replaces the untested addresses in a registration, because Kafka's tools use it to find the active
+    controller.
+    """
     if not kept:
         return registration
     listeners = []

@@ -105,7 +105,7 @@ def _would_report_absence(request: object) -> bool:
 
 
 class ControllerServer:
-    """A `call.Service`."""
+    """Authorizes and routes the requests that reach a controller. Implements `call.Service`."""
 
     def __init__(
         self,
@@ -258,7 +258,9 @@ class ControllerServer:
             self._denied.on_denied(call.request, call.principal, call.client_host)
 
     def _add_voter(self, call: Call, request: raft.AddRaftVoterRequest) -> None:
-        """Passes the request to Raft, which knows neither brokers nor what Kafka's controllers cannot do."""
+        """Passes AddRaftVoter to Raft, after the checks that Raft cannot make: for broker ids and for Kafka
+        controllers.
+        """
         if request.cluster_id not in (None, self._cluster_id, self._node.quorum_name):
             self._change_voters(call)  # Raft rejects it, and its voter must not count as joining
             return
@@ -273,7 +275,7 @@ class ControllerServer:
     def _change_voters(self, call: Call) -> None:
         """Passes the request to Raft, and tells the audit log who has asked."""
         if self._fitness is not None and self._node.declines_to_serve:
-            # Its own authorizer may be the very fault.
+            # A misconfigured authorizer may be the reason why it declines.
             call.reject(ErrorCode.not_leader_or_follower, "This controller leads, but is not the active one.")
         elif self._audit is None:
             self._raft.handle(call)
@@ -283,8 +285,11 @@ class ControllerServer:
     # ---- shared node ids -----------------------------------------------------------------------------
 
     def _observers(self) -> frozenset[ReplicaKey]:
-        """Without Apache Kafka's brokers, which are recognised by the form of their Fetch: its directory id need not be
-        one that they register."""
+        """Returns the live observers, excluding Apache Kafka brokers.
+
+        Those are recognized by the format of their Fetch, because its directory id need not be one that they
+        register.
+        """
         return self._node.live_observers() - self._kafka.replicas
 
     def _voter_id_conflict(self, voter: ReplicaKey) -> RequestRejected | None:
@@ -318,7 +323,7 @@ class ControllerServer:
         )
 
     def _note_clashing_controller(self, controller_id: int) -> None:
-        """Such a controller's registration is rejected, so the image never shows it."""
+        """Remembers a controller that has a broker's id. Its registration is rejected, so the image never shows it."""
         if self._machine.image.cluster.broker(controller_id) is not None:
             self._clashing_controllers.add(controller_id, "", "", self._node.now_ms())
 
@@ -392,8 +397,11 @@ class ControllerServer:
             self._read_now(call)
 
     def _read_after_confirmation(self, call: Call, leads: bool) -> None:
-        """A former leader responds like a follower: it names another active controller, or none. Reads without
-        that field get NOT_CONTROLLER."""
+        """Serves a read after the leadership check.
+
+        A former leader responds like a follower: it names another active controller, or none. Reads without that
+        field get NOT_CONTROLLER.
+        """
         if not leads and isinstance(call.request, _NAMING_NO_CONTROLLER):
             call.reject(ErrorCode.not_controller, "This controller was replaced; ask the active one.")
         else:

@@ -124,7 +124,7 @@ class ControllerMachine(ImageMachine):
         self._unclean = UncleanElectionLog()
         self._audit = audit
         self.kafkas_replicas: Callable[[], Collection[ReplicaKey]] = tuple
-        """It returns the replicas that have fetched from this node in Kafka's form."""
+        """Returns the replicas that have fetched from this node in Kafka's record format."""
         self.start_probe: Callable[[Probe], None] = lambda probe: None
         """It runs a port probe in the background, and passes the results to `observe`."""
         self._admission = VoterAdmission(active)
@@ -218,7 +218,7 @@ class ControllerMachine(ImageMachine):
             self._on_caught_up()
 
     def _on_caught_up(self) -> None:
-        """An image without any record does not count."""
+        """Marks the node as caught up, unless its image is still empty, and warns of ACL hosts that never match."""
         self._caught_up = self.image.offset >= 0
         if self._caught_up:
             for text in unmatched_host_warnings(self.image.acls.ids):
@@ -292,7 +292,11 @@ class ControllerMachine(ImageMachine):
         return effects
 
     def _report_unclean_elections(self, publications: Sequence[CommittedStep], now_ms: int) -> None:
-        """Followers report them too: the controller that decided one may end before it is committed, or scraped."""
+        """Counts and logs committed unclean elections.
+
+        Followers do so too, because the controller that decided one may exit before it is committed, or before its
+        metrics are scraped.
+        """
         for step in publications:
             for delta in step.deltas:
                 if elections := delta.unclean_elections:

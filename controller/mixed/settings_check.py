@@ -28,7 +28,7 @@ _LISTED_AUTHORITIES: Final = 3
 
 
 class Handover(enum.Enum):
-    """How the controller comes to decide."""
+    """The way in which the controller takes over from its predecessors."""
 
     MIXED_QUORUM = enum.auto()
     """It takes turns with the other voters."""
@@ -325,7 +325,9 @@ def _listeners(
 
 
 def _further_listener(who: str, name: str, old: ComparedSettings) -> MixedFinding:
-    """It loses no protection if the predecessor admits everybody."""
+    """Reports a listener that only the successor has. It is only a warning if the predecessor has a PLAINTEXT
+    listener, which admits everybody.
+    """
     is_open = any(listener.protocol == "PLAINTEXT" for listener in old.listeners.values())
     return MixedFinding(
         "setting-differs" if is_open else ADMISSION,

@@ -1,7 +1,8 @@
-"""Keeps a standby from being counted as a voter of a static quorum of Apache Kafka's controllers (shell).
+"""Keeps a standby from being counted as a voter in a static quorum of Apache Kafka controllers (shell).
 
-Such a quorum knows its voters by node id alone. So a standby fetches anonymously until the leader has said that no
-voter has its id; `KafkaDialect` has the safety rule. The voters of a dynamic quorum are known by their directories.
+Such a quorum identifies its voters by node id alone. So a standby fetches anonymously until the leader has
+confirmed that no voter has its id; `KafkaDialect` has the safety rule. A dynamic quorum identifies its voters by
+directory id.
 """
 
 from typing import Final
@@ -23,7 +24,7 @@ _log = structlog.get_logger("controller")
 
 
 class StandbyIdentity:
-    """Decides whether this controller names itself when it fetches from Kafka's controllers."""
+    """Decides whether this controller sends its node id when it fetches from Kafka controllers."""
 
     def __init__(self, config: ControllerConfig, machine: ControllerMachine) -> None:
         self._config = config

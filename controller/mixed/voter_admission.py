@@ -37,13 +37,15 @@ def lasting_obstacle(image: MetadataImage) -> str | None:
 
 
 class VoterAdmission:
-    """The requests to add a voter that this controller has got as the leader."""
+    """Tracks the AddRaftVoter requests at this leader, and rejects Kafka controllers that cannot become voters now."""
 
     def __init__(self, active: ActiveController) -> None:
         self._active = active
         self._asked_until_ms: dict[ReplicaKey, int] = {}
         self._unchecked: set[ReplicaKey] = set()
-        """Replicas that had not fetched in Kafka's form when their request passed. They may still be Kafka's."""
+        """Replicas that had not fetched in Kafka's record format when their request was admitted. They may still
+        run Kafka.
+        """
 
     def on_request(
         self, voter: ReplicaKey, timeout_ms: int, kafka_replicas: Collection[ReplicaKey], now_ms: int

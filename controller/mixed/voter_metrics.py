@@ -1,7 +1,8 @@
-"""The metrics that alerts need beside Apache Kafka's controllers, which export none of Quorate's (shell).
+"""Exports voter metrics for a mixed quorum, in which the Kafka controllers export none of Quorate's metrics
+(shell).
 
-Only a leader knows how far the voters are. So a follower of Kafka's leader asks it, and exports its report under the
-names that a leader of Quorate uses.
+Only the leader knows the voters' lag. So a follower polls its Kafka leader, and exports the results under the names
+that a Quorate leader uses.
 """
 
 from collections.abc import Iterator
@@ -46,7 +47,9 @@ def follows_kafka(machine: ControllerMachine) -> bool:
 
 
 class VoterMetrics:
-    """Asks nobody while one of Quorate's controllers leads."""
+    """Counts the Kafka voters, and polls a Kafka leader for the voters' lag. It sends nothing while a Quorate
+    controller leads.
+    """
 
     def __init__(self, config: ControllerConfig, machine: ControllerMachine) -> None:
         self._config = config
@@ -69,7 +72,7 @@ class VoterMetrics:
         return sum(kinds[voter_id] is VoterKind.KAFKA for voter_id in voters.ids)
 
     async def run(self, login: ClientSecurity) -> None:
-        """Runs until cancelled."""
+        """Polls each Kafka leader in turn, until cancelled."""
         while True:
             await trio.sleep(_POLL_INTERVAL_S)
             endpoint = self._machine.node.leader.endpoint
@@ -78,7 +81,7 @@ class VoterMetrics:
                 self._reported = []
 
     async def _poll_leader(self, address: Address, security: ClientSecurity) -> None:
-        """Returns when this leader's epoch has ended."""
+        """Polls the leader with DescribeQuorum for as long as this controller follows it."""
         node, config = self._machine.node, self._config
         leader, began_s = node.leader, trio.current_time()
         async with open_client(
