@@ -60,7 +60,7 @@ class Succession:
         """Raises: Replaced."""
         client_id = f"controller-{self._config.node_id}"
         # A client needs a bootstrap server, although each of these calls names its address.
-        unused = [Address(one.host, one.port) for one in self._config.listeners]
+        unused = [Address(listener.host, listener.port) for listener in self._config.listeners]
         async with (
             open_client(unused, client_id=client_id, security=self._parts.login) as client,
             trio.open_nursery() as nursery,
@@ -77,15 +77,15 @@ class Succession:
 
     def _check_not_replaced(self) -> None:
         if self._met.by_place:
-            place, successor = min(self._met.by_place.items())
-            raise Replaced(f"it has met the successor {successor} at {place}")
+            address, successor = min(self._met.by_place.items())
+            raise Replaced(f"it has met the successor {successor} at {address}")
 
-    def _compare(self, other: Generation, place: str) -> None:
+    def _compare(self, other: Generation, address: str) -> None:
         node = self._parts.node
         own = Generation(self._quorum_name, node.election.epoch, node.election.log_began_ms)
         # An observer serves nobody, and follows the successor by itself.
         if node.is_voter and recovery_ids.is_successor(other, own, self._parts.cluster_id):
-            self._met.note(place, other.quorum_name)
+            self._met.note(address, other.quorum_name)
             self._has_met.set()
 
     async def _keep_asking(self, client: ClusterClient) -> None:
@@ -106,14 +106,16 @@ class Succession:
         if not node.is_voter:
             return []
         voters = node.voters.last
-        endpoints = [voters.endpoint(one, node.config.listener) for one in voters.ids if one != node.id]
-        return [Address(one.host, one.port) for one in endpoints if one is not None]
+        endpoints = [
+            voters.endpoint(voter_id, node.config.listener) for voter_id in voters.ids if voter_id != node.id
+        ]
+        return [Address(endpoint.host, endpoint.port) for endpoint in endpoints if endpoint is not None]
 
     async def _keep_announcing(self, client: ClusterClient) -> None:
-        wanted, recovery_id = self._config.stop_former_voters, self._parts.directory.meta.recovery_id
-        if not wanted:
+        configured_id, recovery_id = self._config.stop_former_voters, self._parts.directory.meta.recovery_id
+        if not configured_id:
             return
-        if recovery_id is None or wanted != uuid_to_text(recovery_id):
+        if recovery_id is None or configured_id != uuid_to_text(recovery_id):
             _log.warning("ignores quorate.stop.former.voters: it is not the id of this log's recovery")
             return
         while True:
@@ -149,13 +151,13 @@ def explaining_replacement(directory: Path) -> Iterator[None]:
     try:
         yield
     except (Replaced, ExceptionGroup) as error:
-        found = error.subgroup(Replaced) if isinstance(error, ExceptionGroup) else error
-        if found is None:
+        replaced = error.subgroup(Replaced) if isinstance(error, ExceptionGroup) else error
+        if replaced is None:
             raise
         raise StorageRefused(
             "This controller stops: a recovery or a restore has replaced its quorum",
             where=directory,
-            why=f"{first_error(found)}.\nUnder two quorums, brokers would lose acknowledged messages",
+            why=f"{first_error(replaced)}.\nUnder two quorums, brokers would lose acknowledged messages",
             remedy="to join the new quorum, run `quorate storage join` with this configuration, and start again.\n"
             "To keep the old quorum instead, if no broker has followed the new one: stop the new controllers for\n"
             f"good, and run {FORGET} for each old one (docs/recovery.md)",

@@ -46,5 +46,7 @@ class UncleanElectionLog:
 
 
 def _line(elections: Sequence[UncleanElection]) -> str:
-    named = ", ".join(f"{one.topic}-{one.partition} (broker {one.replica})" for one in elections)
+    named = ", ".join(
+        f"{election.topic}-{election.partition} (broker {election.replica})" for election in elections
+    )
     return f"Unclean leader election for {named}: messages that only other replicas have are lost."

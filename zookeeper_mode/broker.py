@@ -200,7 +200,7 @@ class _ZooKeeperBroker:
         self._zookeeper = zookeeper
         self._bound = bound
         self.controller = make_controller(zookeeper, cluster_id)
-        by_name = {one.name: one.advertised for one in bound}
+        by_name = {listener.name: listener.advertised for listener in bound}
         own = by_name[config.inter_broker_listener]
         client_id = f"broker-{config.node_id}"
         between, to_controllers = certificates.login(config.inter_broker_listener), certificates.login()
@@ -262,10 +262,12 @@ class _ZooKeeperBroker:
         await nursery.start(self.controller.run)
         if self._users is not None:
             await nursery.start(self._users.run)
-        for listener, one in zip(self.listeners, self._bound, strict=True):
-            await nursery.start(listener.serve, one.sources)
+        for listener, bound in zip(self.listeners, self._bound, strict=True):
+            await nursery.start(listener.serve, bound.sources)
         self.serving = True
-        _log.info("serving", node=self._config.node_id, on=[str(one.advertised) for one in self._bound])
+        _log.info(
+            "serving", node=self._config.node_id, on=[str(listener.advertised) for listener in self._bound]
+        )
 
     async def stop(self) -> None:
         """Resigns as the controller first: while another is elected, this broker still forwards requests."""
@@ -291,12 +293,12 @@ def _registration(
         config.node_id,
         listeners=tuple(
             BrokerListener(
-                name=one.name,
-                host=one.advertised.host,
-                port=one.advertised.port,
-                security_protocol=config.security_protocols[one.name].name,
+                name=listener.name,
+                host=listener.advertised.host,
+                port=listener.advertised.port,
+                security_protocol=config.security_protocols[listener.name].name,
             )
-            for one in bound
+            for listener in bound
         ),
         rack=config.rack,
         settings=published_texts(config),

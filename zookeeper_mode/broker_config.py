@@ -81,18 +81,18 @@ class ZooKeeperBrokerConfig(BrokerConfig):
 
     @classmethod
     def check_security(cls, reader: Reader) -> dict[str, Any]:
-        ways = super().check_security(reader)
-        way = zookeeper.inter_broker_protocol(reader.values)
-        if way is not None:
+        fields = super().check_security(reader)
+        protocol = zookeeper.inter_broker_protocol(reader.values)
+        if protocol is not None:
             texts = {key: text.value for key, text in reader.raw.texts.items()}
-            given = SecurityValues(texts, lambda key, why: reader.problem(key, why, hide="jaas" in key))
-            ways["between_brokers"] = broker_client_settings(given, *way)
+            values = SecurityValues(texts, lambda key, why: reader.problem(key, why, hide="jaas" in key))
+            fields["between_brokers"] = broker_client_settings(values, *protocol)
         hosts = reader.values.get(zookeeper.CONNECT, "")
         texts = {key: text.value.strip() for key, text in reader.raw.texts.items()}
-        ways["zookeeper"] = connect_settings(
+        fields["zookeeper"] = connect_settings(
             hosts, texts, lambda key, why: reader.problem(key, f"{why}.", hide=key in SECRET), reader.warn
         )
-        return ways
+        return fields
 
     @classmethod
     def used_keys(cls) -> frozenset[str]:

@@ -62,15 +62,15 @@ class Candidacy:
 
     async def _stand(self) -> None:
         """Leads if it is the first, and returns when that may have changed."""
-        place = await self._contender.look()
-        if place is not None:
+        position = await self._contender.look()
+        if position is not None:
             if (
                 not await self._contender.watch_place()
             ):  # an operator may depose a leader by deleting its znode
                 return
             if not self._contender.alarm.rung.is_set():
                 self._contender.alarm.on_ring = lambda: self._become(None)
-                self._become(place)
+                self._become(position)
         await self._contender.alarm.rung.wait()
 
     def _become(self, leading: Place | None) -> None:

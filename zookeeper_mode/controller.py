@@ -330,9 +330,9 @@ class ZooKeeperController:
             delete_topics=self._config.delete_topic_enable,
             rng=self._rng,
             secrets=tuple(
-                one
-                for one in (self._config.password_encoder_secret, self._config.password_encoder_old_secret)
-                if one is not None
+                secret
+                for secret in (self._config.password_encoder_secret, self._config.password_encoder_old_secret)
+                if secret is not None
             ),
         )
         if len(tree) > LOAD_IN_THREAD_ZNODES:
@@ -467,7 +467,7 @@ class ZooKeeperController:
                 done = True
             if done or await claim.holds(self._zookeeper):
                 active.core.written(turn)
-                elections = [one for step in turn.steps for one in step.unclean_elections]
+                elections = [election for step in turn.steps for election in step.unclean_elections]
                 for warning in self._unclean.report(elections, self._counters, now_ms()):
                     _log.warning(warning)
                 for outgoing in turn.responses:

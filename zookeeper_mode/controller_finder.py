@@ -60,9 +60,9 @@ class ControllerFinder:
             if self._zookeeper.state is SessionState.CONNECTED:
                 try:
                     node = await self._controller_znode(wake)
-                    found = await self._controller_in(node)
-                    self._report(found)
-                    if node is not None and found.leader_id is None:
+                    leader = await self._controller_in(node)
+                    self._report(leader)
+                    if node is not None and leader.leader_id is None:
                         wait_s = RETRY_S
                 except ZooKeeperError as error:
                     _log.info("cannot look up the controller", why=str(error))
@@ -87,10 +87,10 @@ class ControllerFinder:
             return LeaderAndEpoch(Epoch(0))
         epoch = Epoch(znode.stat.czxid)
         try:
-            found = decode_controller(znode.data)
-            if found.kraft_epoch != NO_KRAFT_EPOCH:
+            controller = decode_controller(znode.data)
+            if controller.kraft_epoch != NO_KRAFT_EPOCH:
                 return self._of_quorum(znode)
-            broker_id = found.broker_id
+            broker_id = controller.broker_id
             node = await self._zookeeper.get(f"{paths.BROKER_IDS}/{broker_id}")
             broker = decode_broker(node.data)
         except ZnodeFormatError as error:
@@ -100,9 +100,11 @@ class ControllerFinder:
             if error.code is ErrorCode.NO_NODE:
                 return LeaderAndEpoch(epoch)
             raise
-        for one in broker.listeners:
-            if one.name == self._listener:
-                return LeaderAndEpoch(epoch, NodeId(broker_id), Endpoint(one.name, one.host, one.port))
+        for listener in broker.listeners:
+            if listener.name == self._listener:
+                return LeaderAndEpoch(
+                    epoch, NodeId(broker_id), Endpoint(listener.name, listener.host, listener.port)
+                )
         _log.warning(
             "the controller does not have the inter-broker listener", listener=self._listener, node=broker_id
         )
@@ -118,7 +120,7 @@ class ControllerFinder:
             return LeaderAndEpoch(Epoch(znode.stat.czxid))
         return self._quorum.active
 
-    def _report(self, found: LeaderAndEpoch) -> None:
-        if found != self._known:
-            self._known = found
-            self._on_controller(found)
+    def _report(self, leader: LeaderAndEpoch) -> None:
+        if leader != self._known:
+            self._known = leader
+            self._on_controller(leader)

@@ -293,9 +293,9 @@ class ZooKeeperCore(Operations[_Unwritten]):
         live, self._live = self._live, None
         if live is None:
             return
-        known = self.uncommitted.image.cluster.brokers
-        for broker_id in sorted(known):
-            if broker_id not in live or live[broker_id].broker_epoch != known[broker_id].epoch:
+        registered = self.uncommitted.image.cluster.brokers
+        for broker_id in sorted(registered):
+            if broker_id not in live or live[broker_id].broker_epoch != registered[broker_id].epoch:
                 yield Task(f"unregistering broker {broker_id}", partial(_change, isr.unregister, broker_id))
         for broker_id in sorted(live):
             if self.uncommitted.image.cluster.broker(broker_id) is None:

@@ -97,13 +97,13 @@ def load(
     """
     repairs: list[tuple[Op, ...]] = []
     notes: list[str] = []
-    known = dict(tree)
-    for repair, note in (*_deletions(known, delete_topics), *_topic_ids(known, rng)):
+    repaired = dict(tree)
+    for repair, note in (*_deletions(repaired, delete_topics), *_topic_ids(repaired, rng)):
         repairs.append(repair)
         notes.append(note)
-    reading = read(known, ReadOptions(metadata_version=metadata_version, secrets=secrets))
+    reading = read(repaired, ReadOptions(metadata_version=metadata_version, secrets=secrets))
     live = registrations(reading.brokers, metadata_version)
-    records = _InitialStates(known, set(reading.defaulted), frozenset(live), epoch)
+    records = _InitialStates(repaired, set(reading.defaulted), frozenset(live), epoch)
     delta = MetadataDelta(MetadataImage.EMPTY)
     delta.replay_all(features.format_records(metadata_version))
     delta.replay_all(live.values())
@@ -112,17 +112,17 @@ def load(
     if records.repairs:
         noun = "partition" if len(records.repairs) == 1 else "partitions"
         notes.append(f"{len(records.repairs)} {noun} had no state")
-    child_index = ChildIndex(known)
-    there = KnownZnodes(tree, (one.path for one in reading.issues if _would_be_lost(one)))
+    child_index = ChildIndex(repaired)
+    existing = KnownZnodes(tree, (issue.path for issue in reading.issues if _would_be_lost(issue)))
     for ops in repairs:
-        there.apply(ops)
+        existing.apply(ops)
     return Loaded(
         image=delta.apply(Provenance(offset=0, epoch=epoch, append_time_ms=wall_ms)),
         repairs=tuple(repairs),
         notes=tuple(notes),
         issues=reading.issues,
         kept=reading.kept,
-        known=there,
+        known=existing,
         children={path: frozenset(child_index.children(path)) for path in (paths.TOPICS, *NOTIFICATIONS)},
     )
 
@@ -155,12 +155,12 @@ def registration(
         broker_epoch=epoch,
         end_points=tuple(
             BrokerEndpoint(
-                name=one.name,
-                host=one.host,
-                port=one.port,
-                security_protocol=SecurityProtocol[one.security_protocol],
+                name=listener.name,
+                host=listener.host,
+                port=listener.port,
+                security_protocol=SecurityProtocol[listener.security_protocol],
             )
-            for one in znode.listeners
+            for listener in znode.listeners
         ),
         features=tuple(
             FeatureRange(name=name, min_supported_version=low, max_supported_version=high)
@@ -185,8 +185,8 @@ def _deletions(tree: dict[str, Znode], delete_topics: bool) -> Iterator[tuple[tu
             ]
         for path in gone:
             del tree[path]
-        word = "was deleted" if len(gone) > 1 else "was marked for deletion, and is not deleted"
-        yield tuple(Delete(path) for path in gone), f"topic {name} {word}"
+        outcome = "was deleted" if len(gone) > 1 else "was marked for deletion, and is not deleted"
+        yield tuple(Delete(path) for path in gone), f"topic {name} {outcome}"
 
 
 def _topic_ids(tree: dict[str, Znode], rng: random.Random) -> Iterator[tuple[tuple[Op, ...], str]]:
@@ -229,7 +229,7 @@ class _InitialStates:
 
     def _with_state(self, name: str, record: PartitionRecord) -> PartitionRecord:
         """Without a live replica the partition is leaderless; Kafka creates no state until there is one."""
-        living = tuple([one for one in record.replicas if one in self._live])
+        living = tuple([replica for replica in record.replicas if replica in self._live])
         isr = living or record.replicas
         leader = living[0] if living else NO_LEADER
         state = PartitionState(leader=leader, leader_epoch=0, isr=isr, controller_epoch=self._epoch)
