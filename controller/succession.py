@@ -41,12 +41,12 @@ class Replaced(FatalError):
 
 
 class Succession:
-    """Looks for a successor, and announces this quorum to its predecessor."""
+    """Detects a quorum that has replaced this one, and announces this quorum to the one that it replaced."""
 
     def __init__(
         self, config: ControllerConfig, parts: NodeParts, image: Callable[[], MetadataImage]
     ) -> None:
-        """Raises: Replaced, if an earlier run has met a successor."""
+        """Raises `Replaced` if an earlier run has already met a successor."""
         self._config, self._parts, self._image = config, parts, image
         meta = parts.directory.meta
         self._quorum_name = quorum_name(meta.cluster_id, meta.recovery_id)
@@ -57,7 +57,7 @@ class Succession:
         self._check_not_replaced()
 
     async def run(self) -> None:
-        """Raises: Replaced."""
+        """Queries the other voters and sends announcements. Raises `Replaced` when it meets a successor."""
         client_id = f"controller-{self._config.node_id}"
         # A client needs a bootstrap server, although each of these calls names its address.
         unused = [Address(listener.host, listener.port) for listener in self._config.listeners]
@@ -72,7 +72,11 @@ class Succession:
         self._check_not_replaced()
 
     def on_announcement(self, request: EndQuorumEpochRequest, host: str) -> None:
-        """It has no time of a first commit: an abandoned attempt that starts late must not stop the one that serves."""
+        """Handles another quorum's announcement that it has replaced this one.
+
+        The announcement omits the time of the first commit, so that an abandoned attempt which starts late cannot
+        stop the quorum that is serving.
+        """
         self._compare(Generation(request.cluster_id or "", request.successor_epoch), host)
 
     def _check_not_replaced(self) -> None:
@@ -147,7 +151,7 @@ async def _call(client: ClusterClient, address: Address, request: object, timeou
 
 @contextlib.contextmanager
 def explaining_replacement(directory: Path) -> Iterator[None]:
-    """Raises: StorageRefused, in place of `Replaced`."""
+    """Converts `Replaced` into a `StorageRefused` that explains what to do."""
     try:
         yield
     except (Replaced, ExceptionGroup) as error:

@@ -1,6 +1,6 @@
-"""Counts committed unclean elections, and words them for the log (pure).
+"""Counts committed unclean elections, and formats their log warnings (pure).
 
-One broker's return may cause a million of them. All are counted; the log names those that fit its lines of a minute.
+One returning broker may cause a million of them. All are counted, but the log lines are limited per minute.
 """
 
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ WINDOW_MS: Final = 60_000
 
 
 class UncleanElectionLog:
-    """The lines that one process has left for unclean elections."""
+    """Rate-limits the warnings about unclean elections."""
 
     def __init__(self) -> None:
         self._window_end_ms = 0

@@ -1,4 +1,4 @@
-"""Parts of the controller's warnings, each with a bound on its length (pure)."""
+"""Formats lists and client-supplied text for the controller's messages, with bounded length (pure)."""
 
 from collections.abc import Sequence
 from typing import Final

@@ -59,7 +59,7 @@ _log = structlog.get_logger("broker")
 
 
 def load_certificates(config: ZooKeeperBrokerConfig) -> NodeCertificates:
-    """For the listeners, the other brokers, the controllers of a migration, and ZooKeeper.
+    """Loads the certificates for the listeners, and for connections to other brokers, controllers and ZooKeeper.
 
     Raises:
         TlsConfigError: a store cannot be loaded.
@@ -97,7 +97,9 @@ async def run_zookeeper_broker(
 
 
 class _Monitoring:
-    """Metrics and health. They start before the broker is built, because /livez must not wait for ZooKeeper."""
+    """Serves metrics and health checks. It starts before the broker is built, because /livez must not wait for
+    ZooKeeper.
+    """
 
     def __init__(self, bound: BoundMetrics | None, certificates: NodeCertificates) -> None:
         self.broker: _ZooKeeperBroker | None = None
@@ -165,7 +167,7 @@ async def _serve(
 
 
 async def _join_cluster(config: ZooKeeperBrokerConfig, zookeeper: ZooKeeper, rng: random.Random) -> str:
-    """The cluster id, after creating the required znodes.
+    """Creates the required znodes and returns the cluster id.
 
     Raises:
         CannotRegister
@@ -249,7 +251,9 @@ class _ZooKeeperBroker:
         return self._zookeeper.state is SessionState.CONNECTED and self._registration.epoch >= 0
 
     async def start(self, nursery: trio.Nursery) -> None:
-        """Registers first: other brokers find a controller's endpoint in its registration."""
+        """Starts the broker. It registers before it runs for controller, because other brokers find the
+        controller's endpoint in its registration.
+        """
         for links in (*self._links, *self._quorum_links):
             await nursery.start(links.run)
         nursery.start_soon(self._forwarder.run)
@@ -270,7 +274,9 @@ class _ZooKeeperBroker:
         )
 
     async def stop(self) -> None:
-        """Resigns as the controller first: while another is elected, this broker still forwards requests."""
+        """Stops the broker. It resigns as the controller first, and keeps forwarding requests while another one is
+        elected.
+        """
         with trio.move_on_after(self._config.shutdown_timeout_ms / 1000):
             _log.info("stopping", node=self._config.node_id)
             await self.controller.leave()

@@ -34,7 +34,9 @@ def _connect(text: str) -> str:
 
 @attrs.frozen(kw_only=True)
 class ZooKeeperBrokerConfig(BrokerConfig):
-    """Kafka's keys keep Kafka's meaning and defaults."""
+    """The configuration of a broker in ZooKeeper mode. Settings that Kafka also has keep their meaning and
+    defaults.
+    """
 
     controller_listener_names: tuple[str, ...] = zookeeper.controller_names_setting()
     bootstrap_servers: tuple[Address, ...] = setting(

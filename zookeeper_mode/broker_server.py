@@ -32,7 +32,7 @@ _LENGTH_BYTES: Final = 4
 
 
 class ZooKeeperBrokerServer:
-    """A `call.Service`."""
+    """Handles the requests that reach a broker in ZooKeeper mode. Implements `call.Service`."""
 
     def __init__(
         self,
@@ -60,7 +60,9 @@ class ZooKeeperBrokerServer:
     def api_versions(
         self, listener_name: str, request: cluster.ApiVersionsRequest | None = None
     ) -> cluster.ApiVersionsResponse:
-        """No features: ZooKeeper mode has inter.broker.protocol.version instead."""
+        """Returns the supported APIs. It lists no features, because ZooKeeper mode uses
+        inter.broker.protocol.version instead.
+        """
         broker = (self._cluster_id, self._config.node_id)
         return rebootstrap_response(request, broker=broker) or cluster.ApiVersionsResponse(
             api_keys=offered((*self.serves, cluster.ApiVersionsRequest.api_key))

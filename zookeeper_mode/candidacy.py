@@ -26,7 +26,7 @@ _LEAVE_S: Final = 1.0
 
 
 class Candidacy:
-    """`run` keeps it in the queue."""
+    """Keeps a broker in the controller election queue while `run` is running, and reports when it is first."""
 
     def __init__(
         self,

@@ -48,7 +48,8 @@ class Taken:
 async def claim_controller(
     zookeeper: ZooKeeper, broker_id: int, wall_ms: int, watch: Watcher
 ) -> Fence | Taken:
-    """Tries once. If another session owns `/controller`, `watch` is called when it changes.
+    """Makes one attempt to become the controller. If another session owns `/controller`, `watch` is called when it
+    changes.
 
     Raises:
         ZooKeeperError: the outcome may be unknown: retry.

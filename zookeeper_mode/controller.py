@@ -104,7 +104,7 @@ class _Active:
         return self.ended is not None
 
     def end(self, why: str, *, resigned: bool) -> None:
-        """Keeps the first reason."""
+        """Stops serving. If it is called more than once, the first reason is kept."""
         if self.ended is None:
             self.ended = _End(why, resigned)
         self.scope.cancel()
@@ -176,7 +176,7 @@ class ZooKeeperController:
         )
 
     def image(self) -> MetadataImage | None:
-        """None unless this broker is the controller."""
+        """Returns the current image, or None unless this broker is the controller."""
         active = self._serving
         return None if active is None else active.core.image
 
@@ -245,7 +245,9 @@ class ZooKeeperController:
                 await self._claim_while_first()
 
     async def _claim_while_first(self) -> None:
-        """Until cancelled: when another session is first, or this session may have expired."""
+        """Keeps trying to become the controller and serve. It is cancelled when another session is first, or this
+        one may have expired.
+        """
         pause_s = FIRST_PAUSE_S
         while True:
             try:
@@ -260,7 +262,9 @@ class ZooKeeperController:
             await trio.sleep(pause_s)
 
     async def _claim_and_lead(self) -> bool:
-        """False: this broker was elected, but could not serve."""
+        """Claims `/controller` and serves until resignation. If another session holds it, waits for a change
+        instead.
+        """
         changed = trio.Event()
         claim = await claim_controller(
             self._zookeeper, self._config.node_id, wall_ms(), lambda _: changed.set()
@@ -535,7 +539,9 @@ class ZooKeeperController:
 
 
 def _rejection_for(error: MultiFailed) -> RequestRejected:
-    """A lack of space passes, so it gets the retriable code of a quorum with a full disk."""
+    """Maps a failed multi to a client error. A lack of space is temporary, so it gets the same retriable code as a
+    quorum with a full disk.
+    """
     why = f"ZooKeeper rejected the write: {error}. Nothing was changed."
     if error.code is ZooKeeperCode.QUOTA_EXCEEDED:
         remedy = "Try again when the ensemble has room: its disk is almost full, or its tree is at a limit."
@@ -554,7 +560,7 @@ def _reject_all(turn: Turn, situation: Situation) -> None:
 
 
 def _plan(active: _Active, turn: Turn) -> _Plan:
-    """Raises: Unwritable."""
+    """Returns the multis that write a turn. Raises `Unwritable` if ZooKeeper cannot store it."""
     check_new_topics(turn.steps, active.known)
     return [
         *multis(turn.steps, active.known, active.options, active.claim.check, active.core.limits.znode_bytes)

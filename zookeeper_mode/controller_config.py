@@ -20,7 +20,7 @@ from quorate.zookeeper_mode import settings as zookeeper
 
 @attrs.frozen(kw_only=True)
 class ZooKeeperControllerConfig(ControllerConfig):
-    """`broker_config` validates the listeners and their security."""
+    """The controller's configuration in ZooKeeper mode. `broker_config` validates the listeners and their security."""
 
     controller_listener_names: tuple[str, ...] = zookeeper.controller_names_setting()
     bootstrap_servers: tuple[Address, ...] = setting(

@@ -47,7 +47,7 @@ class ControllerFinder:
         self._wake = trio.Event()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Watches `/controller` until cancelled."""
         self._zookeeper.on_state(lambda _: self._wake.set())
         if self._quorum is not None:
             self._quorum.on_change(lambda _: self._wake.set())
@@ -71,7 +71,7 @@ class ControllerFinder:
                 await wake.wait()
 
     async def _controller_znode(self, wake: trio.Event) -> Znode | None:
-        """`/controller`, watched."""
+        """Reads `/controller` and sets a watch on it. Returns None if it does not exist."""
         if await self._zookeeper.exists(paths.CONTROLLER, lambda _: wake.set()) is None:
             return None
         try:
@@ -82,7 +82,9 @@ class ControllerFinder:
             return None
 
     async def _controller_in(self, znode: Znode | None) -> LeaderAndEpoch:
-        """The epoch is the czxid of `/controller`: it increases with each election."""
+        """Returns the controller that the znode names. For a broker, the epoch is the znode's czxid, which
+        increases with each election.
+        """
         if znode is None:
             return LeaderAndEpoch(Epoch(0))
         epoch = Epoch(znode.stat.czxid)

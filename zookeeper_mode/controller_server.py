@@ -36,7 +36,9 @@ _log = structlog.get_logger("controller")
 
 
 class ZooKeeperControllerServer:
-    """The caller decides when a request may be served."""
+    """Serves forwarded reads, and prepares forwarded writes for the core. The caller decides when a request may be
+    served.
+    """
 
     def __init__(
         self,

@@ -146,7 +146,9 @@ class _Unwritten:
 
 
 class ZooKeeperCore(Operations[_Unwritten]):
-    """Lasts from one load of the metadata to the next. It has no clock and no ZooKeeper session."""
+    """Turns requests into metadata changes, from one load of the metadata to the next. It has no clock and no
+    ZooKeeper session.
+    """
 
     def __init__(
         self,
@@ -254,7 +256,7 @@ class ZooKeeperCore(Operations[_Unwritten]):
         return self._turn
 
     def written(self, turn: Turn) -> None:
-        """All of the turn is in ZooKeeper."""
+        """Makes the turn's image current, once all of it is in ZooKeeper."""
         check(turn is self._turn, "another turn is in progress")
         self._turn = None
         self.image = turn.image

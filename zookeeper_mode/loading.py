@@ -67,7 +67,7 @@ class Loaded:
     """The metadata of a newly elected controller."""
 
     image: MetadataImage
-    """Includes `repairs`."""
+    """The metadata as it will be after `repairs`."""
     repairs: tuple[tuple[Op, ...], ...]
     """One multi each, in this order."""
     notes: tuple[str, ...]
@@ -75,7 +75,7 @@ class Loaded:
     issues: tuple[Issue, ...]
     kept: Kept
     known: KnownZnodes
-    """Includes `repairs`."""
+    """The znodes that will exist after `repairs`."""
     children: Mapping[str, frozenset[str]]
     """Children of the topics and notification znodes: the watcher detects new ones."""
 
@@ -90,7 +90,8 @@ def load(
     rng: random.Random,
     secrets: tuple[str, ...] = (),
 ) -> Loaded:
-    """`tree`: read after the election for `epoch`. `secrets`: decrypt brokers' passwords.
+    """Builds the image and the repairs from a tree that was read after the election for `epoch`. `secrets` decrypt
+    the brokers' passwords.
 
     Raises:
         ReplayError: the tree is inconsistent.
@@ -172,7 +173,9 @@ def registration(
 
 
 def _deletions(tree: dict[str, Znode], delete_topics: bool) -> Iterator[tuple[tuple[Op, ...], str]]:
-    """In Kafka's order: the topic, its configs, the marker. Removes them from `tree`."""
+    """Yields the pending topic deletions, and applies them to `tree`. The order is Kafka's: the topic, its configs,
+    the marker.
+    """
     child_index = ChildIndex(dict(tree))
     for name in child_index.children(paths.DELETE_TOPICS):
         marker = f"{paths.DELETE_TOPICS}/{name}"
@@ -228,7 +231,9 @@ class _InitialStates:
             yield record
 
     def _with_state(self, name: str, record: PartitionRecord) -> PartitionRecord:
-        """Without a live replica the partition is leaderless; Kafka creates no state until there is one."""
+        """Gives a partition its initial state. Without a live replica it is leaderless, whereas Kafka creates no
+        state until there is one.
+        """
         living = tuple([replica for replica in record.replicas if replica in self._live])
         isr = living or record.replicas
         leader = living[0] if living else NO_LEADER
