@@ -67,17 +67,17 @@ class QuorumFollower:
 
     async def _poll(self, client: ClusterClient) -> None:
         try:
-            found = (await client.describe(_POLL_TIMEOUT_MS)).controller
+            controller = (await client.describe(_POLL_TIMEOUT_MS)).controller
         except (NoResponse, CallFailed) as error:
             _log.debug("no controller of the quorum responds", why=str(error))
             return
-        if found is None:
+        if controller is None:
             return
-        where = Endpoint(self._listener, found.address.host, found.address.port)
-        if (self.active.leader_id, self.active.endpoint) == (found.id, where):
+        endpoint = Endpoint(self._listener, controller.address.host, controller.address.port)
+        if (self.active.leader_id, self.active.endpoint) == (controller.id, endpoint):
             return
         self._changes += 1
-        self.set_active(LeaderAndEpoch(Epoch(self._changes), NodeId(found.id), where))
+        self.set_active(LeaderAndEpoch(Epoch(self._changes), NodeId(controller.id), endpoint))
 
     def set_active(self, active: LeaderAndEpoch) -> None:
         """Sets the active controller."""

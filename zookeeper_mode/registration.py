@@ -75,18 +75,18 @@ async def find_cluster_id(zookeeper: ZooKeeper, rng: random.Random, configured: 
                 raise
     node = await zookeeper.get(paths.CLUSTER_ID)
     try:
-        found = decode_cluster_id(node.data)
+        cluster_id = decode_cluster_id(node.data)
     except ZnodeFormatError as error:
         raise CannotRegister(
             f"{paths.CLUSTER_ID} holds no cluster id: {error}",
             remedy="check that zookeeper.connect names the right path (chroot) after its hosts",
         ) from None
-    if configured not in (None, found):
+    if configured not in (None, cluster_id):
         raise CannotRegister(
-            f"This ZooKeeper holds cluster {found}, but the broker's file says cluster.id={configured}",
+            f"This ZooKeeper holds cluster {cluster_id}, but the broker's file says cluster.id={configured}",
             remedy="correct either zookeeper.connect or cluster.id",
         )
-    return found
+    return cluster_id
 
 
 class Registration:

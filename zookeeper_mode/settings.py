@@ -139,19 +139,19 @@ def _check_inter_broker_listener(reader: Reader) -> None:
     listeners = reader.values.get("listeners")
     if listeners is None or "listener.security.protocol.map" not in reader.values:
         return
-    names = [one.name for one in listeners]
+    names = [listener.name for listener in listeners]
     if reader.given(_LISTENER) and reader.given(_SECURITY):
         reader.problem(_SECURITY, f"Only one of this key and {_LISTENER} may be set.")
         return
-    wanted = reader.values.get(_LISTENER) or reader.values.get(_SECURITY)
-    if wanted in names:
-        reader.values[_LISTENER] = wanted
+    configured = reader.values.get(_LISTENER) or reader.values.get(_SECURITY)
+    if configured in names:
+        reader.values[_LISTENER] = configured
     elif len(names) == 1 and not reader.given(_LISTENER) and not reader.given(_SECURITY):
         reader.values[_LISTENER] = names[0]
     else:
         reader.problem(
             _LISTENER,
-            f"The inter-broker listener {wanted} is not among the listeners "
+            f"The inter-broker listener {configured} is not among the listeners "
             f"({', '.join(names)}). Name one of them here.",
         )
 

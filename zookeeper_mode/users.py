@@ -87,8 +87,8 @@ class UserFollower:
     async def _read(self) -> Tree:
         tree: dict[str, Znode] = {}
         for above, names in zip(_USERS, await self._zookeeper.children_many(_USERS), strict=True):
-            found = await self._zookeeper.get_many([f"{above}/{name}" for name in names or ()])
-            tree.update({node.path: node for node in found if node is not None})
+            znodes = await self._zookeeper.get_many([f"{above}/{name}" for name in names or ()])
+            tree.update({node.path: node for node in znodes if node is not None})
         return tree
 
 

@@ -150,9 +150,9 @@ class TreeWatcher:
             changed = trio.Event()
             names = await self._children(paths.BROKER_IDS, lambda _, event=changed: event.set())  # type: ignore[misc]
             ids = sorted(int(name) for name in names if name.isdecimal())
-            found = await self._zookeeper.get_many([f"{paths.BROKER_IDS}/{one}" for one in ids])
+            nodes = await self._zookeeper.get_many([f"{paths.BROKER_IDS}/{broker_id}" for broker_id in ids])
             brokers: dict[int, BrokerNode] = {}
-            for broker_id, node in zip(ids, found, strict=True):
+            for broker_id, node in zip(ids, nodes, strict=True):
                 if node is None:
                     continue
                 try:

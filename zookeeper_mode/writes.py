@@ -86,20 +86,20 @@ class KnownZnodes:
 
     def around(self, write: Write) -> Tree:
         """The part of the tree that `Write.resolved` needs."""
-        found: dict[str, Znode] = {}
+        subtree: dict[str, Znode] = {}
         announced = [step.prefix for step in write.steps if isinstance(step, Notify)]
         for path in (*write.paths, *announced):
-            while path != "/" and path not in found:
+            while path != "/" and path not in subtree:
                 if path in self._names:
-                    found[path] = _EXISTING
+                    subtree[path] = _EXISTING
                 path = paths.parent(path)
         waiting = list(write.removes)
         while waiting:
             path = waiting.pop()
             if path in self._names:
-                found[path] = _EXISTING
+                subtree[path] = _EXISTING
                 waiting += [f"{path}/{name}" for name in self._names[path]]
-        return found
+        return subtree
 
     def _add(self, path: str) -> None:
         if path != "/" and path not in self._names:
@@ -171,9 +171,9 @@ def _operations(
                 ops.append(op if changed is None else _conditional(op, changed[0]))
         ops += [
             SetData(
-                path, encode_state(partition_state(now, options.controller_epoch)), before.partition_epoch
+                path, encode_state(partition_state(after, options.controller_epoch)), before.partition_epoch
             )
-            for path, (before, now) in states.items()
+            for path, (before, after) in states.items()
         ]
         if ops:
             yield ops
@@ -209,15 +209,15 @@ def _changed_states(
         topic = step.before.topics.by_id(topic_id)
         if topic is None:
             continue
-        for index, now in partitions.items():
+        for index, after in partitions.items():
             before = topic.partition(index)
-            if before is None or before.partition_epoch == now.partition_epoch:
+            if before is None or before.partition_epoch == after.partition_epoch:
                 continue
             check(
-                now.partition_epoch == epoch_after(before.partition_epoch),
+                after.partition_epoch == epoch_after(before.partition_epoch),
                 f"one operation changed partition {index} of {topic.name} more than once",
             )
-            yield paths.state(topic.name, index), (before, now)
+            yield paths.state(topic.name, index), (before, after)
 
 
 def _conditional(op: Op, before: PartitionRegistration) -> Op:
