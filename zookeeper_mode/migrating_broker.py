@@ -1,4 +1,4 @@
-"""During a migration a broker in ZooKeeper mode also registers with the KRaft quorum (shell; KIP-866).
+"""Registers a broker in ZooKeeper mode with the KRaft quorum during a migration (shell; KIP-866).
 
 It registers as a migrating ZK broker, and supports only the metadata.version that equals its
 inter.broker.protocol.version: so the quorum rejects brokers that could not read what it writes to ZooKeeper. It sends
@@ -56,8 +56,11 @@ class QuorumFollower:
         self._listeners.append(callback)
 
     async def run(self) -> None:
-        """Until cancelled. Each poll uses a new client with the bootstrap servers: once the quorum is gone, a client
-        that discovered brokers would report the ZooKeeper controller as the quorum's."""
+        """Polls the quorum until cancelled.
+
+        Each poll uses a new client with the bootstrap servers. Once the quorum is gone, a client that had
+        discovered brokers would report the ZooKeeper controller as the quorum's.
+        """
         while True:
             async with open_client(
                 self._servers, client_id=self._client_id, security=self._security
@@ -112,13 +115,13 @@ class HybridMembership:
         quorum.on_change(self.life.leader_changed)
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Registers and sends heartbeats until cancelled."""
         async with trio.open_nursery() as nursery:
             await nursery.start(self._links.run)
             nursery.start_soon(self.life.run)
 
     async def leave(self) -> None:
-        """Controlled shutdown, if the quorum responds in time."""
+        """Requests a controlled shutdown, and waits a limited time for the quorum to complete it."""
         self.life.shut_down()
         with trio.move_on_after(_LEAVE_S):
             await self.life.ended.wait()

@@ -32,7 +32,7 @@ _KEYS: Final = ZooKeeperBrokerConfig.known_keys() | ZooKeeperControllerConfig.kn
 
 @attrs.frozen
 class ZooKeeperNode:
-    """The configurations of both parts, from one file."""
+    """The broker and controller configurations of one node, read from the same file."""
 
     broker: ZooKeeperBrokerConfig
     controller: ZooKeeperControllerConfig
@@ -41,7 +41,8 @@ class ZooKeeperNode:
 def load_zookeeper_node(
     file: pathlib.Path | RawSettings, environ: Mapping[str, str], host_name: str | None = None
 ) -> tuple[ZooKeeperNode, tuple[SettingsWarning, ...]]:
-    """From a file and the environment. `host_name`: this machine's, for listeners without a host.
+    """Loads a node's configuration from a file and the environment. `host_name` is used for listeners without a
+    host.
 
     Raises:
         InvalidSettings: all errors, of both parts.
@@ -54,7 +55,7 @@ def load_zookeeper_node(
 def zookeeper_node(
     raw: RawSettings, host_name: str | None = None
 ) -> tuple[ZooKeeperNode, tuple[SettingsWarning, ...]]:
-    """From raw settings.
+    """Parses raw settings into a node's broker and controller configurations.
 
     Raises:
         InvalidSettings

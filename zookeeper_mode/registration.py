@@ -90,7 +90,7 @@ async def find_cluster_id(zookeeper: ZooKeeper, rng: random.Random, configured: 
 
 
 class Registration:
-    """The znode of this broker. `registered` is set when it first exists."""
+    """Maintains this broker's ephemeral znode. `registered` is set when it first exists."""
 
     def __init__(
         self,
@@ -180,7 +180,7 @@ class Registration:
             self.registered.set()
 
     async def _register(self) -> None:
-        """The watch for the creation wakes `run`, which then reads the broker epoch."""
+        """Creates the znode. The watch on it then wakes `run`, which reads the broker epoch."""
         znode = BrokerZnode(
             listeners=self._listeners,
             rack=self._rack,
@@ -200,7 +200,9 @@ class Registration:
             _log.info("registered in ZooKeeper", node=self._broker_id)
 
     async def _replace(self, stat: Stat) -> None:
-        """The znode belongs to another session: an expired one of this process, or one of another process."""
+        """Handles a znode that belongs to another session: deletes it if that session was this process's, or else
+        waits for it to expire.
+        """
         if stat.ephemeral_owner in self._sessions:
             await self._zookeeper.delete(self._path, stat.version)
             return

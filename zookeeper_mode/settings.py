@@ -86,7 +86,9 @@ def split_connect(text: str) -> tuple[str, str]:
 
 
 def check_zookeeper_place(reader: Reader, host_name: str | None) -> None:
-    """Replaces the checks of role, quorum and directory of KRaft nodes."""
+    """Validates the id, migration and listener settings, in place of a KRaft node's checks of role, quorum and
+    directory.
+    """
     broker_id, node_id = reader.raw.texts.get("broker.id"), reader.raw.texts.get("node.id")
     if broker_id and node_id and broker_id.value.strip() != node_id.value.strip():
         reader.problem(

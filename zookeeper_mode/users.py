@@ -43,7 +43,7 @@ def needs_users(config: ZooKeeperBrokerConfig) -> bool:
 
 
 class UserFollower:
-    """`image` has only credentials and tokens."""
+    """Keeps the SCRAM credentials and delegation tokens from ZooKeeper in `image`, which has nothing else."""
 
     def __init__(self, zookeeper: ZooKeeper) -> None:
         self.image = MetadataImage.EMPTY
@@ -51,7 +51,7 @@ class UserFollower:
         self._wake = trio.Event()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Until cancelled; started after the first read."""
+        """Follows changes until cancelled. It reports itself as started after the first read."""
         self._zookeeper.on_state(lambda _: self._wake.set())
         started = False
         while True:
@@ -93,7 +93,10 @@ class UserFollower:
 
 
 def users_in(tree: Tree) -> MetadataImage:
-    """Skips what cannot be decoded: authentication fails for such users, and the controller's log says why."""
+    """Returns an image of the tree's credentials and tokens.
+
+    Undecodable ones are skipped: authentication fails for those users, and the controller's log says why.
+    """
     options = ReadOptions(lenient=frozenset(Category))
     delta = MetadataDelta(MetadataImage.EMPTY)
     delta.replay_all(features.format_records())

@@ -32,7 +32,9 @@ _log = structlog.get_logger("controller")
 
 
 class TreeWatcher:
-    """Lasts from one load of the metadata to the next."""
+    """Detects changes that other clients make in ZooKeeper. One instance lasts from one load of the metadata to the
+    next.
+    """
 
     def __init__(
         self,
@@ -59,7 +61,7 @@ class TreeWatcher:
         self._notifications = {f"{path}/{name}": now_s for path in NOTIFICATIONS for name in children[path]}
 
     async def run(self, claim: Fence) -> None:
-        """Until cancelled."""
+        """Watches the brokers and `/controller`, and deletes old notifications, until cancelled."""
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._follow_brokers)
@@ -135,7 +137,9 @@ class TreeWatcher:
             self._reload(f"another client changed metadata, as notified in {path}")
 
     async def _children(self, path: str, watch: Callable[[object], None]) -> list[str]:
-        """Empty if the znode is missing; then its creation is watched."""
+        """Lists and watches a znode's children. If the znode is missing, returns an empty list and watches for its
+        creation.
+        """
         while True:
             try:
                 return await self._zookeeper.children(path, watch)

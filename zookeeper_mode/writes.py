@@ -1,4 +1,4 @@
-"""Turns of the controller in ZooKeeper mode as multis, each with a check of the controller epoch (pure).
+"""Converts the controller's changes into ZooKeeper multis, each with a check of the controller epoch (pure).
 
 The writer of `kafka_znodes` maps changes to znodes. Here ZooKeeper is authoritative, not a copy, which requires more:
 
@@ -40,7 +40,7 @@ from quorate.zookeeper_mode.core import Step
 
 MAX_OPS: Final = 1_000
 MAX_BYTES: Final = 512 * 1024
-"""Of a multi; ZooKeeper's servers close the connection of a request above 1 MiB (jute.maxbuffer)."""
+"""The size limit of a multi. ZooKeeper servers close the connection if a request exceeds 1 MiB (jute.maxbuffer)."""
 _EXISTING: Final = Znode("", None, Stat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0))
 """Placeholder for an existing znode."""
 
@@ -187,7 +187,7 @@ def _loses(op: Op) -> bool:
 
 
 def check_new_topics(steps: Iterable[Step], known: KnownZnodes) -> None:
-    """Call it before `multis`.
+    """Checks that no new topic would overwrite an existing znode. Call it before `multis`.
 
     Raises:
         Unwritable: a step creates a topic whose znode exists.
