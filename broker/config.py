@@ -49,6 +49,6 @@ class BrokerConfig(NodeConfig):
         if heartbeat_ms is not None and session_ms is not None and heartbeat_ms * 2 > session_ms:
             reader.warn(
                 "broker.heartbeat.interval.ms",
-                f"at {heartbeat_ms} ms, two heartbeats do not fit into broker.session.timeout.ms ({session_ms} ms, which "
-                "counts at the controllers): one lost heartbeat fences this broker",
+                f"at {heartbeat_ms} ms, two heartbeats do not fit into broker.session.timeout.ms ({session_ms} ms, "
+                "which counts at the controllers): one lost heartbeat fences this broker",
             )

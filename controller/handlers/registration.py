@@ -363,8 +363,8 @@ def _check_voters(context: Context, request: BrokerRegistrationRequest) -> None:
     if kafka_voters:
         reject(
             ErrorCode.broker_id_not_registered,
-            f"Broker {request.broker_id} is lightweight, and voter {listed(kafka_voters)} is Apache Kafka's. Lightweight "
-            "brokers can join once all voters are Quorate's.",
+            f"Broker {request.broker_id} is lightweight, and voter {listed(kafka_voters)} is Apache Kafka's. "
+            "Lightweight brokers can join once all voters are Quorate's.",
         )
 
 

@@ -309,8 +309,7 @@ class MigrationDriver:
     async def _first_claim(self, epoch: Epoch, zk: ZooKeeper, above: int) -> Claim | None:
         """Makes the first claim for an order. Returns None if another quorum has claimed the cluster.
 
-        The claim and what it replaces are written to the log first, so that no later leader claims again after
-        another quorum has replaced the claim.
+        The log records the claim first, so that no later leader claims again after another quorum has replaced it.
         """
         self._move(_S.BECOME_CONTROLLER, "claiming the cluster in ZooKeeper")
         logged = LoggedClaims.of(self._controller.image, self._controller.voters)
@@ -529,9 +528,7 @@ class MigrationDriver:
     async def _try_to_finalize(
         self, request: FinalizeRequest, epoch: Epoch, zk: ZooKeeper, zk_claim: Claim
     ) -> None:
-        """Finalizes the migration unless something blocks it. After a ZooKeeper error or a temporary obstacle, the
-        request stays pending.
-        """
+        """Finalizes the migration if it can. ZooKeeper errors and temporary obstacles leave the request pending."""
         image = self._written
         live = await self._brokers.read(zk, image)
         obstacles = [*self.finalize_blockers(live)]

@@ -96,8 +96,9 @@ class Reconciler:
         if cluster_id != self.settings.cluster_id:
             description = "no cluster id" if cluster_id is None else f"the cluster id {one_line(cluster_id)}"
             raise StepBlocked(
-                f"zookeeper.connect of controller {node_id} leads to {description} in {paths.CLUSTER_ID}, and this cluster "
-                f"is {self.settings.cluster_id}. Correct its servers or its chroot, and restart that controller"
+                f"zookeeper.connect of controller {node_id} leads to {description} in {paths.CLUSTER_ID}, and this "
+                f"cluster is {self.settings.cluster_id}. Correct its servers or its chroot, and restart that "
+                "controller"
             )
 
     async def decode(self, tree: Tree, level: int) -> tuple[Tree, Reading]:

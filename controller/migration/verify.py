@@ -168,8 +168,8 @@ def verify(tree: Tree, image: MetadataImage, options: VerifyOptions) -> Verifica
     """Compares all metadata in a ZooKeeper tree with an image of the log."""
     hide = hider(options.facts.cluster_id)
     zookeeper = model_of_tree(tree, hide, options.secrets)
-    right = model_of_image(image, hide)
-    comparison = _Comparison(zookeeper, right, options, tree, keys_without_form(image, bool(options.secrets)))
+    log = model_of_image(image, hide)
+    comparison = _Comparison(zookeeper, log, options, tree, keys_without_form(image, bool(options.secrets)))
     compared = (*comparison.differences(), *_other_resources(image))
     shown = (_without_secrets(difference, hide) for difference in compared)
     all_differences = tuple(
@@ -185,21 +185,21 @@ def verify(tree: Tree, image: MetadataImage, options: VerifyOptions) -> Verifica
         for original, difference in zip(compared, all_differences, strict=True)
         if difference.expected not in ("", "partition-epoch")
     }
-    for model in (zookeeper, right):
+    for model in (zookeeper, log):
         _forget_what_may_differ(model, options, forgotten)
     return Verification(
         phase=options.phase,
         offset=image.offset,
         epoch=image.provenance.epoch,
-        categories=tuple(_result(category, zookeeper, right, all_differences) for category in Category),
+        categories=tuple(_result(category, zookeeper, log, all_differences) for category in Category),
         total_zookeeper=zookeeper.total_digest(),
-        total_log=right.total_digest(),
+        total_log=log.total_digest(),
         differences=differences,
         expected=expected,
         defaulted=tuple(zookeeper.defaulted),
         checks=tuple(
             all_checks(
-                tree, image, zookeeper, right, all_differences, options.facts, options.phase is Phase.COPIED
+                tree, image, zookeeper, log, all_differences, options.facts, options.phase is Phase.COPIED
             )
         ),
     )
