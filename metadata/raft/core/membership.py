@@ -204,7 +204,8 @@ def _end_trial(core: CoreState, trial: AddressTrial, now_ms: int) -> None:
         error = ErrorCode.request_timed_out
         core.warn_once(
             f"keeps {', '.join(map(str, logged.endpoints))} as the address of voter {request.voter.id}: it says "
-            f"that it is reached at {', '.join(map(str, request.endpoints))}, and is not found there ({trial.failure.value})"
+            f"that it is reached at {', '.join(map(str, request.endpoints))}, and is not found there "
+            f"({trial.failure.value})"
         )
         _replace_entry(core, voter_entry(request.voter, logged.endpoints, request.kraft_versions), now_ms)
     core.respond(trial.token, UpdateVoterResponse(leader=core.leader_and_epoch, error=error))
