@@ -71,7 +71,7 @@ async def create_token(
         )
     )
     check_response("The token was not created.", response.error_code, None)
-    made = DescribedDelegationToken(
+    token = DescribedDelegationToken(
         principal_type=response.principal_type,
         principal_name=response.principal_name,
         token_requester_principal_type=response.token_requester_principal_type,
@@ -83,7 +83,7 @@ async def create_token(
         hmac=response.hmac,
     )
     renewer_texts = [f"{kind}:{name}" for kind, name in renewers]
-    session.printer.show({"token": _document(made, renewer_texts)}, *_lines(made, renewer_texts))
+    session.printer.show({"token": _document(token, renewer_texts)}, *_lines(token, renewer_texts))
 
 
 @app.command("renew")
@@ -141,7 +141,7 @@ async def describe_tokens(session: CommandSession, owner_principal: OwnerOption 
     check_response("Could not describe the tokens.", response.error_code, None)
     titles = ("TOKEN", "OWNER", "RENEWERS", "ISSUED", "EXPIRES", "ENDS", "HMAC")
     shown = [
-        (token, [f"{one.principal_type}:{one.principal_name}" for one in token.renewers])
+        (token, [f"{renewer.principal_type}:{renewer.principal_name}" for renewer in token.renewers])
         for token in response.tokens
     ]
     session.printer.show(

@@ -85,32 +85,36 @@ def downgrade_storage(
         info = described(directory)
         is_empty = not info.log.end.offset
         wrapped = Wrapped() if is_empty else find_wrapped(directory, info.log)
-        found = [] if is_empty else _tolerable_obstacles(directory, release)
+        blockers = [] if is_empty else _tolerable_obstacles(directory, release)
         warnings = _mixed_warnings(directory, info.voters) if wrapped.log_batches else []
         converted = _convert(files, directory, info.log.snapshots, wrapped)
     finally:
         lock.release()
     printer.warn(warnings)
     printer.warn(
-        f"{one.release.title} cannot run on this directory: {one.why}. To go back to it: {one.remedy}"
-        for one in found
+        f"{obstacle.release.title} cannot run on this directory: {obstacle.why}. To go back to it: {obstacle.remedy}"
+        for obstacle in blockers
     )
     printer.show(
-        _document(directory, converted, wrapped, found),
+        _document(directory, converted, wrapped, blockers),
         f"Converted {plural(len(converted), 'snapshot')}. All snapshots in {directory} have format 1.",
         *_log_lines(wrapped),
     )
 
 
 def _document(
-    directory: pathlib.Path, converted: Sequence[OffsetAndEpoch], wrapped: Wrapped, found: Sequence[Obstacle]
+    directory: pathlib.Path,
+    converted: Sequence[OffsetAndEpoch],
+    wrapped: Wrapped,
+    blockers: Sequence[Obstacle],
 ) -> dict[str, Any]:
     return {
         "directory": str(directory),
-        "converted": [str(one) for one in converted],
+        "converted": [str(snapshot) for snapshot in converted],
         "converted_batches": wrapped.log_batches,
         "unsupported_levels": [
-            {"feature": one.feature, "level": one.level, "offset": one.offset} for one in found
+            {"feature": obstacle.feature, "level": obstacle.level, "offset": obstacle.offset}
+            for obstacle in blockers
         ],
     }
 
@@ -124,10 +128,10 @@ def _tolerable_obstacles(directory: pathlib.Path, release: str | None) -> list[O
     target = FIRST_RELEASE if release is None else RELEASES[release]
     if needed := release_needed_by_recovery(directory, target):
         raise _recovered(directory, needed)
-    found = obstacles(directory, target)
-    if found and release is not None:
-        raise _refused(directory, release, found)
-    return found
+    blockers = obstacles(directory, target)
+    if blockers and release is not None:
+        raise _refused(directory, release, blockers)
+    return blockers
 
 
 def _convert(
@@ -160,23 +164,23 @@ def _log_lines(wrapped: Wrapped) -> list[str]:
 
 
 def _mixed_warnings(directory: pathlib.Path, voters: VoterSet) -> list[str]:
-    kafkas = registered_as_kafkas(LogFiles.at(directory).image().cluster, voters)
-    if not kafkas:
+    kafka_voters = registered_as_kafkas(LogFiles.at(directory).image().cluster, voters)
+    if not kafka_voters:
         return []
     warning = (
-        f"this log has voters of Apache Kafka: {', '.join(map(str, kafkas))}. No release before 0.4.0 can follow "
+        f"this log has voters of Apache Kafka: {', '.join(map(str, kafka_voters))}. No release before 0.4.0 can follow "
         "them or vote with them, so replace them first"
     )
     return [warning]
 
 
-def _refused(directory: pathlib.Path, release: str, found: list[Obstacle]) -> Refused:
+def _refused(directory: pathlib.Path, release: str, blockers: list[Obstacle]) -> Refused:
     other = "\nFor the second 0.1.0, name --release 2c718cc" if release == "0.1.0" else ""
     return Refused(
-        f"This directory is not ready for {found[0].release.title}. Nothing was changed.",
+        f"This directory is not ready for {blockers[0].release.title}. Nothing was changed.",
         where=str(directory),
-        why="\n".join(one.why for one in found),
-        remedy=found[0].remedy + other,
+        why="\n".join(obstacle.why for obstacle in blockers),
+        remedy=blockers[0].remedy + other,
     )
 
 

@@ -136,19 +136,19 @@ def format_storage(
     )
     if isinstance(node, ControllerConfig) and plan.quorum is not Quorum.NONE:
         check_voters_login(node)
-    done = format_directory(plan, random.SystemRandom())
-    if not done.already:
+    formatted = format_directory(plan, random.SystemRandom())
+    if not formatted.already:
         warn_about_voters(plan.initial, node)
     document = {
         "directory": str(plan.directory),
         "role": node.ROLE,
-        "node_id": done.meta.node_id,
-        "cluster_id": done.meta.cluster_id,
-        "directory_id": uuid_to_text(done.meta.directory_id),
+        "node_id": formatted.meta.node_id,
+        "cluster_id": formatted.meta.cluster_id,
+        "directory_id": uuid_to_text(formatted.meta.directory_id),
         "metadata_version": metadata_version if plan.is_controller else None,
-        "already_formatted": done.already,
+        "already_formatted": formatted.already,
     }
-    printer.show(document, _formatted_text(node, plan, metadata_version, already=done.already))
+    printer.show(document, _formatted_text(node, plan, metadata_version, already=formatted.already))
 
 
 def _check_same_cluster(node: NodeConfig, cluster_id: str) -> None:
@@ -239,23 +239,23 @@ def _features(release: str | None, texts: list[str] | None) -> tuple[int, list[t
 
 def _credentials(texts: list[str] | None) -> list[UserScramCredentialRecord]:
     """The initial SCRAM credentials. Brokers may be formatted with the same command line; they ignore these."""
-    found: dict[tuple[str, int], UserScramCredentialRecord] = {}
+    records: dict[tuple[str, int], UserScramCredentialRecord] = {}
     for text in texts or ():
         credential = scram_text("--add-scram", text)
         if not credential.name:
             raise WrongUsage("Invalid --add-scram.", why="the user's name is missing", remedy="add name=")
-        if (credential.name, credential.mechanism) in found:
+        if (credential.name, credential.mechanism) in records:
             raise WrongUsage("Invalid --add-scram.", why=f"user {credential.name} is given twice")
         warn(password_warnings(credential))
         salt, salted = salt_and_hash(credential)
-        found[credential.name, credential.mechanism] = scram_record(
+        records[credential.name, credential.mechanism] = scram_record(
             credential.name,
             credential.mechanism,
             salt=salt,
             salted_password=salted,
             iterations=credential.iterations,
         )
-    return list(found.values())
+    return list(records.values())
 
 
 def _check_dependencies(name: str, level: int, metadata_version: int) -> None:

@@ -48,17 +48,17 @@ def inspect_storage(
     check_replaceable(out)
     config = pathlib.Path(os.path.abspath(server_properties))
     booted_ms = wall_ms() - time.monotonic_ns() // 1_000_000
-    found = inspect_kraft_broker(
+    inspection = inspect_kraft_broker(
         config,
         host=socket.gethostname(),
         now_ms=wall_ms(),
         progress=partial(_progress, printer),
         up_since_ms=booted_ms if host_stayed_up else None,
     )
-    inventory = found.inventory
+    inventory = inspection.inventory
     check_outside(out, inventory)
     write_inventory(out, inventory)
-    printer.warn(found.warnings)
+    printer.warn(inspection.warnings)
     metadata_log = metadata_log_of(inventory)
     end = f"{inventory.metadata_end}@{inventory.metadata_epoch}" if inventory.metadata_end else None
     document = {
@@ -68,8 +68,8 @@ def inspect_storage(
         "metadata_log": metadata_log,
         "metadata_log_end": end,
         "directories": [
-            {"path": one.path, "replicas": len(one.replicas), "strays": list(one.strays)}
-            for one in inventory.directories
+            {"path": directory.path, "replicas": len(directory.replicas), "strays": list(directory.strays)}
+            for directory in inventory.directories
         ],
     }
     printer.show(
@@ -77,7 +77,10 @@ def inspect_storage(
         f"Broker {inventory.broker_id} of cluster {inventory.cluster_id} is stopped.",
         Table(
             ("DIRECTORY", "REPLICAS", "STRAYS"),
-            [(one.path, len(one.replicas), len(one.strays)) for one in inventory.directories],
+            [
+                (directory.path, len(directory.replicas), len(directory.strays))
+                for directory in inventory.directories
+            ],
         ),
         f"Its metadata log, {metadata_log}, "
         + (f"ends at {end}." if end else "is missing, empty or damaged."),

@@ -86,9 +86,9 @@ def set_aside_storage(
     else:
         if not force:
             _check_is_no_new_quorum(node)
-        results = [set_aside(files, one) for one in (node.directory, node.data_dir) if one is not None]
-    moved = [str(one) for one in results if one is not None]
-    lines = [f"The old files are in {one}. Keep them until the cluster is healthy." for one in moved]
+        results = [set_aside(files, path) for path in (node.directory, node.data_dir) if path is not None]
+    moved = [str(path) for path in results if path is not None]
+    lines = [f"The old files are in {path}. Keep them until the cluster is healthy." for path in moved]
     printer.show(
         {"directory": str(node.directory), "moved_to": moved, "epoch": epoch},
         *(lines or [f"{node.directory} has no log to set aside."]),
@@ -151,10 +151,10 @@ def _read_node(config: pathlib.Path) -> _Node:
     log_dirs = settings.get("log.dirs") or settings.get("log.dir", "")
     named = settings.get("metadata.log.dir") or log_dirs.partition(",")[0].strip()
     directory = pathlib.Path(named).absolute()
-    roles = {one.strip() for one in settings.get("process.roles", "").split(",")}
+    roles = {role.strip() for role in settings.get("process.roles", "").split(",")}
     if named and roles == {"controller"}:
         identities = (directory, directory / SETTING_ASIDE, *kept_folders(directory)[-1:])
-        if next((found for one in identities if (found := is_kafkas(one)) is not None), False):
+        if next((is_kafka for path in identities if (is_kafka := is_kafkas(path)) is not None), False):
             return _Node(_Kind.KAFKA_CONTROLLER, directory)
     elif named and is_kafkas(directory):
         if roles != {"broker"}:

@@ -178,7 +178,7 @@ def recover_storage(
     Continues with the newest log or backup, reports what would be lost, and prints the remaining steps. Kafka's
     brokers need either --brokers-running or an inventory each. Old logs are kept unchanged. See docs/recovery.md.
     """
-    inventory = [*(inventory or ()), *(one for one in directories if begins_as(one, "inventory"))]
+    inventory = [*(inventory or ()), *(source for source in directories if begins_as(source, "inventory"))]
     order = _Order(
         config=config,
         node=None if config is None else load_controller(config),
@@ -213,13 +213,13 @@ def _read_sources(
     printer: Printer, named: Sequence[pathlib.Path], order: _Order, cluster_id: str | None
 ) -> tuple[sources.Source, ...]:
     """An earlier attempt in the new controller's directory counts as named, so that the command can be repeated."""
-    paths = [one for one in named if one not in order.inventories]
+    paths = [source for source in named if source not in order.inventories]
     if not order.dry_run:
         for path in paths if order.node is None else [*paths, order.node.metadata_log_dir]:
             undo_interrupted_exchange(path)
     if order.node is not None and order.into is None:
         own = order.node.metadata_log_dir
-        if sources.holds_a_recovery(own) and own.resolve() not in {one.resolve() for one in paths}:
+        if sources.holds_a_recovery(own) and own.resolve() not in {source.resolve() for source in paths}:
             paths.append(own)
     inspected = (
         read_inventory(order.inventories[0], "storage inspect").cluster_id if order.inventories else None
@@ -245,7 +245,7 @@ def _recover_controller(
 ) -> None:
     voter = recovered_controller.new_voter(choice, order.node)
     servers = order.servers(voter.endpoints[0] if voter is not None and voter.endpoints else None)
-    homes = [one.directory for one in (*choice.shown, voter) if one is not None]
+    homes = [source.directory for source in (*choice.shown, voter) if source is not None]
     beginning = plan.beginning_of(
         choice, disks, wall_ms(), servers=servers, set_aside=sources.logs_set_aside(homes)
     )
@@ -267,7 +267,7 @@ def _recover_controller(
     )
     steps = next_steps(beginning, first, order.inventories, order.command_config)
     document = controller_document(choice, beginning, voter, done)
-    document["next_steps"] = [one.document() for one in steps]
+    document["next_steps"] = [step.document() for step in steps]
     printer.show(document, *unseen, *done_lines(choice, voter, done), *step_lines(steps))
 
 
@@ -322,13 +322,13 @@ def restore_storage(
     if cluster_id is not None:
         check_cluster_id(cluster_id, printer.warn)
     node, initial = load_controller(config), initial_voters(initial_controllers)
-    found = replay_backup(backup, file)
-    choice = recover.choice_of_backup(backup, found, epoch_above)
+    replayed = replay_backup(backup, file)
+    choice = recover.choice_of_backup(backup, replayed, epoch_above)
     if zookeeper:
-        _require_current(printer, zookeeper, found)
+        _require_current(printer, zookeeper, replayed)
     order = _Order(config=config, node=node, inventories=inventory or (), dry_run=dry_run, yes=yes)
     disks = read_disks(
-        printer, cluster_id or found.cluster_id, inventory, lost_broker, topic_id, absent_broker
+        printer, cluster_id or replayed.cluster_id, inventory, lost_broker, topic_id, absent_broker
     )
     beginning = plan.beginning_of(
         choice,
@@ -340,7 +340,7 @@ def restore_storage(
         is_one_of_several=len(initial) > 1,
     )
     takeover = TakeoverCheck(choice.chosen, node, ignore_live_voters, printer)
-    _restore_controller(printer, found, beginning, takeover, initial, cluster_id=cluster_id, order=order)
+    _restore_controller(printer, replayed, beginning, takeover, initial, cluster_id=cluster_id, order=order)
     printer.warn(beginning.warnings())
 
 
@@ -386,16 +386,16 @@ def _restore_controller(
         return
     warn_about_voters(initial, node)
     document = {"dry_run": False, **restore.document(done), **beginning.document()}
-    endpoints = {one.voter_id: one.endpoints[0] for one in done.voters.voters}
+    endpoints = {voter.voter_id: voter.endpoints[0] for voter in done.voters.voters}
     first = FirstController(
         node_id=node.node_id,
         address=order.servers(endpoints[node.node_id])[0],
         recovery_id=done.record.recovery_id,
         config=order.config,
-        other_voters=tuple(one for one in endpoints if one != node.node_id),
+        other_voters=tuple(voter_id for voter_id in endpoints if voter_id != node.node_id),
     )
     steps = next_steps(beginning, first, order.inventories)
-    document["next_steps"] = [one.document() for one in steps]
+    document["next_steps"] = [step.document() for step in steps]
     printer.show(document, *report, *restore.lines(done), *step_lines(steps))
     printer.warn(takeover.warnings)
 

@@ -76,7 +76,7 @@ async def create_topics(
             why="it determines the number of partitions and replicas",
             remedy="omit --partitions and --replication-factor",
         )
-    wanted = required(topic)
+    names = required(topic)
     assignments = tuple(
         CreatableReplicaAssignment(partition_index=index, broker_ids=brokers)
         for index, brokers in enumerate(
@@ -93,7 +93,7 @@ async def create_topics(
                 assignments=assignments,
                 configs=tuple(CreatableTopicConfig(name=key, value=value) for key, value in configs.items()),
             )
-            for name in wanted
+            for name in names
         ),
         timeout_ms=session.timeout_ms,
         validate_only=validate_only,
@@ -178,11 +178,11 @@ async def alter_topics(
                 "--replication-factor excludes --partitions and --replica-assignment.",
                 remedy="make one change after the other",
             )
-        wanted = await literal(
+        names = await literal(
             session, f"alter --replication-factor {replication_factor}", topic, if_exists=if_exists
         )
         await change_factor(
-            session, wanted, replication_factor, options, if_exists=if_exists, dry_run=validate_only, yes=yes
+            session, names, replication_factor, options, if_exists=if_exists, dry_run=validate_only, yes=yes
         )
         return
     if partitions is None:
@@ -203,7 +203,7 @@ async def _add_partitions(
     if_exists: bool,
     validate_only: bool,
 ) -> None:
-    wanted = await literal(session, f"alter --partitions {partitions}", topic, if_exists=if_exists)
+    names = await literal(session, f"alter --partitions {partitions}", topic, if_exists=if_exists)
     added = (
         None
         if replica_assignment is None
@@ -212,11 +212,9 @@ async def _add_partitions(
             for brokers in parsing.replica_assignment("--replica-assignment", replica_assignment)
         )
     )
-    await show_reach(session, partial(reach.of_added_partitions, session, wanted, partitions))
+    await show_reach(session, partial(reach.of_added_partitions, session, names, partitions))
     request = CreatePartitionsRequest(
-        topics=tuple(
-            CreatePartitionsTopic(name=name, count=partitions, assignments=added) for name in wanted
-        ),
+        topics=tuple(CreatePartitionsTopic(name=name, count=partitions, assignments=added) for name in names),
         timeout_ms=session.timeout_ms,
         validate_only=validate_only,
     )
@@ -242,7 +240,7 @@ async def _add_partitions(
             verb = "could have" if validate_only else "has"
             lines.append(f"Topic {result.name} {verb} {plural(partitions, 'partition')}.")
     session.printer.show({"topics": documents, "validate_only": validate_only}, *lines)
-    check_items("altered", errors, len(wanted))
+    check_items("altered", errors, len(names))
 
 
 @cluster_command
@@ -253,17 +251,17 @@ async def delete_topics(
     dry_run: DryRunOption = False,
 ) -> None:
     """Deletes topics and their data. Names are taken literally, never as patterns."""
-    wanted = await literal(session, "delete", topic, if_exists=if_exists)
-    read = partial(reach.of_topic_deletion, session, wanted, if_exists=if_exists)
+    names = await literal(session, "delete", topic, if_exists=if_exists)
+    read = partial(reach.of_topic_deletion, session, names, if_exists=if_exists)
     await show_reach(session, read, dry_run=dry_run)
     if dry_run:
         return
     request = DeleteTopicsRequest(
-        topics=tuple(DeleteTopicState(name=name) for name in wanted), timeout_ms=session.timeout_ms
+        topics=tuple(DeleteTopicState(name=name) for name in names), timeout_ms=session.timeout_ms
     )
     response = await session.write(request)
     documents, lines, errors = [], [], []
-    for result in sorted(response.responses, key=lambda one: one.name or ""):
+    for result in sorted(response.responses, key=lambda deletion: deletion.name or ""):
         absent = if_exists and result.error_code in ABSENT
         code = ErrorCode.none if absent else result.error_code
         documents.append(
@@ -278,4 +276,4 @@ async def delete_topics(
         else:
             lines.append(f"Topic {result.name} did not exist." if absent else f"Deleted topic {result.name}.")
     session.printer.show({"topics": documents}, *lines)
-    check_items("deleted", errors, len(wanted))
+    check_items("deleted", errors, len(names))

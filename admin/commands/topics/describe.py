@@ -78,8 +78,8 @@ async def describe_topics(
     if_exists: IfExists = False,
 ) -> None:
     """Describes all topics, or the given ones."""
-    wanted = await _names_to_describe(session, topic, topic_id, if_exists=if_exists)
-    kept = _filters(
+    topic_names = await _names_to_describe(session, topic, topic_id, if_exists=if_exists)
+    partition_filter = _filters(
         under_replicated=under_replicated,
         unavailable=unavailable,
         under_min_isr=under_min_isr,
@@ -87,32 +87,41 @@ async def describe_topics(
     )
     candidates = _filters(under_replicated=under_replicated, unavailable=unavailable)
     described = [
-        one
-        for names in in_parts(wanted)
-        for one in await _describe(session, names, candidates)
-        if not (exclude_internal and one.topic.is_internal)
-        and not (topics_with_overrides and not one.configs)
-        and not (if_exists and one.topic.error_code in ABSENT)
+        description
+        for names in in_parts(topic_names)
+        for description in await _describe(session, names, candidates)
+        if not (exclude_internal and description.topic.is_internal)
+        and not (topics_with_overrides and not description.configs)
+        and not (if_exists and description.topic.error_code in ABSENT)
     ]
-    _print_described(session, described, kept)
+    _print_described(session, described, partition_filter)
 
 
-def _print_described(session: CommandSession, described: Sequence[_Described], kept: "_Kept | None") -> None:
+def _print_described(
+    session: CommandSession, described: Sequence[_Described], partition_filter: "_Kept | None"
+) -> None:
     """All topics; with filters only those with a matching partition."""
     shown = list(described)
-    if kept is not None:
-        cut = [
-            attrs.evolve(one, partitions=[part for part in one.partitions if kept(one, part)])
-            for one in described
+    if partition_filter is not None:
+        filtered = [
+            attrs.evolve(
+                description,
+                partitions=[part for part in description.partitions if partition_filter(description, part)],
+            )
+            for description in described
         ]
-        shown = [one for one in cut if one.partitions or one.topic.error_code is not ErrorCode.none]
-    good = [one for one in shown if one.topic.error_code is ErrorCode.none]
+        shown = [
+            description
+            for description in filtered
+            if description.partitions or description.topic.error_code is not ErrorCode.none
+        ]
+    good = [description for description in shown if description.topic.error_code is ErrorCode.none]
     parts = _described_parts(good) or ([] if shown else ["No topics."])
-    session.printer.show({"topics": [_described_document(one) for one in shown]}, *parts)
+    session.printer.show({"topics": [_described_document(description) for description in shown]}, *parts)
     errors = [
-        ItemError(item=f"topic {one.name}", code=one.topic.error_code, message=None)
-        for one in shown
-        if one.topic.error_code is not ErrorCode.none
+        ItemError(item=f"topic {description.name}", code=description.topic.error_code, message=None)
+        for description in shown
+        if description.topic.error_code is not ErrorCode.none
     ]
     remedy = None
     if any(error.code in ABSENT for error in errors):
@@ -129,8 +138,8 @@ async def _names_to_describe(
     if topic_ids:
         wanted = tuple(MetadataRequestTopic(topic_id=_id(text)) for text in parsing.names(topic_ids))
         request = attrs.evolve(request, topics=wanted)
-    found = await session.read(request)
-    absent = [topic for topic in found.topics if topic.error_code is not ErrorCode.none]
+    response = await session.read(request)
+    absent = [topic for topic in response.topics if topic.error_code is not ErrorCode.none]
     if absent:
         raise Refused(
             "No topic has this id.",
@@ -138,7 +147,7 @@ async def _names_to_describe(
             why=absent[0].error_code.name.upper(),
             remedy="`quorate topics list` shows the ids",
         )
-    return sorted(topic.name for topic in found.topics)
+    return sorted(topic.name for topic in response.topics)
 
 
 def _id(text: str) -> uuid.UUID:
@@ -174,8 +183,10 @@ async def _describe(
     return [described[name] for name in names if name in described]
 
 
-def _has_any(topic: _Described, kept: "_Kept | None") -> bool:
-    return kept is None or any(kept(topic, partition) for partition in topic.partitions)
+def _has_any(topic: _Described, partition_filter: "_Kept | None") -> bool:
+    return partition_filter is None or any(
+        partition_filter(topic, partition) for partition in topic.partitions
+    )
 
 
 async def _configs_of(session: CommandSession, names: Sequence[str]) -> dict[str, tuple[dict[str, str], int]]:
@@ -187,7 +198,7 @@ async def _configs_of(session: CommandSession, names: Sequence[str]) -> dict[str
             DescribeConfigsResource(resource_type=ResourceType.TOPIC, resource_name=name) for name in names
         )
     )
-    found = {}
+    configs = {}
     for result in (await session.read(request)).results:
         if result.error_code is ErrorCode.none:
             own = {
@@ -196,8 +207,8 @@ async def _configs_of(session: CommandSession, names: Sequence[str]) -> dict[str
                 if config.config_source == ConfigSource.TOPIC
             }
             min_isr = next((config.value for config in result.configs if config.name == _MIN_ISR), None)
-            found[result.resource_name] = (dict(sorted(own.items())), int(min_isr or 1))
-    return found
+            configs[result.resource_name] = (dict(sorted(own.items())), int(min_isr or 1))
+    return configs
 
 
 _Kept = Callable[[_Described, DescribeTopicPartitionsResponsePartition], bool]
@@ -210,24 +221,24 @@ def _filters(
     if not (under_replicated or unavailable or under_min_isr or at_min_isr):
         return None
 
-    def kept(one: _Described, part: DescribeTopicPartitionsResponsePartition) -> bool:
+    def kept(description: _Described, part: DescribeTopicPartitionsResponsePartition) -> bool:
         in_sync = len(part.isr_nodes)
         return not (
             (under_replicated and in_sync >= len(part.replica_nodes))
             or (unavailable and part.leader_id >= 0)
-            or (under_min_isr and in_sync >= one.min_isr)
-            or (at_min_isr and in_sync != one.min_isr)
+            or (under_min_isr and in_sync >= description.min_isr)
+            or (at_min_isr and in_sync != description.min_isr)
         )
 
     return kept
 
 
-def _described_document(one: _Described) -> dict[str, Any]:
+def _described_document(description: _Described) -> dict[str, Any]:
     return {
-        "name": one.name,
-        "id": uuid_to_text(one.topic.topic_id) if one.topic.topic_id != ZERO_UUID else None,
-        "internal": one.topic.is_internal,
-        "configs": one.configs,
+        "name": description.name,
+        "id": uuid_to_text(description.topic.topic_id) if description.topic.topic_id != ZERO_UUID else None,
+        "internal": description.topic.is_internal,
+        "configs": description.configs,
         "partitions": [
             {
                 "partition": part.partition_index,
@@ -239,9 +250,9 @@ def _described_document(one: _Described) -> dict[str, Any]:
                 "elr": _list(part.eligible_leader_replicas),
                 "last_known_elr": _list(part.last_known_elr),
             }
-            for part in one.partitions
+            for part in description.partitions
         ],
-        "error": error_document(one.topic.error_code, None),
+        "error": error_document(description.topic.error_code, None),
     }
 
 
@@ -251,12 +262,12 @@ def _list(ids: tuple[int, ...] | None) -> list[int] | None:
 
 def _described_parts(described: Sequence[_Described]) -> list[str | Table]:
     parts: list[str | Table] = []
-    for one in described:
-        factor = len(one.topic.partitions[0].replica_nodes) if one.topic.partitions else 0
-        configs = ", ".join(f"{key}={value}" for key, value in one.configs.items())
+    for description in described:
+        factor = len(description.topic.partitions[0].replica_nodes) if description.topic.partitions else 0
+        configs = ", ".join(f"{key}={value}" for key, value in description.configs.items())
         parts.append(
-            f"Topic: {one.name}  id: {uuid_to_text(one.topic.topic_id)}  "
-            f"partitions: {len(one.topic.partitions)}  replication factor: {factor}  configs: {configs or '-'}"
+            f"Topic: {description.name}  id: {uuid_to_text(description.topic.topic_id)}  "
+            f"partitions: {len(description.topic.partitions)}  replication factor: {factor}  configs: {configs or '-'}"
         )
         rows = [
             (
@@ -267,7 +278,7 @@ def _described_parts(described: Sequence[_Described]) -> list[str | Table]:
                 _ids(part.eligible_leader_replicas or ()),
                 _ids(part.offline_replicas),
             )
-            for part in one.partitions
+            for part in description.partitions
         ]
         parts.append(Table(("PARTITION", "LEADER", "REPLICAS", "ISR", "ELR", "OFFLINE"), rows))
     return parts

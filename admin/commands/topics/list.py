@@ -13,15 +13,15 @@ async def list_topics(
     session: CommandSession, topic: PatternsOption = None, exclude_internal: ExcludeInternal = False
 ) -> None:
     """Lists all topics, or the given ones."""
-    wanted = parsing.names(topic or ())
+    patterns = parsing.names(topic or ())
     topics = [
-        one
-        for one in await all_topics(session)
-        if not (exclude_internal and one.is_internal)
-        and (not wanted or any(matches(text, one.name or "") for text in wanted))
+        candidate
+        for candidate in await all_topics(session)
+        if not (exclude_internal and candidate.is_internal)
+        and (not patterns or any(matches(text, candidate.name or "") for text in patterns))
     ]
     if not topics:
-        session.printer.warn(f"--topic is read as a regular expression: {hint}" for hint in globs(wanted))
+        session.printer.warn(f"--topic is read as a regular expression: {hint}" for hint in globs(patterns))
     documents = [
         {
             "name": topic.name,
@@ -31,7 +31,7 @@ async def list_topics(
         }
         for topic in topics
     ]
-    rows = [(one["name"], one["partitions"], one["id"]) for one in documents]
+    rows = [(document["name"], document["partitions"], document["id"]) for document in documents]
     session.printer.show(
         {"topics": documents},
         Table(("TOPIC", "PARTITIONS", "ID"), rows),
