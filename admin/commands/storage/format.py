@@ -207,7 +207,7 @@ def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool)
 
 
 def _features(release: str | None, texts: list[str] | None) -> tuple[int, list[tuple[str, int]]]:
-    """metadata.version, and the others."""
+    """Returns the initial metadata.version, and the levels of the other features."""
     levels = parsing.one_pair_each("--feature", texts or ())
     if release is not None and METADATA_VERSION in levels:
         raise WrongUsage(

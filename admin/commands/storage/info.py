@@ -33,7 +33,7 @@ def storage_info(
 
 
 def _kafka_directory(config: pathlib.Path) -> pathlib.Path | None:
-    """The metadata directory that a configuration names, if Kafka wrote it. Our rules do not apply to such a file."""
+    """Returns the configured metadata directory if Kafka wrote it. Quorate does not validate a Kafka configuration."""
     values = {key: text.cleaned.strip() for key, text in read(config).texts.items()}
     log_dirs = values.get("log.dirs") or values.get("log.dir", "")
     named = values.get("metadata.log.dir") or log_dirs.partition(",")[0].strip()

@@ -90,7 +90,10 @@ def inspect_storage(
 
 @contextlib.contextmanager
 def _progress(printer: Printer, title: str, total: int) -> Iterator[Callable[[int], None]]:
-    """The cluster is down meanwhile, so an operator without a terminal, as behind ssh or kubectl, gets lines."""
+    """Shows a progress bar, or periodic lines if stderr is not a terminal, as behind ssh or kubectl.
+
+    The cluster is down meanwhile, so the operator needs to see progress.
+    """
     began_ms = printed_ms = wall_ms()
 
     def print_line(done: int) -> None:

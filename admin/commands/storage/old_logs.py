@@ -1,4 +1,4 @@
-"""`quorate storage set-aside`, `join` and `forget-successor`: what becomes of the old log of a stopped node."""
+"""`quorate storage set-aside`, `join` and `forget-successor`: retire a stopped node's old log, or reinstate it."""
 
 import contextlib
 import enum
@@ -45,7 +45,7 @@ _ForceOption = Annotated[bool, typer.Option("--force", help="Also for the only v
 
 
 class _Kind(enum.Enum):
-    """The value says what the node needs once its log is set aside."""
+    """The kind of a stopped node. Each value tells the operator what follows once its log is set aside."""
 
     NODE = (
         "The node does not start until `quorate storage join` or `format` has prepared it. With "
@@ -143,7 +143,10 @@ def forget_successor(printer: Printer, config: _AnyConfigArgument) -> None:
 
 
 def _read_node(config: pathlib.Path) -> _Node:
-    """Kafka's files and Quorate's have the same keys, so the directory shows whose node it is."""
+    """Determines a node's kind and directory from its configuration.
+
+    Kafka and Quorate use the same keys, so only the directory's contents tell them apart.
+    """
     settings = {} if config.suffix == ".toml" else read_settings(config)
     if "dataDir" in settings:
         member, _ = read_zoo_cfg(config)
@@ -185,7 +188,7 @@ def _check_epoch(node: _Node, epoch: int | None) -> None:
 
 
 def _check_is_no_new_quorum(node: _Node) -> None:
-    """The step may be repeated on the wrong host, after the recovery has put its result there."""
+    """Refuses to set aside the log of a recovered quorum's only voter, in case the command runs on the wrong host."""
     with contextlib.suppress(StorageRefused, StorageFailed):
         info = describe_directory(node.directory, form=node.format)
         meta = info.meta

@@ -133,7 +133,7 @@ _IgnoreVotersOption = Annotated[
 
 @attrs.frozen(kw_only=True)
 class _Order:
-    """What the operator has asked for, apart from the sources and the brokers."""
+    """The options of a recovery or restore, apart from those for the sources and the brokers."""
 
     config: pathlib.Path | None
     node: ControllerConfig | None
@@ -212,7 +212,10 @@ def recover_storage(
 def _read_sources(
     printer: Printer, named: Sequence[pathlib.Path], order: _Order, cluster_id: str | None
 ) -> tuple[sources.Source, ...]:
-    """An earlier attempt in the new controller's directory counts as named, so that the command can be repeated."""
+    """Reads the given logs and backups.
+
+    An earlier attempt in the new controller's directory is included, so that the command can be repeated.
+    """
     paths = [source for source in named if source not in order.inventories]
     if not order.dry_run:
         for path in paths if order.node is None else [*paths, order.node.metadata_log_dir]:
@@ -230,7 +233,7 @@ def _read_sources(
 
 
 def _approve(choice: recover.Choice, order: _Order, report: Sequence[str | Table]) -> Sequence[str | Table]:
-    """Returns what the operator has not seen yet."""
+    """Checks that the old nodes are stopped, and asks for confirmation. Returns the report unless it was shown."""
     sources.check_all_stopped(choice.shown)
     if order.asks_voters:
         old_voters.check_no_voter_responds(choice, login_from(order.command_config))

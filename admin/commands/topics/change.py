@@ -1,4 +1,4 @@
-"""`quorate topics create`, `alter` and `delete`."""
+"""`quorate topics create`, `alter` and `delete`: the commands that change topics."""
 
 from collections.abc import Sequence
 from functools import partial

@@ -100,7 +100,7 @@ async def describe_topics(
 def _print_described(
     session: CommandSession, described: Sequence[_Described], partition_filter: "_Kept | None"
 ) -> None:
-    """All topics; with filters only those with a matching partition."""
+    """Prints the topics. With a filter, it prints only matching partitions, and omits topics without one."""
     shown = list(described)
     if partition_filter is not None:
         filtered = [
@@ -158,7 +158,7 @@ def _id(text: str) -> uuid.UUID:
 async def _describe(
     session: CommandSession, names: Sequence[str], candidates: "_Kept | None"
 ) -> list[_Described]:
-    """In pages, as the API requires; a topic may span two pages.
+    """Describes the topics page by page, as the API requires. A topic may span two pages.
 
     Configs are most of the work, so they are read only for the topics that have one of the `candidates`.
     """
@@ -190,7 +190,7 @@ def _has_any(topic: _Described, partition_filter: "_Kept | None") -> bool:
 
 
 async def _configs_of(session: CommandSession, names: Sequence[str]) -> dict[str, tuple[dict[str, str], int]]:
-    """name -> (the topic's overridden configs, min.insync.replicas)."""
+    """Returns each topic's overridden configs and its min.insync.replicas, by topic name."""
     if not names:
         return {}
     request = DescribeConfigsRequest(
@@ -217,7 +217,7 @@ _Kept = Callable[[_Described, DescribeTopicPartitionsResponsePartition], bool]
 def _filters(
     *, under_replicated: bool, unavailable: bool, under_min_isr: bool = False, at_min_isr: bool = False
 ) -> _Kept | None:
-    """Whether a partition is shown: it must match all given options. None: no option was given."""
+    """Returns a predicate for the partitions that match all given options, or None if no option was given."""
     if not (under_replicated or unavailable or under_min_isr or at_min_isr):
         return None
 

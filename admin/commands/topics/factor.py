@@ -1,4 +1,4 @@
-"""`quorate topics alter --replication-factor`."""
+"""`quorate topics alter --replication-factor`: adds or removes replicas of each partition."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -12,7 +12,7 @@ from quorate.admin.replicas.goals import Factor
 from quorate.admin.text.wording import plural
 
 _LONGEST_NAME: Final = 200
-"""The name of a topic can be too long for that of a file."""
+"""How much of a topic's name goes into the state file's name, which could otherwise be too long."""
 
 
 async def change_factor(

@@ -1,4 +1,4 @@
-"""`quorate topics list`."""
+"""`quorate topics list`: prints the name, partition count and id of each topic."""
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.topic_names import ExcludeInternal, PatternsOption, all_topics, globs, matches
