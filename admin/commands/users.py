@@ -132,9 +132,9 @@ async def create_users(
     """
     names = _required(user)
     added = _added(password, add_config, add_config_file) or _every_mechanism(_prompt_for_password())
-    found = await session.read(DescribeUserScramCredentialsRequest(users=None))
-    check_response("No user was created.", found.error_code, found.error_message)
-    present = [one.user for one in found.results if one.user in names]
+    response = await session.read(DescribeUserScramCredentialsRequest(users=None))
+    check_response("No user was created.", response.error_code, response.error_message)
+    present = [result.user for result in response.results if result.user in names]
     if present:
         raise Refused(
             "No user was created.",
@@ -163,7 +163,7 @@ async def alter_users(
     """
     names = _required(user)
     added = _added(password, add_config, add_config_file)
-    removed = [mechanism_number("--delete-config", word) for word in parsing.names(delete_config or ())]
+    removed = [mechanism_number("--delete-config", name) for name in parsing.names(delete_config or ())]
     if not added and not removed:
         raise WrongUsage(
             "No change given.",
@@ -180,15 +180,15 @@ async def delete_users(
     """Deletes users' passwords for all mechanisms."""
     names = _required(user)
     request = DescribeUserScramCredentialsRequest(users=tuple(UserName(name=name) for name in names))
-    found = await session.read(request)
-    check_response("No user was deleted.", found.error_code, found.error_message)
-    for one in found.results:
-        check_response("No user was deleted.", one.error_code, one.error_message)
+    response = await session.read(request)
+    check_response("No user was deleted.", response.error_code, response.error_message)
+    for result in response.results:
+        check_response("No user was deleted.", result.error_code, result.error_message)
     removed = {
         mechanism: [
-            one.user
-            for one in found.results
-            if mechanism in (info.mechanism for info in one.credential_infos)
+            result.user
+            for result in response.results
+            if mechanism in (info.mechanism for info in result.credential_infos)
         ]
         for mechanism in SCRAM_MECHANISMS
     }
@@ -208,7 +208,7 @@ async def _alter(
     _check(added, removed)
     if added:
         session.printer.warn(warning for name in names for warning in value_warnings.for_user("--user", name))
-        session.printer.warn(warning for one in added for warning in password_warnings(one))
+        session.printer.warn(warning for credential in added for warning in password_warnings(credential))
     if removed or dry_run:
         read = partial(reach.of_passwords, session, names, [text.mechanism for text in added], removed)
         await show_reach(session, read, dry_run=dry_run)
@@ -256,7 +256,7 @@ def _added(password: str | None, texts: list[str] | None, path: pathlib.Path | N
         raise WrongUsage("Invalid --password.", why="it is empty")
     return [
         *(_every_mechanism(password) if password else ()),
-        *(one for text in texts or () for one in user_credentials("--add-config", text)),
+        *(credential for text in texts or () for credential in user_credentials("--add-config", text)),
         *(user_credential("--add-config-file", line, in_file=True) for line in _lines(path)),
     ]
 
@@ -286,7 +286,7 @@ def _check(added: Sequence[ScramText], removed: Iterable[int]) -> None:
     if any(text.name is not None for text in added):
         raise WrongUsage("name= is not allowed here.", why="--user names the user")
     mechanisms = [*(text.mechanism for text in added), *removed]
-    parsing.check_once([_word(one) for one in mechanisms])
+    parsing.check_once([_word(mechanism) for mechanism in mechanisms])
 
 
 def _required(user: list[str] | None) -> list[str]:

@@ -75,12 +75,12 @@ def plan(values: Mapping[str, Any], image: MetadataImage = MetadataImage.EMPTY) 
             return _config(form)
         case "elect":
             kind = form.text("election-type", "preferred|unclean")
-            words = ["partitions", "elect-leaders", *form.options("election-type", "topic", "partition")]
+            args = ["partitions", "elect-leaders", *form.options("election-type", "topic", "partition")]
             effect = f"This elects the {kind} leader of {form.topic}-{form.partition}."
             return (
-                Plan(words, f"{effect} Messages may be lost.", form.topic)
+                Plan(args, f"{effect} Messages may be lost.", form.topic)
                 if kind == "unclean"
-                else Plan(words, effect)
+                else Plan(args, effect)
             )
         case "reassign" | "cancel":
             return _reassignment(form, image, cancel=action == "cancel")
@@ -126,7 +126,7 @@ def _dropped_replicas(form: _Form, replicas: Sequence[int], image: MetadataImage
     before = 0 if now is None else len(now.replicas) - len(now.adding_replicas)
     if now is None or len(replicas) >= before:
         return ""
-    dropped = [str(one) for one in now.replicas if one not in replicas]
+    dropped = [str(broker) for broker in now.replicas if broker not in replicas]
     required = min_isr(image, form.topic)
     return (
         f"This drops {plural(before - len(replicas), 'replica')}: the partition will have {len(replicas)} instead of "
@@ -159,14 +159,14 @@ class Actions:
 
     async def _run(self, planned: Plan, *more: str) -> str:
         async with self._limiter:
-            done = await trio.run_process(
+            process = await trio.run_process(
                 [sys.executable, "-P", "-m", "quorate.admin", *planned.words, *self.cluster_options, *more],
                 stdin=planned.stdin.encode(),
                 capture_stdout=True,
                 stderr=subprocess.STDOUT,
                 check=False,
             )
-        output = done.stdout.decode(errors="replace").strip()
-        if done.returncode != 0:
+        output = process.stdout.decode(errors="replace").strip()
+        if process.returncode != 0:
             raise Refused(output)
         return output

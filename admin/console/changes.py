@@ -46,13 +46,13 @@ def topic_of(kind: str, key: Any) -> str | None:
 
 def changes_between(before: State, after: State, subjects: Iterable[Subject]) -> list[Change]:
     """Those of the subjects that differ: by kind, then the worst first."""
-    found = (
+    changes = (
         _partitions_change(before, after, key) if kind == "partition" else _change(before, after, kind, key)
         for kind, key in subjects
     )
     return sorted(
-        filter(None, found),
-        key=lambda one: (KINDS.index(one.kind), one.tone != "bad", name_of(one.kind, one.key)),
+        filter(None, changes),
+        key=lambda change: (KINDS.index(change.kind), change.tone != "bad", name_of(change.kind, change.key)),
     )
 
 
@@ -131,7 +131,9 @@ def describe(change: Change, before: State, after: State, limit: int) -> dict[st
     if kind == "partition":
         changed = list(changed_partitions(before.image.topics.by_name(key), after.image.topics.by_name(key)))
         required = min_isr(after.image, key)
-        changed.sort(key=lambda one: partition_health(one[2], required) if one[2] else HEALTHY, reverse=True)
+        changed.sort(
+            key=lambda entry: partition_health(entry[2], required) if entry[2] else HEALTHY, reverse=True
+        )
         lines = [
             {"label": f"{key}-{index}", **_shown(_partition_differences(old, new), limit)}
             for index, old, new in changed[:limit]
@@ -154,7 +156,7 @@ def describe(change: Change, before: State, after: State, limit: int) -> dict[st
 
 
 def _shown(differences: list[tuple[str, str, str]], limit: int) -> dict[str, Any]:
-    fields = [tuple(map(_shortened, one)) for one in differences[: max(limit, _MAX_FIELDS)]]
+    fields = [tuple(map(_shortened, difference)) for difference in differences[: max(limit, _MAX_FIELDS)]]
     return {"fields": fields, "more_fields": len(differences) - len(fields)}
 
 
@@ -171,8 +173,12 @@ def _partition_differences(
     old: PartitionRegistration | None, new: PartitionRegistration | None
 ) -> list[tuple[str, str, str]]:
     """Epochs and directories are shown only if nothing else differs."""
-    found = _differences(partition_fields(old), partition_fields(new))
-    return found if found or not old or not new else _differences(_minor_fields(old), _minor_fields(new))
+    differences = _differences(partition_fields(old), partition_fields(new))
+    return (
+        differences
+        if differences or not old or not new
+        else _differences(_minor_fields(old), _minor_fields(new))
+    )
 
 
 def _minor_fields(partition: PartitionRegistration) -> Fields:

@@ -203,7 +203,7 @@ class History:
             state=state,
             changes=changes,
             size=_STEP_BYTES + unshared_bytes((previous.state, previous.changes), (state, changes)),
-            election=next((one for _, one in run if isinstance(one, r.LeaderChangeRecord)), None),
+            election=next((record for _, record in run if isinstance(record, r.LeaderChangeRecord)), None),
             silence_ms=max(0, time_ms - (self._end_ms or time_ms)),
         )
         self._steps.append(step)
@@ -223,7 +223,7 @@ def _after_control(quorum: Quorum, record: r.AnyRecord, epoch: int) -> Quorum:
     if isinstance(record, r.LeaderChangeRecord):
         quorum = attrs.evolve(quorum, leader=record.leader_id, epoch=epoch)
     if isinstance(record, r.LeaderChangeRecord | r.VotersRecord):
-        quorum = attrs.evolve(quorum, voters=tuple(sorted(one.voter_id for one in record.voters)))
+        quorum = attrs.evolve(quorum, voters=tuple(sorted(voter.voter_id for voter in record.voters)))
     if isinstance(record, r.KRaftVersionRecord):
         quorum = attrs.evolve(quorum, kraft_version=record.k_raft_version)
     return quorum

@@ -51,12 +51,12 @@ class GroupSignals:
             signal.SIGCONT
         )  # the group may have been stopped, and only this process continued
         await witness.stdio.send_all(b"\n")
-        told = b"\n"
-        while b"\n\n" not in told or not told.endswith(b"\n"):
+        output = b"\n"
+        while b"\n\n" not in output or not output.endswith(b"\n"):
             if not (data := await witness.stdio.receive_some()):
                 break
-            told += data
-        self._counts.update(map(int, told.split()))
+            output += data
+        self._counts.update(map(int, output.split()))
 
 
 @contextlib.asynccontextmanager

@@ -85,10 +85,12 @@ class Descendants:
 
         Otherwise a script could begin its next step, or a reader take half of its input for the whole.
         """
-        return sorted(system.descendants(self._mark, self._spared), key=lambda one: (one.depth, -one.pid))
+        return sorted(
+            system.descendants(self._mark, self._spared), key=lambda process: (process.depth, -process.pid)
+        )
 
     def send(self, *numbers: int) -> None:
-        pids = [one.pid for one in self.find()]
+        pids = [process.pid for process in self.find()]
         if self.command is not None and self.command not in pids:
             pids.insert(0, self.command)
         for number in numbers:
@@ -122,17 +124,17 @@ class Descendants:
         began, has_warned = system.elapsed_s(), False
         self.send(signal.SIGKILL)
         while True:
-            has_children, left = self.reap(), []
-            for one in system.descendants(self._mark, self._spared):  # at once: it may be about to fork
-                send_signal(one.pid, signal.SIGKILL)
-                left.append(one.pid)
-            if not left and not has_children:
+            has_children, survivors = self.reap(), []
+            for process in system.descendants(self._mark, self._spared):  # at once: it may be about to fork
+                send_signal(process.pid, signal.SIGKILL)
+                survivors.append(process.pid)
+            if not survivors and not has_children:
                 return
             spent_s = system.elapsed_s() - began
             if spent_s >= _KILL_PATIENCE_S:
                 if not has_warned:
                     has_warned = True
-                    pids = ", ".join(map(str, left[:10])) or "hidden from this user"
+                    pids = ", ".join(map(str, survivors[:10])) or "hidden from this user"
                     _say(
                         f"warning: processes of the command survive SIGKILL ({pids}); the lock waits for them"
                     )
@@ -272,7 +274,9 @@ def _execute(command: list[bytes], environment: dict[bytes, bytes]) -> NoReturn:
     name = command[0]
     folders = environment.get(b"PATH", os.fsencode(os.defpath)).split(b":")
     failure = OSError(errno.ENOENT, os.strerror(errno.ENOENT))
-    for file in [name] if b"/" in name else [os.path.join(one or b".", name) for one in folders if name]:
+    for file in (
+        [name] if b"/" in name else [os.path.join(folder or b".", name) for folder in folders if name]
+    ):
         try:
             os.execve(file, command, environment)
         except OSError as error:

@@ -51,13 +51,20 @@ class Guarded:
 
     async def forward(self, number: int, *, group_has_it: bool) -> None:
         """To the command, and to those descendants that have not made a process group of their own."""
-        found = await run_blocking(self._descendants.find)
+        descendants = await run_blocking(self._descendants.find)
         if (command := self._descendants.command) is None:
             return
-        ours, groups = os.getpgrp(), {one.pid: one.group for one in found if one.pid != self._process.pid}
+        own_group, groups = (
+            os.getpgrp(),
+            {
+                descendant.pid: descendant.group
+                for descendant in descendants
+                if descendant.pid != self._process.pid
+            },
+        )
         if command not in groups:  # processes cannot be listed here
-            groups = {command: ours} | groups
-        reached = {ours, groups[command]} - ({ours} if group_has_it else set())
+            groups = {command: own_group} | groups
+        reached = {own_group, groups[command]} - ({own_group} if group_has_it else set())
         for pid, group in groups.items():
             if group in reached:
                 guard.send_signal(pid, number)
@@ -87,10 +94,10 @@ class Guarded:
         with contextlib.suppress(trio.BrokenResourceError):  # the guard has exited
             await self._stream.send_all(data)
 
-    async def _listen(self, *words: bytes) -> None:
+    async def _listen(self, *markers: bytes) -> None:
         """Until the guard has told one of them, or is gone."""
         with contextlib.suppress(trio.BrokenResourceError):  # it has not read the last deadlines
-            while not any(word in self._told for word in words) and (
+            while not any(marker in self._told for marker in markers) and (
                 data := await self._stream.receive_some()
             ):
                 self._told += data
@@ -107,15 +114,15 @@ async def guarded(command: Sequence[str], variables: Mapping[str, str], mark: st
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, [])
     system.adopt_orphans()
     earlier = [
-        one.pid for one in system.descendants(mark) if one.depth == 1
+        descendant.pid for descendant in system.descendants(mark) if descendant.depth == 1
     ]  # such as a shell's `2> >(logger)`
-    ours, theirs = trio.socket.socketpair()
-    stream = trio.SocketStream(ours)
-    with ours:
-        with theirs:
-            theirs.set_inheritable(True)
+    holder_socket, guard_socket = trio.socket.socketpair()
+    stream = trio.SocketStream(holder_socket)
+    with holder_socket:
+        with guard_socket:
+            guard_socket.set_inheritable(True)
             process = await trio.lowlevel.open_process(
-                [sys.executable, "-P", guard.__file__, str(theirs.fileno())],
+                [sys.executable, "-P", guard.__file__, str(guard_socket.fileno())],
                 close_fds=False,
                 preexec_fn=partial(signal.pthread_sigmask, signal.SIG_BLOCK, guard.FORWARDED),
             )
@@ -124,6 +131,6 @@ async def guarded(command: Sequence[str], variables: Mapping[str, str], mark: st
             await running.launch(guard.launch(command, environment, mask, mark))
             yield running
         finally:
-            ours.close()
+            holder_socket.close()
             with trio.CancelScope(shield=True):
                 await process.wait()

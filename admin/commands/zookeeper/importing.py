@@ -58,21 +58,21 @@ def import_(
     config = _config(zoo_cfg, properties or [], directory)
     snapshots = _version_2(source or config.data_dir or config.directory)
     logs = None if without_logs else _version_2(logs or source or config.directory)
-    found = import_tree(config, partial(read_apache_directory, RealFiles(), snapshots, logs))
-    state = found.state
+    imported = import_tree(config, partial(read_apache_directory, RealFiles(), snapshots, logs))
+    state = imported.state
     document = {
         "directory": str(config.directory),
-        "snapshot": found.snapshot,
-        "replayed": found.replayed,
+        "snapshot": imported.snapshot,
+        "replayed": imported.replayed,
         "zxid": f"{state.last_zxid:#x}",
         "znodes": len(state.tree),
         "sessions": len(state.sessions),
-        "notes": list(found.notes),
+        "notes": list(imported.notes),
     }
     lines = (
         f"Imported {plural(len(state.tree), 'znode')} at zxid {state.last_zxid:#x} into {config.directory}.",
-        f"Read {found.snapshot or 'no snapshot'} and {plural(found.replayed, 'transaction')}.",
-        *(f"Note: {note}" for note in found.notes),
+        f"Read {imported.snapshot or 'no snapshot'} and {plural(imported.replayed, 'transaction')}.",
+        *(f"Note: {note}" for note in imported.notes),
         "Sessions cannot be resumed. They expire after the start, with their ephemeral znodes.",
     )
     printer.show(document, "\n".join(lines))

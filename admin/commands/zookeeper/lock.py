@@ -132,7 +132,7 @@ class _LockedRun:
     _why_lost: str | None = None
 
     async def run(self) -> int:
-        handled = [one for one in guard.FORWARDED if signal.getsignal(one) is not signal.SIG_IGN]
+        handled = [number for number in guard.FORWARDED if signal.getsignal(number) is not signal.SIG_IGN]
         async with group_signals(handled) as group:
             with trio.open_signal_receiver(*handled) as signals:
                 async with background_tasks() as tasks:
@@ -149,13 +149,13 @@ class _LockedRun:
                 session = Session(zookeeper, self.settings.connect_timeout_ms / 1000)
                 claim = Claim(Proofs(session), self.path, self.identifier)
                 try:
-                    place = await self._acquire(claim)
+                    queue_entry = await self._acquire(claim)
                 except _HeldByAnother:
                     if self.conflict_code is None:
                         raise
                     return self.conflict_code
                 try:
-                    return await self._hold(session, claim, place, group)
+                    return await self._hold(session, claim, queue_entry, group)
                 finally:
                     await session.prepare_closing()
         return 128 + self._signal
@@ -169,19 +169,19 @@ class _LockedRun:
                 await self._running.forward(number, group_has_it=await group.claim(number))
 
     async def _acquire(self, claim: Claim) -> Place:
-        place = await claim.become_first(trio.current_time() + self.wait_s)
-        if place is not None:
-            return place
+        queue_entry = await claim.become_first(trio.current_time() + self.wait_s)
+        if queue_entry is not None:
+            return queue_entry
         what = f"The lock {self.path} was not free within {self.wait_s:g} s."
         if claim.behind is None:
             raise TimedOut(what, why="the ensemble did not respond")
         raise _HeldByAnother(what, why=f"{claim.behind} holds it")
 
-    async def _hold(self, session: Session, claim: Claim, place: Place, group: GroupSignals) -> int:
-        variables = {TOKEN: str(place.token), ZNODE: place.znode}
-        mark = place.znode.rpartition("/")[2]
+    async def _hold(self, session: Session, claim: Claim, queue_entry: Place, group: GroupSignals) -> int:
+        variables = {TOKEN: str(queue_entry.token), ZNODE: queue_entry.znode}
+        mark = queue_entry.znode.rpartition("/")[2]
         async with guarded(self.command, variables, mark) as command, background_tasks() as tasks:
-            tasks.start_soon(self._keep_checking, session, claim, place, command)
+            tasks.start_soon(self._keep_checking, session, claim, queue_entry, command)
             await command.until_over()
             self._handled_sigints = await group.count(signal.SIGINT)
             code = await command.until_all_are_gone()
@@ -193,32 +193,34 @@ class _LockedRun:
             )
         return code
 
-    async def _keep_checking(self, session: Session, claim: Claim, place: Place, command: Guarded) -> None:
+    async def _keep_checking(
+        self, session: Session, claim: Claim, queue_entry: Place, command: Guarded
+    ) -> None:
         """The first proof starts the command. It must come within a session timeout."""
         try:
             with trio.move_on_after(session.timeout_s) as checking:
-                await claim.first_proof(place)
+                await claim.first_proof(queue_entry)
                 checking.deadline = math.inf
                 await trio.lowlevel.checkpoint_if_cancelled()  # a signal may have ended the wait
                 self._running = command
                 async with background_tasks() as tasks:
-                    tasks.start_soon(self._watch, claim, place, checking)
-                    await self._allow_at_each_proof(session, claim, place, command)
+                    tasks.start_soon(self._watch, claim, queue_entry, checking)
+                    await self._allow_at_each_proof(session, claim, queue_entry, command)
         except PlaceGone as gone:
             self._why_lost = str(gone)
         await command.end()
 
     async def _allow_at_each_proof(
-        self, session: Session, claim: Claim, place: Place, command: Guarded
+        self, session: Session, claim: Claim, queue_entry: Place, command: Guarded
     ) -> None:
         """Ends by raising `PlaceGone`."""
         while True:
             proof, timeout_s = claim.proof, session.timeout_s
             await command.allow(proof + _SIGTERM_SHARE * timeout_s, proof + _SIGKILL_SHARE * timeout_s)
-            await claim.next_proof(place)
+            await claim.next_proof(queue_entry)
 
-    async def _watch(self, claim: Claim, place: Place, checking: trio.CancelScope) -> None:
-        self._why_lost = str(await claim.until_gone(place))
+    async def _watch(self, claim: Claim, queue_entry: Place, checking: trio.CancelScope) -> None:
+        self._why_lost = str(await claim.until_gone(queue_entry))
         checking.cancel()
 
 

@@ -102,9 +102,9 @@ def load_losses(
 
 
 def _loss(
-    kind: str, paths: Collection[str] | None, text: str, one: str = "znode", *, unknown: str = ""
+    kind: str, paths: Collection[str] | None, text: str, noun: str = "znode", *, unknown: str = ""
 ) -> Iterator[Loss]:
     if paths is None:
         yield Loss(kind, None, unknown)
     elif paths:
-        yield Loss(kind, len(paths), text.format(some(paths, one)))
+        yield Loss(kind, len(paths), text.format(some(paths, noun)))

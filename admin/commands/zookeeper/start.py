@@ -123,9 +123,9 @@ def _from_flags(
 
 
 def overrides(properties: Sequence[str]) -> dict[str, str]:
-    if not all("=" in one[1:] for one in properties):
+    if not all("=" in pair[1:] for pair in properties):
         raise WrongUsage("Invalid -D.", why="it must be KEY=VALUE")
-    return {key: value for key, _, value in (one.partition("=") for one in properties)}
+    return {key: value for key, _, value in (pair.partition("=") for pair in properties)}
 
 
 def _print_ready(printer: Printer, config: MemberConfig, running: Running) -> None:

@@ -187,27 +187,27 @@ async def dump(
     """
     with session.printer.progress("Reading the tree") as progress:
         source = session.zookeeper
-        found = (
+        contents = (
             dump_of(source.tree)
             if isinstance(source, StoredTree)
             else await read_dump(source, with_acls=acls, progress=progress)
         )
-    if found.unreadable and not (skip_unreadable and found.tree):
+    if contents.unreadable and not (skip_unreadable and contents.tree):
         raise Refused(
-            f"This client may not read {some(found.unreadable, 'znode')}.",
+            f"This client may not read {some(contents.unreadable, 'znode')}.",
             why="ZooKeeper responded NO_AUTH",
             remedy="set credentials (quorate.zookeeper.digest or .sasl) in the file of --command-config"
-            + (", or add --skip-unreadable" if found.tree else ""),
+            + (", or add --skip-unreadable" if contents.tree else ""),
         )
-    if not found.tree:
+    if not contents.tree:
         raise Refused("The chroot does not exist.", remedy="check the path after the hosts in --zookeeper")
-    _write(file, found)
-    count, size = len(found.tree), sum(znode.stat.data_length for znode in found.tree.values())
+    _write(file, contents)
+    count, size = len(contents.tree), sum(znode.stat.data_length for znode in contents.tree.values())
     _report(
         session.printer,
-        {"file": str(file), "znodes": count, "data_bytes": size, "consistent": not found.changed},
+        {"file": str(file), "znodes": count, "data_bytes": size, "consistent": not contents.changed},
         f"{plural(count, 'znode')} with {plural(size, 'byte')} of data written to {file}",
-        dump_losses(found),
+        dump_losses(contents),
     )
 
 
@@ -243,29 +243,29 @@ async def load(
     Keeps paths, data, data versions and sequence counters, and warns of all that it loses. Creates the chroot if it is
     missing. Applies `zookeeper.set.acl` of --command-config.
     """
-    found = read_dump_file(file)
-    paths = loaded_paths(found.tree, ephemeral)
-    counters, behind = counter_steps(found.tree, paths, max_steps)
+    contents = read_dump_file(file)
+    paths = loaded_paths(contents.tree, ephemeral)
+    counters, behind = counter_steps(contents.tree, paths, max_steps)
     if acls:
-        _check_has_acls(found, file)
+        _check_has_acls(contents, file)
     await session.zookeeper.ensure_chroot()
     await _check_is_empty(session.zookeeper)
-    with session.printer.progress("Loading", total=len(found.tree)) as progress:
+    with session.printer.progress("Loading", total=len(contents.tree)) as progress:
         created = await load_tree(
             session.zookeeper,
-            found.tree,
+            contents.tree,
             ephemerals=ephemeral,
             versions=versions,
             counters=counters,
             progress=progress,
         )
     if acls:
-        await _set_acls(session.zookeeper, found)
+        await _set_acls(session.zookeeper, contents)
     _report(
         session.printer,
         {"file": str(file), "znodes": created},
         f"{plural(created, 'znode')} created from {file}",
-        load_losses(found, ephemeral, behind, versions=versions, acls=acls),
+        load_losses(contents, ephemeral, behind, versions=versions, acls=acls),
     )
 
 
@@ -279,22 +279,22 @@ async def _check_is_empty(zookeeper: KazooZooKeeper) -> None:
         )
 
 
-def _check_has_acls(found: Dump, file: pathlib.Path) -> None:
-    if found.acls is None or masked_acls(found):
+def _check_has_acls(contents: Dump, file: pathlib.Path) -> None:
+    if contents.acls is None or masked_acls(contents):
         raise Refused(
             "The dump lacks ACLs.",
             where=str(file),
             why="it was written with --no-acls, or by an earlier release"
-            if found.acls is None
-            else f"the server hid the digest ids of {some(masked_acls(found), 'znode')}",
+            if contents.acls is None
+            else f"the server hid the digest ids of {some(masked_acls(contents), 'znode')}",
             remedy="dump again, as a client with the permission ADMIN or with --directory; or omit --acls",
         )
 
 
-async def _set_acls(zookeeper: KazooZooKeeper, found: Dump) -> None:
+async def _set_acls(zookeeper: KazooZooKeeper, contents: Dump) -> None:
     """Comes last, because an ACL may shut this client out."""
     try:
-        await zookeeper.set_acls(found.acls or {})
+        await zookeeper.set_acls(contents.acls or {})
     except ZooKeeperError as error:
         if error.code is not ErrorCode.INVALID_ACL:
             raise
@@ -307,16 +307,16 @@ async def _set_acls(zookeeper: KazooZooKeeper, found: Dump) -> None:
 
 
 def _report(printer: Printer, document: dict[str, Any], text: str, losses: list[Loss]) -> None:
-    printer.show(document | {"losses": [attrs.asdict(one) for one in losses]}, text)
-    printer.warn([*(one.text for one in losses), BACKUP])
+    printer.show(document | {"losses": [attrs.asdict(loss) for loss in losses]}, text)
+    printer.warn([*(loss.text for loss in losses), BACKUP])
 
 
 @reading_command
 async def ls(session: Reading, path: PathArgument = ROOT) -> None:
     """Lists the children of a znode, with their stats."""
     names = sorted(await session.zookeeper.children(path))
-    found = await session.zookeeper.get_many([child_of(path, name) for name in names])
-    rows = [(name, znode) for name, znode in zip(names, found, strict=True) if znode is not None]
+    znodes = await session.zookeeper.get_many([child_of(path, name) for name in names])
+    rows = [(name, znode) for name, znode in zip(names, znodes, strict=True) if znode is not None]
     session.printer.show(
         {"path": path, "children": [{"name": name, "stat": _stat(znode.stat)} for name, znode in rows]},
         Table(
@@ -373,9 +373,9 @@ def _text(data: bytes | None) -> str | None:
     return text if all(character.isprintable() or character in "\n\t" for character in text) else None
 
 
-def _write(file: pathlib.Path, found: Dump) -> None:
+def _write(file: pathlib.Path, contents: Dump) -> None:
     """Written under a temporary name first, so that a file with this name is always complete."""
-    data = "".join(line + "\n" for line in dump_lines(found)).encode()
+    data = "".join(line + "\n" for line in dump_lines(contents)).encode()
     data = gzip.compress(data, mtime=0) if file.suffix == ".gz" else data
     if file.exists() and not file.is_file():
         file.write_bytes(data)  # a pipe or a device stays what it is
