@@ -204,7 +204,7 @@ async def _alter(
     verb: str,
     dry_run: bool = False,
 ) -> None:
-    """`removed`: for each mechanism, the users whose password is removed."""
+    """Sets and removes passwords, and prints the results. `removed` has the users who lose each mechanism."""
     _check(added, removed)
     if added:
         session.printer.warn(warning for name in names for warning in value_warnings.for_user("--user", name))
@@ -297,7 +297,7 @@ def _required(user: list[str] | None) -> list[str]:
 
 
 def _names(names: list[str] | None) -> list[str]:
-    """Taken literally: a user's name may contain commas."""
+    """Returns the distinct user names. They are not split, because a name may contain commas."""
     if names and "" in names:
         raise WrongUsage("Invalid --user.", why="the name is empty")
     return list(dict.fromkeys(names or ()))

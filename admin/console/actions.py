@@ -1,4 +1,7 @@
-"""Changes from the page. Each runs a `quorate` command, so its checks, dry run and messages are the command line's."""
+"""Applies the changes that a user requests in the console.
+
+Each runs a `quorate` command, so it has the same checks, dry run and messages as the command line.
+"""
 
 import json
 import re
@@ -25,6 +28,8 @@ _COMMANDS_AT_ONCE: Final = 4
 
 @attrs.frozen
 class Plan:
+    """The `quorate` command for a submitted form, and what to show before it runs."""
+
     words: Sequence[str]
     effect: str = ""
     """What the command will do. Empty if it has --validate-only, which says so itself."""
@@ -45,12 +50,12 @@ class _Form:
         return text
 
     def options(self, *names: str) -> list[str]:
-        """With `=`, no value can be read as another option."""
+        """Returns `--name=value` for each filled field. With `=`, no value can be read as another option."""
         return [f"--{name}={self.text(name)}" for name in names if self.text(name)]
 
     @property
     def topic(self) -> str:
-        """One name: the commands would read a comma as a list."""
+        """The validated topic name. Commas are rejected, because the commands would read them as a list."""
         if not re.fullmatch(r"[\w.-]+", self.text("topic"), re.ASCII):
             raise WrongUsage("The topic's name is not valid.", remedy="use letters, digits, '.', '_' and '-'")
         return self.text("topic")
@@ -137,6 +142,8 @@ def _dropped_replicas(form: _Form, replicas: Sequence[int], image: MetadataImage
 
 @attrs.frozen
 class Actions:
+    """Previews and applies the console's forms by running `quorate` commands."""
+
     cluster_options: Sequence[str]
     _limiter: trio.CapacityLimiter = attrs.field(factory=lambda: trio.CapacityLimiter(_COMMANDS_AT_ONCE))
 

@@ -1,4 +1,7 @@
-"""What differs between two states: found once as a small `Change`, and described when the page shows it (pure)."""
+"""Finds the differences between two cluster states, and describes them for the console (pure).
+
+Each is stored as a small `Change`, and described only when the page shows it.
+"""
 
 from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
@@ -19,9 +22,9 @@ _VERBS: Final = {
 }
 _NO_BROKERS: Final[frozenset[int]] = frozenset()
 _MAX_FIELDS: Final = 20
-"""Shown of one change, unless the limit of `describe` is higher."""
+"""The most fields shown for one change, unless the limit of `describe` is higher."""
 _MAX_CHARACTERS: Final = 500
-"""Shown of one name or value. The tables show whole values."""
+"""The most characters shown for one name or value. The tables show whole values."""
 
 
 class Change(NamedTuple):
@@ -45,7 +48,7 @@ def topic_of(kind: str, key: Any) -> str | None:
 
 
 def changes_between(before: State, after: State, subjects: Iterable[Subject]) -> list[Change]:
-    """Those of the subjects that differ: by kind, then the worst first."""
+    """Returns a change for each subject that differs between the states, sorted by kind, then the worst first."""
     changes = (
         _partitions_change(before, after, key) if kind == "partition" else _change(before, after, kind, key)
         for kind, key in subjects
@@ -87,7 +90,7 @@ def _change(before: State, after: State, kind: str, key: Any) -> Change | None:
 
 
 def _broker_change(old: BrokerRegistration, new: BrokerRegistration) -> tuple[str, str]:
-    """The verb and the tone."""
+    """Returns the verb and the tone that describe a change of a broker's registration."""
     if old.epoch != new.epoch:
         return "registered again", ""
     if new.fenced and not old.fenced:
@@ -172,7 +175,7 @@ def _differences(old: Fields, new: Fields) -> list[tuple[str, str, str]]:
 def _partition_differences(
     old: PartitionRegistration | None, new: PartitionRegistration | None
 ) -> list[tuple[str, str, str]]:
-    """Epochs and directories are shown only if nothing else differs."""
+    """Returns a partition's changed fields. Epochs and directories are included only if nothing else differs."""
     differences = _differences(partition_fields(old), partition_fields(new))
     return (
         differences

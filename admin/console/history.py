@@ -31,7 +31,7 @@ _Run = Sequence[tuple[int, r.AnyRecord]]
 """Records with their offsets."""
 
 _STEP_BYTES: Final = 300
-"""A `Step` without its state and its changes."""
+"""The size of a `Step` without its state and its changes."""
 
 
 @attrs.frozen(kw_only=True)
@@ -41,7 +41,7 @@ class Step:
     first: int
     last: int
     time_ms: int
-    """By the clock of its leader, so it may be earlier than that of the step before."""
+    """The append time by the leader's clock, which may be earlier than that of the previous step."""
     state: State
     changes: Sequence[Change] = ()
     size: int = 0
@@ -70,7 +70,7 @@ class Window:
         return sorted([*times, (self.end_ms, len(self.steps) - 1)])
 
     def _index_at_time(self, time_ms: int) -> int:
-        """Returns -1 for a time before all steps."""
+        """Returns the index of the step in effect at this time, or -1 for a time before all steps."""
         if time_ms > self._by_time[-1][0]:
             return len(self.steps) - 1
         position = bisect.bisect_right(self._by_time, (time_ms, len(self.steps)))
@@ -101,6 +101,8 @@ class Window:
 
 
 class History:
+    """The states of a metadata log after each change. The oldest are dropped to stay within the memory budget."""
+
     def __init__(self, budget_bytes: int) -> None:
         self.budget_bytes = budget_bytes
         self._restart(State(), -1, 0)
@@ -119,7 +121,7 @@ class History:
         return self._window(self._steps.copy())
 
     def ends(self) -> Window:
-        """Only the first and the last steps, in constant time."""
+        """Returns a window with only the first and the last steps, in constant time."""
         steps = self._steps
         return self._window([*steps[:2], steps[-1]])
 
@@ -134,7 +136,7 @@ class History:
         return self._steps[-1].last
 
     def load_snapshot(self, id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> None:
-        """Begins again at a snapshot."""
+        """Discards the history, and restarts it from a snapshot."""
         image, quorum, time_ms = MetadataImage.EMPTY, Quorum(epoch=id.epoch), 0
         for batch in in_small_batches(batches):
             delta = MetadataDelta(image)
@@ -215,7 +217,7 @@ class History:
 
 
 def _with_offset_for_secrets(record: r.AnyRecord, offset: int) -> r.AnyRecord:
-    """The offset in the placeholder lets a new password show as a change."""
+    """Replaces the record's secrets by a placeholder with its offset, so that a new password shows as a change."""
     return without_secrets(record, lambda _secret: f"{REDACTED} set at offset {offset}")
 
 

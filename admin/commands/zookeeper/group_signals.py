@@ -1,4 +1,4 @@
-"""Tells a signal for this process's whole group, such as Ctrl-C, from one for this process alone (shell).
+"""Distinguishes a signal sent to the whole process group, such as Ctrl-C, from one sent to this process (shell).
 
 A command in the same group has the first kind already, and many take a second SIGINT or SIGTERM as an order to skip
 their cleanup. No system call tells the two apart. So a witness waits in the group, and reports what it gets. It is a
@@ -19,11 +19,15 @@ from quorate.admin.commands.zookeeper.guard import SHELL
 _WITNESS: Final = """\
 for number; do trap "echo $number; trapped=1" "$number"; done
 while trapped=; if read -r line; then echo; else [ "$trapped" ]; fi; do :; done"""
-"""It prints the number of each signal, and answers each line with an empty one. A signal interrupts `read`."""
+"""A script that prints the number of each signal, and answers each line with an empty one. Signals interrupt
+`read`.
+"""
 _PATIENCE_S: Final = 10.0
 
 
 class GroupSignals:
+    """Counts the signals that the process group receives, by asking the witness shell."""
+
     def __init__(self, witness: trio.Process | None) -> None:
         self._witness = witness
         self._counts: Counter[int] = Counter()
@@ -61,7 +65,7 @@ class GroupSignals:
 
 @contextlib.asynccontextmanager
 async def group_signals(numbers: Sequence[int]) -> AsyncIterator[GroupSignals]:
-    """On a system without a shell, every signal counts as one for this process alone."""
+    """Starts the witness, and yields its signal counts. Without a shell, no signal counts as sent to the group."""
     try:
         witness = await trio.lowlevel.open_process(
             [SHELL, "-c", _WITNESS, "witness", *(str(int(number)) for number in numbers)],

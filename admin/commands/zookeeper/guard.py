@@ -1,4 +1,5 @@
-"""The parent of a command that runs under a lock. It ends the command when the lock's holder falls silent (shell).
+"""The parent process of a command that runs under a lock. It stops the command if the lock holder stops responding
+(shell).
 
 It is a process in a session of its own, so it also acts when the holder or the holder's process group is killed or
 stopped. The command stays in that group, as under flock(1): the terminal and the shell treat both as one job.
@@ -26,7 +27,7 @@ from typing import Final, NoReturn
 from quorate.metadata import system
 
 DEADLINES: Final = struct.Struct("dd")
-"""For SIGTERM and for SIGKILL, in the seconds of `system.elapsed_s`."""
+"""The message with the deadlines for SIGTERM and SIGKILL, in the seconds of `system.elapsed_s`."""
 STARTED: Final = b"started"
 EXITED: Final = b"exited"
 """The command has ended by itself."""
@@ -52,7 +53,7 @@ _LOOK_EVERY_S: Final = 0.1
 """Timers stand still while the machine is suspended, so the deadline's clock is read this often."""
 _POLL_S: Final = 0.02
 _FINISH_S: Final = 1.0
-"""For what outlives a command that has exited: the reader of `exec > >(gzip > log)` still has input then."""
+"""How long descendants may outlive a command that has exited: the reader of `exec > >(gzip > log)` still has input."""
 _LONGEST_PAUSE_S: Final = 0.5
 _KILL_PATIENCE_S: Final = 5.0
 _REAPED_AT_ONCE: Final = 10_000
@@ -76,12 +77,15 @@ class Descendants:
     def __init__(self, mark: str, spared: Collection[int] = ()) -> None:
         self._mark, self._spared = mark, spared
         self.command: int | None = None
-        """Its pid, until it is reaped. It is reached also where processes cannot be listed."""
+        """The command's pid, until it is reaped. It allows signalling the command even where processes cannot be
+        listed.
+        """
         self.code: int | None = None
-        """Of the command, as a shell reports it."""
+        """The command's exit code, as a shell reports it."""
 
     def find(self) -> list[system.Process]:
-        """In the order for signals: a script before its step, and the end of a pipeline before its beginning.
+        """Lists the descendants in signalling order: a script before its step, and a pipeline's end before its
+        start.
 
         Otherwise a script could begin its next step, or a reader take half of its input for the whole.
         """
@@ -98,7 +102,7 @@ class Descendants:
                 send_signal(pid, number)
 
     def reap(self) -> bool:
-        """Whether a child is left that is surely not spared."""
+        """Reaps exited children. Returns whether a child remains that is certainly not among the spared ones."""
         for _ in range(_REAPED_AT_ONCE):
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -120,7 +124,10 @@ class Descendants:
             time.sleep(_POLL_S)
 
     def kill(self, is_held: Callable[[], bool]) -> None:
-        """Until none is left. One that survives, as another user's does, is waited for while the lock `is_held`."""
+        """Sends SIGKILL until no descendant is left.
+
+        It waits for a survivor, such as another user's process, as long as the lock `is_held`.
+        """
         began, has_warned = system.elapsed_s(), False
         self.send(signal.SIGKILL)
         while True:
@@ -172,7 +179,7 @@ class _Holder:
             self._connection.sendall(line + b"\n")
 
     def wait(self) -> bool:
-        """Until something happens. Returns whether the command may still run."""
+        """Waits briefly for a message or a child's exit. Returns whether the command may still run."""
         remaining_s = max(0.0, self.sigterm_at - system.elapsed_s())
         return self.has_lock(within_s=min(remaining_s, _LOOK_EVERY_S))
 
@@ -186,7 +193,7 @@ class _Holder:
 
 
 def guard(connection: socket.socket) -> int:
-    """Returns the command's exit code, as a shell reports it."""
+    """Runs the command within the holder's deadlines, and returns its exit code as a shell reports it."""
     connection.set_inheritable(False)
     connection.setblocking(True)
     try:
@@ -222,7 +229,7 @@ def guard(connection: socket.socket) -> int:
 
 
 def _all_finish(descendants: Descendants, holder: _Holder, within_s: float) -> bool:
-    """Whether they end by themselves in that time, and while the lock is held."""
+    """Waits for the descendants to exit. Returns whether all did so in time, and while the lock was held."""
     until = system.elapsed_s() + within_s
     while descendants.reap() or descendants.find():
         if system.elapsed_s() >= until or not holder.has_lock(_POLL_S):
@@ -231,7 +238,7 @@ def _all_finish(descendants: Descendants, holder: _Holder, within_s: float) -> b
 
 
 def _sigchld_pipe() -> int:
-    """It is readable after SIGCHLD."""
+    """Returns a file descriptor that becomes readable after SIGCHLD."""
     reading, writing = os.pipe()
     os.set_blocking(writing, False)
     signal.set_wakeup_fd(writing, warn_on_full_buffer=False)
@@ -241,7 +248,7 @@ def _sigchld_pipe() -> int:
 
 
 def _fork(command: list[bytes], environment: dict[bytes, bytes], mask: list[int]) -> tuple[int, int]:
-    """The command's pid, and a pipe in which a byte starts it. Until then signals wait for it."""
+    """Forks the command's process. Returns its pid, and a pipe in which a byte starts it and unblocks its signals."""
     reading, writing = os.pipe()
     if pid := os.fork():
         os.close(reading)
@@ -270,7 +277,7 @@ def _restore_signals(mask: list[int]) -> None:
 
 
 def _execute(command: list[bytes], environment: dict[bytes, bytes]) -> NoReturn:
-    """As execvp(3) does. `os.execvpe` does not give a file without `#!` to the shell."""
+    """Executes the command as execvp(3) does. `os.execvpe` does not pass a file without `#!` to the shell."""
     name = command[0]
     folders = environment.get(b"PATH", os.fsencode(os.defpath)).split(b":")
     failure = OSError(errno.ENOENT, os.strerror(errno.ENOENT))

@@ -1,4 +1,4 @@
-"""A command under its `guard`, as the lock's holder sees it (shell).
+"""The lock holder's side of running a command under a `guard` process (shell).
 
 The holder adopts orphans too. So if the guard is killed, the holder ends what the command has started.
 """
@@ -19,6 +19,8 @@ from quorate.metadata.network.workers import run_blocking
 
 
 class Guarded:
+    """The lock holder's connection to the guard of a running command."""
+
     def __init__(self, process: trio.Process, stream: trio.SocketStream, below: guard.Descendants) -> None:
         self._process, self._stream, self._descendants = process, stream, below
         self._told = b""
@@ -50,7 +52,7 @@ class Guarded:
             await self._stream.send_eof()
 
     async def forward(self, number: int, *, group_has_it: bool) -> None:
-        """To the command, and to those descendants that have not made a process group of their own."""
+        """Sends a signal to the command, and to those descendants that have not created their own process group."""
         descendants = await run_blocking(self._descendants.find)
         if (command := self._descendants.command) is None:
             return
@@ -70,13 +72,13 @@ class Guarded:
                 guard.send_signal(pid, number)
 
     async def until_over(self) -> None:
-        """Until the command has exited, or the guard has begun to end it, or is gone."""
+        """Waits until the command has exited, the guard has begun to stop it, or the guard is gone."""
         await self._listen(guard.EXITED, guard.ENDED)
         if guard.EXITED in self._told:
             self._descendants.command = None
 
     async def until_all_are_gone(self) -> int:
-        """The command's exit code, as a shell reports it.
+        """Waits until the command and its descendants are gone. Returns its exit code, as a shell reports it.
 
         Raises:
             Refused: the guard has died.
@@ -95,7 +97,7 @@ class Guarded:
             await self._stream.send_all(data)
 
     async def _listen(self, *markers: bytes) -> None:
-        """Until the guard has told one of them, or is gone."""
+        """Reads from the guard until it has sent one of these markers, or is gone."""
         with contextlib.suppress(trio.BrokenResourceError):  # it has not read the last deadlines
             while not any(marker in self._told for marker in markers) and (
                 data := await self._stream.receive_some()
@@ -105,7 +107,9 @@ class Guarded:
 
 @contextlib.asynccontextmanager
 async def guarded(command: Sequence[str], variables: Mapping[str, str], mark: str) -> AsyncIterator[Guarded]:
-    """The command inherits what this process has inherited, and `variables`. Leaving the block ends it.
+    """Launches a command under a guard, and stops it when the block exits.
+
+    The command inherits what this process has inherited, and `variables`.
 
     `mark`: a text that only the command's environment has.
     """

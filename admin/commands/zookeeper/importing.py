@@ -92,5 +92,5 @@ def _config(
 
 
 def _version_2(directory: pathlib.Path) -> pathlib.Path:
-    """A copy of version-2/ may have any name."""
+    """Returns the folder with Apache ZooKeeper's files: this one, which may be a renamed copy, or its version-2/."""
     return directory if has_apache_data(RealFiles(), directory) else directory / VERSION_2

@@ -113,6 +113,8 @@ def lock(
 
 @attrs.define
 class _LockedRun:
+    """Acquires the lock, runs the command while it is held, and forwards signals to the command."""
+
     settings: ConnectSettings
     path: str
     command: Sequence[str]
@@ -124,11 +126,11 @@ class _LockedRun:
     """The process group got SIGINT. Only without a terminal may the command choose another outcome."""
     _waiting: trio.CancelScope = attrs.Factory(trio.CancelScope)
     _signal: int = 0
-    """The one that ended the wait."""
+    """The signal that ended the wait for the lock."""
     _running: Guarded | None = None
-    """From the moment at which the command may start."""
+    """The guarded command, set as soon as it may start."""
     _handled_sigints: int = 0
-    """Those of the group that came while the command ran."""
+    """How many SIGINTs the process group received while the command ran."""
     _why_lost: str | None = None
 
     async def run(self) -> int:
@@ -196,7 +198,10 @@ class _LockedRun:
     async def _keep_checking(
         self, session: Session, claim: Claim, queue_entry: Place, command: Guarded
     ) -> None:
-        """The first proof starts the command. It must come within a session timeout."""
+        """Keeps checking that the lock is held, and stops the command when it is lost.
+
+        The first successful check starts the command, and must come within a session timeout.
+        """
         try:
             with trio.move_on_after(session.timeout_s) as checking:
                 await claim.first_proof(queue_entry)
@@ -213,7 +218,7 @@ class _LockedRun:
     async def _allow_at_each_proof(
         self, session: Session, claim: Claim, queue_entry: Place, command: Guarded
     ) -> None:
-        """Ends by raising `PlaceGone`."""
+        """Extends the command's deadlines after each successful check of the lock, until `PlaceGone` is raised."""
         while True:
             proof, timeout_s = claim.proof, session.timeout_s
             await command.allow(proof + _SIGTERM_SHARE * timeout_s, proof + _SIGKILL_SHARE * timeout_s)

@@ -1,4 +1,4 @@
-"""What a dump lacks of its tree, and what a load loses of its dump (pure)."""
+"""Describes the information that is lost when a znode tree is dumped or loaded (pure)."""
 
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
@@ -15,21 +15,25 @@ BACKUP: Final = "a dump is no backup. `quorate snapshot save` takes one of a Quo
 
 @attrs.frozen
 class Loss:
+    """One kind of information that a dump or a load loses, and its warning."""
+
     kind: str
     count: int | None
-    """Of znodes. None: unknown."""
+    """The number of affected znodes, or None if it is unknown."""
     text: str
 
 
 def some(paths: Collection[str], one: str) -> str:
-    """`2 znodes (first /a)`."""
+    """Counts the paths and names the first, as in `2 znodes (first /a)`."""
     return (
         f"{plural(len(paths), one)} ({'first ' if len(paths) > 1 else ''}{printable(shortened(min(paths)))})"
     )
 
 
 def masked_acls(dump: Dump) -> list[str]:
-    """A client without the permission ADMIN gets `x` for the hash in a digest id."""
+    """Returns the paths whose digest ACLs have `x` for the hash, as a client without the ADMIN permission sees
+    them.
+    """
     return [
         path
         for path, acl in (dump.acls or {}).items()
@@ -38,7 +42,7 @@ def masked_acls(dump: Dump) -> list[str]:
 
 
 def dump_losses(dump: Dump) -> list[Loss]:
-    """With those of a load that has the default options."""
+    """Returns what the dump lacks, and what loading it with the default options would lose."""
     _, behind = counter_steps(dump.tree, loaded_paths(dump.tree, Ephemerals.PERSISTENT), COUNTER_STEPS)
     hidden = "the server hid the digest ids of {}: `load --acls` needs a dump by a client with the permission ADMIN"
     return [
@@ -50,7 +54,7 @@ def dump_losses(dump: Dump) -> list[Loss]:
 def load_losses(
     dump: Dump, ephemerals: Ephemerals, behind: Mapping[str, int], *, versions: bool, acls: bool
 ) -> list[Loss]:
-    """`behind`: the steps that sequence counters lack."""
+    """Returns what loading the dump loses. `behind` has the steps that each sequence counter will lack."""
     tree = dump.tree
     opened = "open to all, unless zookeeper.set.acl is on"
     owned = (

@@ -103,7 +103,7 @@ class StoredTree:
 
 @attrs.frozen
 class Reading:
-    """An ensemble or its files, and the printer."""
+    """The source that a command reads znodes from, a running ensemble or its files, and the printer."""
 
     zookeeper: KazooZooKeeper | StoredTree
     printer: Printer
@@ -112,7 +112,7 @@ class Reading:
 def ensemble_settings(
     hosts: str | None, command_config: pathlib.Path | None, timeout_s: float | None
 ) -> ConnectSettings:
-    """Of the options --zookeeper, --command-config and --timeout."""
+    """Returns the connection settings for the options --zookeeper, --command-config and --timeout."""
     if not hosts:
         raise WrongUsage(
             "No ZooKeeper ensemble is given.", remedy="add --zookeeper HOST:PORT or set QUORATE_ZOOKEEPER"
@@ -133,7 +133,10 @@ def zookeeper_command(
 
 
 def reading_command(function: Callable[Concatenate[Reading, P], Awaitable[None]]) -> Callable[..., None]:
-    """As `zookeeper_command`, with --directory. That wins, since QUORATE_ZOOKEEPER may be set in every shell."""
+    """Makes a command of an async function that reads znodes from an ensemble or from --directory.
+
+    --directory takes precedence, since QUORATE_ZOOKEEPER may be set in every shell.
+    """
 
     def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
         async def read(zookeeper: KazooZooKeeper | StoredTree) -> None:
@@ -292,7 +295,7 @@ def _check_has_acls(contents: Dump, file: pathlib.Path) -> None:
 
 
 async def _set_acls(zookeeper: KazooZooKeeper, contents: Dump) -> None:
-    """Comes last, because an ACL may shut this client out."""
+    """Restores the dump's ACLs. This is the last step, because an ACL may lock this client out."""
     try:
         await zookeeper.set_acls(contents.acls or {})
     except ZooKeeperError as error:
@@ -363,7 +366,7 @@ def _shown(key: str, value: int) -> str:
 
 
 def _text(data: bytes | None) -> str | None:
-    """None if the data is not text."""
+    """Decodes a znode's data, or returns None if it is not printable text."""
     if data is None:
         return None
     try:
@@ -374,7 +377,7 @@ def _text(data: bytes | None) -> str | None:
 
 
 def _write(file: pathlib.Path, contents: Dump) -> None:
-    """Written under a temporary name first, so that a file with this name is always complete."""
+    """Writes the dump under a temporary name and renames it, so that the file is always complete."""
     data = "".join(line + "\n" for line in dump_lines(contents)).encode()
     data = gzip.compress(data, mtime=0) if file.suffix == ".gz" else data
     if file.exists() and not file.is_file():
