@@ -53,11 +53,11 @@ class Filter:
 
     def select(self, changes: Sequence[Change]) -> list[Change]:
         """The accepted changes of a batch, after the changes of brokers that explain them."""
-        found = list(filter(self.accepts, changes))
-        if not found or not self.topic or self.kind:
-            return found
-        brokers = {broker for change in found for broker in change.brokers}
-        return [one for one in changes if one.kind == "broker" and one.key in brokers] + found
+        selected = list(filter(self.accepts, changes))
+        if not selected or not self.topic or self.kind:
+            return selected
+        brokers = {broker for change in selected for broker in change.brokers}
+        return [change for change in changes if change.kind == "broker" and change.key in brokers] + selected
 
 
 def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change]) -> Document:
@@ -72,33 +72,37 @@ def step_document(steps: Sequence[Step], index: int, changes: Sequence[Change]) 
     }
 
 
-def newest_steps(steps: Sequence[Step], last: int, wanted: Filter) -> Iterator[Document]:
+def newest_steps(steps: Sequence[Step], last: int, change_filter: Filter) -> Iterator[Document]:
     for index in range(last, 0, -1):
-        if changes := wanted.select(steps[index].changes):
+        if changes := change_filter.select(steps[index].changes):
             yield step_document(steps, index, changes)
 
 
 def history(query: Query) -> Document:
     last = min(query.index, query.window.index_at(query.text("until")))
-    found = newest_steps(query.window.steps, last, Filter.of(query))
-    steps = list(itertools.islice(found, _STEPS_OF_A_PAGE))
-    return {"steps": steps, "older": next((one["last"] for one in found), None)}
+    matching_steps = newest_steps(query.window.steps, last, Filter.of(query))
+    steps = list(itertools.islice(matching_steps, _STEPS_OF_A_PAGE))
+    return {"steps": steps, "older": next((step["last"] for step in matching_steps), None)}
 
 
 def compare(query: Query) -> Document:
-    window, wanted = query.window, Filter.of(query)
+    window, change_filter = query.window, Filter.of(query)
     first, last = sorted((window.index_at(query.text("from")) if query.text("from") else 0, query.index))
     before, after = window.steps[first], window.steps[last]
-    about_topic = Filter(wanted.topic, wanted.exact).accepts
+    about_topic = Filter(change_filter.topic, change_filter.exact).accepts
     between = window.steps[first + 1 : last + 1]
-    subjects = {(one.kind, one.key) for step in between for one in step.changes if about_topic(one)}
-    found = wanted.select(changes_between(before.state, after.state, subjects))
-    shown, page = query.page(found)
+    subjects = {
+        (change.kind, change.key) for step in between for change in step.changes if about_topic(change)
+    }
+    selected = change_filter.select(changes_between(before.state, after.state, subjects))
+    shown, page = query.page(selected)
     return {
         "moments": [{"offset": step.last, "time": step.time_ms} for step in (before, after)],
         "changes": [
-            describe(one, before.state, after.state, 1_000 if wanted.topic and wanted.exact else 6)
-            for one in shown
+            describe(
+                change, before.state, after.state, 1_000 if change_filter.topic and change_filter.exact else 6
+            )
+            for change in shown
         ],
         "page": page,
     }
@@ -143,13 +147,13 @@ def _election(before: Step, epoch: Sequence[Step]) -> Document:
     """The log does not record why an election began. The reason is what the records around it show."""
     step = epoch[0]
     old, new = before.state.quorum, step.state.quorum
-    votes = sorted(one.voter_id for one in step.election.granting_voters) if step.election else []
+    votes = sorted(voter.voter_id for voter in step.election.granting_voters) if step.election else []
     restart = ("controller", old.leader, "changed")
     if old.leader is None:
         reason = "The cluster started." if before.last < 0 else "The previous leader is not in the history."
     elif old.leader not in new.voters:
         reason = f"Leader {old.leader} was removed from the voters."
-    elif any(change[:3] == restart for one in epoch for change in one.changes):
+    elif any(change[:3] == restart for later_step in epoch for change in later_step.changes):
         reason = f"Leader {old.leader} probably stopped: it registered as a new process in this epoch."
     elif old.leader in votes:
         reason = f"Leader {old.leader} was running and voted: it had resigned or lost its majority."

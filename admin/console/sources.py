@@ -87,8 +87,8 @@ class Source(abc.ABC):
         self._changed = trio.Event()
 
     def _report(self, error: Exception) -> None:
-        known, self._error = self._error, as_explained(error)
-        if known is None:
+        previous, self._error = self._error, as_explained(error)
+        if previous is None:
             self._warn([self._error.text()])
         self._announce()
 

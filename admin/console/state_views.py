@@ -43,8 +43,8 @@ class Search:
         names = by_name = self._cached("names", state.topic_set, state.image.topics.names)
         if state.unhealthy:
             names = self._cached("topics", state, lambda: sorted(by_name, key=state.health_of, reverse=True))
-        for word in query.text("q").lower().split():
-            names = [name for name in names if word in name.lower()]
+        for term in query.text("q").lower().split():
+            names = [name for name in names if term in name.lower()]
         shown, page = query.page(names)
         return {"topics": [_topic_row(state, name) for name in shown], "page": page}
 
@@ -54,8 +54,8 @@ class Search:
             raise WrongUsage(f"There is no table named {name!r}.")
         origin = {"configs": state.image.configs, "acls": state.image.acls}.get(name, state)
         rows = self._cached(name, origin, lambda: list(_TABLES[name](state)))
-        if words := set(query.text("q").lower().split()):
-            rows = [row for row in rows if all(map(" ".join(row.values()).lower().__contains__, words))]
+        if terms := set(query.text("q").lower().split()):
+            rows = [row for row in rows if all(map(" ".join(row.values()).lower().__contains__, terms))]
         shown, page = query.page(rows)
         return {"rows": shown, "page": page}
 
@@ -76,11 +76,11 @@ def overview(query: Query) -> Document:
 
 
 def _topic_row(state: State, name: str) -> Document:
-    found = state.image.topics.by_name(name)
-    fewest, most = _replica_counts(found) if found else (0, 0)
+    topic_image = state.image.topics.by_name(name)
+    fewest, most = _replica_counts(topic_image) if topic_image else (0, 0)
     return {
         "name": name,
-        "partitions": found.partition_count if found else 0,
+        "partitions": topic_image.partition_count if topic_image else 0,
         "replicas": most,
         "fewest_replicas": fewest,
         "min_isr": min_isr(state.image, name),
@@ -90,19 +90,21 @@ def _topic_row(state: State, name: str) -> Document:
 
 def _replica_counts(topic: TopicImage) -> tuple[int, int]:
     """The lowest and highest number of replicas of a partition, without those that are being added."""
-    counts = {one.size - len(one.positions.adding) for one in set(topic.patterns())}
+    counts = {pattern.size - len(pattern.positions.adding) for pattern in set(topic.patterns())}
     return min(counts, default=0), max(counts, default=0)
 
 
 def topic(query: Query) -> Document:
     name, state = query.text("topic"), query.state
-    found, required = state.image.topics.by_name(name), min_isr(state.image, name)
+    topic_image, required = state.image.topics.by_name(name), min_isr(state.image, name)
     steps = list(itertools.islice(newest_steps(query.window.steps, query.index, Filter(name)), 8))
-    if found is None:
+    if topic_image is None:
         return {"name": name, "id": None, "steps": steps}
-    order = list(found.indexes())
+    order = list(topic_image.indexes())
     if name in state.unhealthy:
-        healths = {index: partition_health(one, required) for index, one in found.partitions()}
+        healths = {
+            index: partition_health(partition, required) for index, partition in topic_image.partitions()
+        }
         order.sort(key=healths.__getitem__, reverse=True)
     shown, page = query.page(order, 25)
     acls = _sorted(acl_fields(acl) for acl in state.image.acls.ids if acl_covers(acl, name))
@@ -110,9 +112,13 @@ def topic(query: Query) -> Document:
         **_topic_row(state, name),
         "id": FIELDS["topic"](state, name)["id"],
         "rows": [
-            {"partition": index, "health": partition_health(one, required), **partition_fields(one)}
+            {
+                "partition": index,
+                "health": partition_health(partition, required),
+                **partition_fields(partition),
+            }
             for index in shown
-            if (one := found.partition(index))
+            if (partition := topic_image.partition(index))
         ],
         "page": page,
         "configs": list(_topic_configs(state, name)),
@@ -141,13 +147,15 @@ def _topic_configs(state: State, name: str) -> Iterator[Document]:
         cluster_dynamic=dict(state.image.configs.of(BROKER, "")), release=state.image.cluster.kafka_release
     )
     for config in effective_topic_configs(own, node):
-        overridden = (one for one in config.synonyms[1:] if one.source is not config.source)
+        overridden = (synonym for synonym in config.synonyms[1:] if synonym.source is not config.source)
         yield {
             "key": config.name,
             "value": own.get(config.name, config.value),
             "source": _SOURCES[config.source],
             "is_default": config.is_default,
-            "overrides": next((f"{one.name}={one.value} ({_SOURCES[one.source]})" for one in overridden), ""),
+            "overrides": next(
+                (f"{synonym.name}={synonym.value} ({_SOURCES[synonym.source]})" for synonym in overridden), ""
+            ),
         }
 
 
@@ -160,7 +168,7 @@ def _brokers(state: State) -> Iterator[Fields]:
     ids = {*cluster.brokers, *state.image.topics.brokers_with_replicas()}
     for id in sorted(ids, key=lambda id: (cluster.is_active(id), id)):
         leaders, replicas, in_sync = (
-            state.load.get((id, one), 0) for one in ("leaders", "replicas", "in sync")
+            state.load.get((id, count), 0) for count in ("leaders", "replicas", "in sync")
         )
         yield {
             "broker": str(id),
@@ -173,7 +181,7 @@ def _brokers(state: State) -> Iterator[Fields]:
 
 
 def _configs(state: State) -> Iterator[Fields]:
-    for resource, _ in sorted(state.image.configs.resources(), key=lambda one: one[0][0] == TOPIC):
+    for resource, _ in sorted(state.image.configs.resources(), key=lambda entry: entry[0][0] == TOPIC):
         for key, value in FIELDS["config"](state, resource).items():
             yield {"set on": name_of("config", resource), "key": key, "value": value}
 

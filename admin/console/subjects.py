@@ -82,7 +82,7 @@ def _word(names: type[enum.IntEnum], number: int) -> str:
 
 
 def _listeners(listeners: Iterable[BrokerEndpoint]) -> str:
-    return listed(f"{one.name}://{one.host}:{one.port}" for one in listeners)
+    return listed(f"{listener.name}://{listener.host}:{listener.port}" for listener in listeners)
 
 
 def _topic(state: State, name: str) -> Fields:
@@ -157,7 +157,9 @@ def _cluster(state: State, _: str) -> Fields:
         "migration order": _word(MigrationOrder, image.migration_order.order)
         if image.migration_order
         else "",
-        "recoveries": listed(f"{one.kind} at offset {one.source_end_offset}" for one in image.recoveries),
+        "recoveries": listed(
+            f"{recovery.kind} at offset {recovery.source_end_offset}" for recovery in image.recoveries
+        ),
     }
 
 

@@ -67,14 +67,18 @@ class _Event(NamedTuple):
 
 class _Worker(QuorateProcess[_WorkerFiles]):
     def _command(self) -> list[str]:
-        hosts = ",".join(one.files.address for one in self.files.members)
+        hosts = ",".join(member.files.address for member in self.files.members)
         return [sys.executable, "-P", election_worker.__file__, hosts, self.name]
 
     def events(self, word: str, since: float = 0.0) -> list[_Event]:
         if self.ended_by_itself:
             raise Refused(f"{self.name} has exited.", why=self.last_output())
-        found = filter(None, map(_EVENT.fullmatch, self.lines()))
-        return [_Event(float(one[1]), one[3]) for one in found if one[2] == word and float(one[1]) >= since]
+        matches = filter(None, map(_EVENT.fullmatch, self.lines()))
+        return [
+            _Event(float(match[1]), match[3])
+            for match in matches
+            if match[2] == word and float(match[1]) >= since
+        ]
 
 
 @attrs.define
@@ -114,10 +118,12 @@ class _Demo:
         typer.echo(
             "Each is a process with quorate.Coordinator. Its kazoo client writes to a follower all the time."
         )
-        followers = itertools.cycle(one for one in self.ensemble.members.values() if one is not leader)
+        followers = itertools.cycle(
+            member for member in self.ensemble.members.values() if member is not leader
+        )
         for number in (1, 2, 3):
             own, name = next(followers), f"worker-{number}"
-            order = (own, *(one for one in self.ensemble.members.values() if one is not own))
+            order = (own, *(member for member in self.ensemble.members.values() if member is not own))
             self.workers.append(
                 _Worker(_WorkerFiles(name=name, log=self.directory / f"{name}.log", members=order))
             )
@@ -128,7 +134,7 @@ class _Demo:
         return (await self._show_leader()).token
 
     async def _kill_worker(self, first_token: int) -> tuple["_Leader", float]:
-        dead = next(one for one in self.workers if one.events("leads"))
+        dead = next(worker for worker in self.workers if worker.events("leads"))
         chapter(f"3. The leading worker is killed: kill -9 {dead.pid}")
         killed_at = time.monotonic()
         dead.kill()
@@ -154,11 +160,11 @@ class _Demo:
         typer.echo(f"  {dead.name} is dead, and {successor.name} leads")
         elected_at = time.monotonic()
         await _until(
-            lambda: all(len(one.events("wrote", elected_at)) >= _WRITES_AFTER for one in self.workers)
+            lambda: all(len(worker.events("wrote", elected_at)) >= _WRITES_AFTER for worker in self.workers)
         )
         pauses = []
         for worker in self.workers:
-            times = [killed_at, *(one.at for one in worker.events("wrote", killed_at))]
+            times = [killed_at, *(event.at for event in worker.events("wrote", killed_at))]
             pauses.append(max(later - earlier for earlier, later in itertools.pairwise(times)))
             kept = not worker.events("connection", killed_at)
             if (
@@ -167,7 +173,7 @@ class _Demo:
                 raise Refused(f"{worker.name} lost its connection, although its member lives.")
             how = "kept its connection" if kept else "was that member's client, and moved to another"
             typer.echo(f"  {worker.name} {how}; at most {pauses[-1] * 1000:.0f} ms between two writes")
-        has_resigned = any(one.events("lost") for one in self.workers)
+        has_resigned = any(worker.events("lost") for worker in self.workers)
         if has_resigned or await self._show_leader() != before:
             raise Refused("The workers' leader has changed.")
         typer.echo(
@@ -177,12 +183,12 @@ class _Demo:
 
     async def _show_leader(self) -> "_Leader":
         """Waits for one. It must be the only one, and have the lowest znode."""
-        leading = await _until(lambda: [one for one in self.workers if one.events("leads")])
+        leading = await _until(lambda: [worker for worker in self.workers if worker.events("leads")])
         queue, event = await self._queue(), leading[0].events("leads")[0]
-        names = [(one.data or b"").decode() for one in queue]
-        if [one.name for one in leading] != names[:1] or int(event.detail) != queue[0].stat.czxid:
+        names = [(entry.data or b"").decode() for entry in queue]
+        if [worker.name for worker in leading] != names[:1] or int(event.detail) != queue[0].stat.czxid:
             raise Refused(
-                "Not only the lowest znode leads.", why=f"{[one.name for one in leading]} of {names}"
+                "Not only the lowest znode leads.", why=f"{[worker.name for worker in leading]} of {names}"
             )
         for name, znode in zip(names, queue, strict=True):
             role = f"<- leads, token {znode.stat.czxid:#x}" if znode is queue[0] else "waits"
@@ -190,13 +196,13 @@ class _Demo:
         return _Leader(names[0], int(event.detail), event.at)
 
     async def _queue(self) -> list[Znode]:
-        hosts = ",".join(one.files.address for one in self.ensemble.members.values() if one.running)
+        hosts = ",".join(member.files.address for member in self.ensemble.members.values() if member.running)
         async with connected(ConnectSettings(hosts=hosts)) as zookeeper:
             await ensure_path(zookeeper, ELECTION)
-            found = await zookeeper.get_many(
-                [child_of(ELECTION, one) for one in await zookeeper.children(ELECTION)]
+            znodes = await zookeeper.get_many(
+                [child_of(ELECTION, name) for name in await zookeeper.children(ELECTION)]
             )
-        return sorted(filter(None, found), key=lambda znode: znode.stat.czxid)
+        return sorted(filter(None, znodes), key=lambda znode: znode.stat.czxid)
 
     async def _stop_workers(self) -> None:
         with trio.CancelScope(shield=True):
@@ -210,7 +216,7 @@ class _Leader(NamedTuple):
     since: float
 
 
-async def _until(look: Callable[[], T]) -> T:
-    while not (found := look()):  # noqa: ASYNC110
+async def _until(poll: Callable[[], T]) -> T:
+    while not (outcome := poll()):  # noqa: ASYNC110
         await trio.sleep(_POLL_S)
-    return found
+    return outcome

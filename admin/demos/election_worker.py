@@ -42,8 +42,8 @@ def keep_writing(hosts: str, name: str) -> None:
         time.sleep(_WRITE_EVERY_S)
 
 
-def _say(word: str, detail: object) -> None:
-    os.write(1, f"{time.monotonic()} {word} {detail}\n".encode())
+def _say(kind: str, detail: object) -> None:
+    os.write(1, f"{time.monotonic()} {kind} {detail}\n".encode())
 
 
 if __name__ == "__main__":

@@ -97,17 +97,17 @@ class _Demo:
     async def _start(self, cluster: Cluster[NodeProcess]) -> NodeProcess:
         began = time.monotonic()
         _print("3 controllers and 2 brokers start: five processes, each with its own directory and port.")
-        found = await cluster.ready(within_s=READY_WITHIN_S)
+        readiness = await cluster.ready(within_s=READY_WITHIN_S)
         for node in cluster.nodes.values():
-            leads = "  <- leads" if node.files.id == found.active else ""
+            leads = "  <- leads" if node.files.id == readiness.active else ""
             _print(f"  {node.name:<13} {node.files.address:<16} process {node.pid}{leads}")
         _print(
             f"After {time.monotonic() - began:.1f} s a leader is elected, the brokers are registered, and all nodes "
             "hold the same metadata."
         )
-        if found.active is None:
+        if readiness.active is None:
             raise Refused("There is no active controller, although the cluster reported that it is ready.")
-        return cluster.node(found.active)
+        return cluster.node(readiness.active)
 
     async def _write(self, writer: Writer) -> None:
         chapter("2. Write to it")
@@ -138,12 +138,12 @@ class _Demo:
             await watch.found.wait()
             await writer.acknowledged_after(watch.found_at)
         gap_s = writer.longest_wait_since(killed_at, before)
-        seen = [
+        events = [
             *logs.since(killed_wall),
             (watch.found_at - killed_at, watch.new_leader_text()),
             (gap_s, "the client's next change is acknowledged"),
         ]
-        for at, text in sorted(seen):
+        for at, text in sorted(events):
             _print(f"  +{_ms(max(0.0, at))}  {text}")
         _print(
             "The failover is fast because a killed process closes its connections. A follower whose connection is "
@@ -171,7 +171,7 @@ class _Demo:
 
     async def _check_writes(self, cluster: Cluster[NodeProcess], writer: Writer) -> Offset:
         chapter("5. Check the data")
-        acknowledged = [one.value for one in writer.acknowledged]
+        acknowledged = [change.value for change in writer.acknowledged]
         logged = await values_in_log(self._files)
         missing = [value for value in acknowledged if value not in logged]
         if missing:
