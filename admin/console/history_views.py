@@ -21,6 +21,8 @@ _ELECTIONS: Final = 50
 
 @attrs.frozen
 class Filter:
+    """Selects the changes to show, by topic, broker, kind and severity."""
+
     topic: str = ""
     exact: bool = True
     broker: int | None = None
@@ -29,7 +31,10 @@ class Filter:
 
     @classmethod
     def of(cls, query: Query) -> "Filter":
-        """A name that a topic has or had selects that topic. Any other text selects the names that contain it."""
+        """Builds the filter of a query.
+
+        A current or former topic name selects that topic. Any other text selects the names that contain it.
+        """
         topic = query.text("topic")
         exact = not topic or any(
             step.state.image.topics.by_name(topic) for step in reversed(query.window.steps)
@@ -144,7 +149,9 @@ def quorum(query: Query) -> Document:
 
 
 def _election(before: Step, epoch: Sequence[Step]) -> Document:
-    """The log does not record why an election began. The reason is what the records around it show."""
+    """Describes the election that began an epoch. The log has no reason for it, so one is inferred from nearby
+    records.
+    """
     step = epoch[0]
     old, new = before.state.quorum, step.state.quorum
     votes = sorted(voter.voter_id for voter in step.election.granting_voters) if step.election else []

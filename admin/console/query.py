@@ -1,4 +1,4 @@
-"""A request of the page: its parameters, and the history that it is about (pure)."""
+"""A request from the console's page: its parameters, and the history that it refers to (pure)."""
 
 import functools
 from collections.abc import Mapping, Sequence

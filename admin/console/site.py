@@ -1,4 +1,4 @@
-"""Connects the console's page to its sources."""
+"""The HTTP routes of the console, which serve views of its log sources."""
 
 import pathlib
 from collections.abc import Callable, Sequence
@@ -16,11 +16,11 @@ from quorate.admin.errors import WrongUsage
 from quorate.admin.web.site import Handler, Site
 
 _VIEWS_AT_ONCE: Final = 4
-"""Each needs memory and a thread. The threads of the replay have another limiter."""
+"""The most views that are computed at once. Each needs memory and a thread. Replay threads have another limiter."""
 
 
 def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
-    """Without `actions`, the site has no route that changes anything."""
+    """Builds the console's site. Without `actions`, it has no route that changes anything."""
     limiter = trio.CapacityLimiter(_VIEWS_AT_ONCE)
     by_number = {str(number): source for number, source in enumerate(sources)}
     constants = {

@@ -117,6 +117,8 @@ class Source(abc.ABC):
 
 
 class StoredSource(Source):
+    """A source that reads a metadata directory or a backup once."""
+
     def __init__(self, path: pathlib.Path, budget_bytes: int, warn: Warn = ignore) -> None:
         super().__init__(str(path), budget_bytes, warn)
         self._log = StoredLog.at(path)
@@ -133,7 +135,7 @@ class StoredSource(Source):
 def stored_sources(
     paths: Iterable[pathlib.Path], budget_bytes: int, warn: Warn = ignore
 ) -> list[StoredSource]:
-    """A directory of nodes, such as that of `quorate dev`, stands for its nodes.
+    """Opens a source for each path. A directory of nodes, such as that of `quorate dev`, gives one for each node.
 
     Raises:
         Refused: a path has no metadata, or too many nodes.
@@ -153,6 +155,8 @@ def stored_sources(
 
 
 class LiveSource(Source):
+    """A source that follows a running cluster's log, and samples the quorum's status."""
+
     def __init__(self, session: Session, budget_bytes: int) -> None:
         super().__init__(",".join(map(str, session.servers)), budget_bytes, session.reporter.warn)
         self._session = session

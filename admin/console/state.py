@@ -17,7 +17,7 @@ MIN_ISR: Final = "min.insync.replicas"
 
 
 class Health(NamedTuple):
-    """Numbers of partitions. The worst condition is first, so a worse health is the greater tuple."""
+    """Counts of unhealthy partitions by condition. The worst is first, so that worse health compares as greater."""
 
     leaderless: int = 0
     below_min_isr: int = 0
@@ -60,7 +60,7 @@ class State:
     quorum: Quorum = attrs.field(factory=Quorum)
     health: Health = HEALTHY
     unhealthy: Map[str, Health] = attrs.field(factory=Map)
-    """By topic name."""
+    """The health of each unhealthy topic, by name."""
     load: Map[tuple[int, str], int] = attrs.field(factory=Map)
     """(broker, "leaders" or "replicas" or "in sync") -> partitions."""
     topic_set: TopicSet = attrs.field(factory=TopicSet)
@@ -71,13 +71,13 @@ class State:
 
 
 def min_isr(image: MetadataImage, topic: str) -> int:
-    """As far as the log knows it: a broker's file may set a higher default."""
+    """Returns a topic's min.insync.replicas according to the log. A broker's static default may be higher."""
     text = image.configs.of(TOPIC, topic).get(MIN_ISR) or image.configs.of(BROKER, "").get(MIN_ISR) or ""
     return int(text) if text.strip().isdecimal() else 1
 
 
 def partition_health(partition: PartitionRegistration, required: int) -> Health:
-    """A partition counts under its worst condition only. Like Kafka, this never requires more than all replicas."""
+    """Classifies a partition by its worst condition. Like Kafka, this never requires more than all replicas."""
     in_sync, moving = len(partition.isr), int(partition.is_reassigning)
     if partition.leader < 0:
         return Health(leaderless=1, reassigning=moving)
@@ -91,7 +91,7 @@ def partition_health(partition: PartitionRegistration, required: int) -> Health:
 def changed_partitions(
     old: TopicImage | None, new: TopicImage | None
 ) -> Iterator[tuple[int, PartitionRegistration | None, PartitionRegistration | None]]:
-    """(partition, before, after)."""
+    """Yields (index, before, after) for each partition that differs between two images of a topic."""
     if old and new:
         yield from ((index, old.partition(index), new.partition(index)) for index in new.differences(old))
     elif old:

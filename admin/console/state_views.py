@@ -27,7 +27,10 @@ _SOURCES: Final = {
 
 
 class Search:
-    """Caches each sorted list until the part of the state that it was made from changes, or leaves the history."""
+    """Serves the searchable topic list and tables.
+
+    Each sorted list is cached until the part of the state that it came from changes, or leaves the history.
+    """
 
     def __init__(self) -> None:
         self._lists: dict[str, tuple[weakref.ref[object], Any]] = {}

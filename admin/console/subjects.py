@@ -112,7 +112,9 @@ def _controller(state: State, id: NodeId) -> Fields:
 
 
 def _user(state: State, name: str) -> Fields:
-    """The salt is the placeholder of `without_secrets`, which differs after a new password."""
+    """Returns a user's SCRAM credentials. The salt is the placeholder of `without_secrets`, which a new password
+    changes.
+    """
     return {
         SCRAM_MECHANISMS[mechanism]: f"{credential.iterations} iterations, {credential.salt.decode()}"
         for mechanism, credential in state.image.credentials.mechanisms_of(name).items()
@@ -179,4 +181,4 @@ FIELDS: Final[Mapping[str, Callable[[State, Any], Fields]]] = {
     "cluster": _cluster,
 }
 KINDS: Final = (*FIELDS, "partition")
-"""In the order in which one batch shows its changes: causes before their effects on partitions."""
+"""All kinds of subject, in the order in which a batch shows its changes: causes before their effects on partitions."""

@@ -111,7 +111,9 @@ def _configure_controller(root: Path) -> None:
 
 
 def _reject_kafka_data(settings: RawSettings, root: Path) -> None:
-    """Searches every directory that Kafka may have used. Otherwise an empty quorum could start beside its data."""
+    """Refuses to start if any directory that Kafka may have used has its data, so that no empty quorum starts
+    beside it.
+    """
     texts = settings.texts
     named = [
         Path(path.strip()) for key in DIRECTORY_KEYS if key in texts for path in texts[key].value.split(",")
@@ -166,7 +168,10 @@ def _store_member_id(texts: dict[str, Text]) -> None:
 
 
 def _reject_ignored_security_flags(path: Path) -> None:
-    """On a host, other Java programs may share JVMFLAGS, so a member only warns. A container has no such program."""
+    """Refuses to start a member whose JVM flags have security settings that would be ignored.
+
+    On a host, other Java programs may share JVMFLAGS, so a member only warns. A container has no such program.
+    """
     from quorate.ensemble.config.zoo_cfg import read_zoo_cfg  # slow, so not for a controller
 
     problems = [
@@ -181,7 +186,7 @@ def _reject_ignored_security_flags(path: Path) -> None:
 
 
 def _data_directory(own: Path, official: Path) -> Path:
-    """Prefers a volume at the official image's path, unless the node already has data in this image's own."""
+    """Chooses the data directory: a volume at the official image's path, unless this image's own path is in use."""
     return official if _is_in_use(official) and not _is_in_use(own) else own
 
 

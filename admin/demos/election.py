@@ -57,7 +57,7 @@ class _WorkerFiles:
     name: str
     log: pathlib.Path
     members: tuple[MemberProcess, ...]
-    """In the order in which it tries them."""
+    """The members, in the order in which the worker tries them."""
 
 
 class _Event(NamedTuple):
@@ -113,7 +113,7 @@ class _Demo:
         return leader
 
     async def _start_workers(self, leader: MemberProcess) -> int:
-        """Returns the first token."""
+        """Starts three workers, and returns the fencing token of their first leader."""
         chapter("2. Three workers elect a leader")
         typer.echo(
             "Each is a process with quorate.Coordinator. Its kazoo client writes to a follower all the time."
@@ -150,7 +150,7 @@ class _Demo:
         return leader, leader.since - killed_at
 
     async def _kill_member(self, before: "_Leader") -> float:
-        """Returns the longest pause of a worker's writes."""
+        """Kills the leading member, and returns the longest pause in a worker's writes."""
         dead = await self.ensemble.ready(within_s=READY_WITHIN_S)
         chapter(f"4. The leading member is killed: kill -9 {dead.pid}")
         killed_at = time.monotonic()
@@ -182,7 +182,9 @@ class _Demo:
         return max(pauses)
 
     async def _show_leader(self) -> "_Leader":
-        """Waits for one. It must be the only one, and have the lowest znode."""
+        """Waits for a leading worker, checks that it is the only one and has the lowest znode, and prints the
+        queue.
+        """
         leading = await _until(lambda: [worker for worker in self.workers if worker.events("leads")])
         queue, event = await self._queue(), leading[0].events("leads")[0]
         names = [(entry.data or b"").decode() for entry in queue]

@@ -126,7 +126,7 @@ class _Demo:
         )
 
     async def _kill(self, cluster: Cluster[NodeProcess], leader: NodeProcess, writer: Writer) -> float:
-        """Returns how long the client had to wait."""
+        """Kills the leader while the client writes, and returns how long the client had to wait."""
         chapter(f"3. The leader is killed: kill -9 {leader.pid}, while the client writes")
         others = [node for node in cluster.controllers if node is not leader]
         logs = NodeLogs([node.files for node in others])
