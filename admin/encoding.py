@@ -21,6 +21,6 @@ def _escape(error: UnicodeError) -> tuple[str | bytes, int]:
     if not isinstance(error, UnicodeEncodeError):
         raise error
     characters = error.object[error.start : error.end]
-    if all(ord(one) in _UNDECODED_BYTES for one in characters):
+    if all(ord(character) in _UNDECODED_BYTES for character in characters):
         return characters.encode(errors="surrogateescape"), error.end
     return json.dumps(characters).strip('"'), error.end

@@ -26,15 +26,15 @@ def main(arguments: Sequence[str] | None = None, *, in_container: bool = False) 
 
     The image sets `in_container`, so that environment variables can replace a configuration file.
     """
-    words = list(sys.argv[1:] if arguments is None else arguments)
-    if words in ([VERSION], ["version"]):
+    args = list(sys.argv[1:] if arguments is None else arguments)
+    if args in ([VERSION], ["version"]):
         return _print_version()
     from quorate.metadata import system
 
     if sentence := system.unsupported():
         sys.stderr.write(f"{sentence}\n")
         return REFUSED
-    debug = _take_debug(words)
+    debug = _take_debug(args)
     _block_hypothesis_import()
     if arguments is None:  # this is the real command, not a call from a test
         from quorate.admin.encoding import escape_what_cannot_be_encoded
@@ -43,18 +43,18 @@ def main(arguments: Sequence[str] | None = None, *, in_container: bool = False) 
         _collect_garbage_less_often()
     try:
         if arguments is None:
-            _die_by_sigint_if_wrapper(words)
-            _prepare_if_long_running(words)
+            _die_by_sigint_if_wrapper(args)
+            _prepare_if_long_running(args)
         from quorate.admin.app import run  # slow, so not for --version
 
         if in_container:
             from quorate.admin.container.launch import prepare_command
 
-            words = prepare_command(words)
-        return run(words)
+            args = prepare_command(args)
+        return run(args)
     except (KeyboardInterrupt, BaseExceptionGroup, Exception) as error:  # noqa: BLE001 - the outermost handler
         try:
-            return _end_with(error, debug=debug, is_node=words[:2] in _NODES)
+            return _end_with(error, debug=debug, is_node=args[:2] in _NODES)
         except KeyboardInterrupt:  # pressed twice
             return INTERRUPTED
 
@@ -66,12 +66,12 @@ def _print_version() -> int:
     return 0
 
 
-def _take_debug(words: list[str]) -> bool:
+def _take_debug(args: list[str]) -> bool:
     """--debug is accepted anywhere before a "--", so that it can be appended to a failed command line."""
-    end = words.index("--") if "--" in words else len(words)
-    if DEBUG not in words[:end]:
+    end = args.index("--") if "--" in args else len(args)
+    if DEBUG not in args[:end]:
         return False
-    words[:end] = [word for word in words[:end] if word != DEBUG]
+    args[:end] = [arg for arg in args[:end] if arg != DEBUG]
     return True
 
 
@@ -90,20 +90,20 @@ def _collect_garbage_less_often() -> None:
     atexit.register(gc.freeze)
 
 
-def _die_by_sigint_if_wrapper(words: list[str]) -> None:
+def _die_by_sigint_if_wrapper(args: list[str]) -> None:
     """After Ctrl-C, a shell goes on with its script unless the step has died by SIGINT. This covers the imports."""
-    if words[:2] == ["zookeeper", "lock"]:
+    if args[:2] == ["zookeeper", "lock"]:
         import signal
 
         if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
             signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
-def _prepare_if_long_running(words: list[str]) -> None:
-    if is_node := words[:2] in _NODES:
+def _prepare_if_long_running(args: list[str]) -> None:
+    if is_node := args[:2] in _NODES:
         gc.set_threshold(gc.get_threshold()[0], _YOUNG_COLLECTIONS_OF_START)
-    serves = is_node or any(words[: len(command)] == command for command in _OTHER_SERVERS)
-    if serves and {"--help", "-h"}.isdisjoint(words) and words[:2] != ["lab", "export"]:
+    serves = is_node or any(args[: len(command)] == command for command in _OTHER_SERVERS)
+    if serves and {"--help", "-h"}.isdisjoint(args) and args[:2] != ["lab", "export"]:
         _import_structlog_without_rich()
         from quorate.admin.process import prepare
 

@@ -124,16 +124,16 @@ class Writer:
     @property
     def longest_latency_s(self) -> float:
         """The longest time from sending a change to its acknowledgement, including retries."""
-        return max((one.at - one.sent for one in self.acknowledged), default=0.0)
+        return max((change.at - change.sent for change in self.acknowledged), default=0.0)
 
     def longest_wait_since(self, moment: float, known: int) -> float:
         """The longest time without an acknowledgement after a given time; `known` changes were acknowledged by then."""
-        times = [moment, *(one.at for one in self.acknowledged[known:])]
+        times = [moment, *(change.at for change in self.acknowledged[known:])]
         return max(later - earlier for earlier, later in itertools.pairwise(times))
 
     def latencies_ms(self) -> tuple[float, float]:
         """p50 and p99 latency so far."""
-        took = sorted((one.at - one.sent) * 1000 for one in self.acknowledged)
+        took = sorted((change.at - change.sent) * 1000 for change in self.acknowledged)
         if not took:
             raise TimedOut("No change was acknowledged.")
         return statistics.median(took), took[int(len(took) * 0.99)]
@@ -253,17 +253,17 @@ class NodeLogs:
 
     def since(self, wall_s: float) -> list[tuple[float, str]]:
         """(seconds later, "controller-2: the event") of all nodes."""
-        found: list[tuple[float, str]] = []
+        events: list[tuple[float, str]] = []
         for node, start in self._from.items():
             with node.log.open("rb") as file:
                 file.seek(start)
                 for line in file:
                     entry = _entry(line)
                     if entry is not None and entry["node"] == node.id and not _repeats_vote(entry["event"]):
-                        found.append(
+                        events.append(
                             (_seconds(entry["timestamp"]) - wall_s, f"{node.name}: {entry['event']}")
                         )
-        return found
+        return events
 
 
 def _entry(line: bytes) -> dict[str, Any] | None:
@@ -309,8 +309,8 @@ async def replicated_to(files: ClusterFiles, ids: Sequence[NodeId], *, within_s:
             while True:
                 _, now = await describe_quorum(session, _TIMEOUT_MS)
                 ends = {}
-                for one in (*now.current_voters, *now.observers):  # a lost disk may still be listed
-                    ends[one.replica_id] = max(one.log_end_offset, ends.get(one.replica_id, -1))
+                for replica in (*now.current_voters, *now.observers):  # a lost disk may still be listed
+                    ends[replica.replica_id] = max(replica.log_end_offset, ends.get(replica.replica_id, -1))
                 if all(ends.get(id, -1) >= goal for id in ids):
                     return goal
                 await trio.sleep(_POLL_INTERVAL_S)
@@ -345,9 +345,9 @@ async def values_at_brokers(files: ClusterFiles) -> dict[str, str | None]:
     request_options = RequestOptions(timeout_ms=_TIMEOUT_MS, security=files.login())
     for node in files.brokers:
         request = DescribeConfigsRequest(resources=(resource,))
-        found = await call_node(Address(LOOPBACK, node.port), request, request_options)
-        why = failure_text(found)
+        response = await call_node(Address(LOOPBACK, node.port), request, request_options)
+        why = failure_text(response)
         if why is not None:
             raise Refused(f"{node.name} did not answer.", why=why)
-        values[node.name] = found.results[0].configs[0].value
+        values[node.name] = response.results[0].configs[0].value
     return values

@@ -55,7 +55,9 @@ def kafka_demo(version: str) -> None:
             param_hint="--kafka",
         )
     kafka_distribution.java()
-    old, new = (Release(one, kafka_distribution.from_maven(one, announce)) for one in (version, NEW_RELEASE))
+    old, new = (
+        Release(name, kafka_distribution.from_maven(name, announce)) for name in (version, NEW_RELEASE)
+    )
 
     async def run() -> None:
         with scratch_directory("quorate-migrate-") as directory, HeldPorts() as ports:
@@ -165,11 +167,11 @@ class _Demo:
 
     def _offsets(self, offsets: dict[int, int]) -> str:
         partitions = sorted({order.partition for order in self.written})
-        return ", ".join(f"offset {offsets.get(one, 0)} of orders-{one}" for one in partitions)
+        return ", ".join(f"offset {offsets.get(index, 0)} of orders-{index}" for index in partitions)
 
     async def _clients(self, release: Release, *, write: int, read: int) -> None:
-        words = (self.cluster.bootstrap, "write", str(write), "read", str(read))
-        command = release.command("-Dorg.slf4j.simpleLogger.defaultLogLevel=error", _CLIENTS, *words)
+        args = (self.cluster.bootstrap, "write", str(write), "read", str(read))
+        command = release.command("-Dorg.slf4j.simpleLogger.defaultLogLevel=error", _CLIENTS, *args)
         output = await output_of(command, "Kafka's client", self.cluster.directory)
         for kind, partition, offset, value in re.findall(r"(?m)^(written|read) (\d+) (\d+) (\S+)$", output):
             (self.read if kind == "read" else self.written).append(Order(int(partition), int(offset), value))

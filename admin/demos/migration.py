@@ -143,11 +143,11 @@ class _Demo:
     async def _plan(self, deployment: Deployment) -> None:
         self._step("Plan (read-only)")
         tree = await deployment.tree()
-        made = _planned(tree)
-        self._print(f"{plural(made.znodes, 'znode')}; the copy will write {plural(made.total, 'record')}.")
-        for issue in made.issues:
+        plan = _planned(tree)
+        self._print(f"{plural(plan.znodes, 'znode')}; the copy will write {plural(plan.total, 'record')}.")
+        for issue in plan.issues:
             self._print(f"  {issue.severity.value}: {issue.path}: {issue.words}")
-        if not made.can_run:
+        if not plan.can_run:
             raise Refused("The plan found blockers in a new cluster.")
 
     async def _quorum(self, deployment: Deployment) -> None:
@@ -230,7 +230,7 @@ class _Demo:
             await parts.restart(deployment, node, parts.kraft_mode(node.files, bootstrap))
             await client.more_changes(3)
         status = await deployment.until("DUAL_WRITE")
-        modes = ", ".join(f"{one['id']}: {one['mode']}" for one in status["brokers"])
+        modes = ", ".join(f"{broker['id']}: {broker['mode']}" for broker in status["brokers"])
         self._print(
             f"Restarted one by one with another configuration; the client kept working. Modes now: {modes}."
         )
@@ -276,9 +276,9 @@ class _Demo:
     # --- output
 
     async def _check_written(self, deployment: Deployment, client: Writer, *, in_quorum: bool) -> None:
-        there = decode_config((await deployment.tree())[topic_config(TOPIC)].data).get(KEY)
+        in_zookeeper = decode_config((await deployment.tree())[topic_config(TOPIC)].data).get(KEY)
         last = client.acknowledged[-1].value
-        values = [("ZooKeeper", there)]
+        values = [("ZooKeeper", in_zookeeper)]
         if in_quorum:
             values.append(
                 ("the quorum", (await deployment.image()).configs.of(ResourceType.TOPIC, TOPIC).get(KEY))
@@ -299,22 +299,22 @@ class _Demo:
         """Compares ZooKeeper with the log."""
         if deployment.controllers is None:
             tree = await deployment.tree()
-            made = _planned(tree)
-            rows = [page.Row(kind, str(count), "-") for kind, count in made.records.items()]
+            plan = _planned(tree)
+            rows = [page.Row(kind, str(count), "-") for kind, count in plan.records.items()]
         else:
-            found = await deployment.compare_metadata()
-            if not found.is_equal:
-                raise Refused("ZooKeeper and the log differ.", why=str(found.differences[:1]))
+            verification = await deployment.compare_metadata()
+            if not verification.is_equal:
+                raise Refused("ZooKeeper and the log differ.", why=str(verification.differences[:1]))
             rows = [
                 page.Row(
-                    one.category.value,
-                    str(one.zookeeper),
-                    str(one.log),
-                    digest=one.digest_log[:8] if one.digest_log == one.digest_zookeeper else None,
+                    tally.category.value,
+                    str(tally.zookeeper),
+                    str(tally.log),
+                    digest=tally.digest_log[:8] if tally.digest_log == tally.digest_zookeeper else None,
                     note="as expected",
                 )
-                for one in found.categories
-                if one.zookeeper or one.log
+                for tally in verification.categories
+                if tally.zookeeper or tally.log
             ]
         self.report.add_comparison(rows)
         for line in page.table(rows).lines():

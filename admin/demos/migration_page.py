@@ -97,7 +97,7 @@ def _step(name: str, step: _Step) -> str:
 
 def _marked(text: str) -> str:
     """Commands, states, keys and znodes in monospace."""
-    return _CODE.sub(lambda found: f"<code>{found[0].strip('`')}</code>", html.escape(text))
+    return _CODE.sub(lambda match: f"<code>{match[0].strip('`')}</code>", html.escape(text))
 
 
 def _comparison(rows: Sequence[Row]) -> str:

@@ -86,10 +86,10 @@ class Deployment:
         """(id, quorum epoch) of the holder of /controller; epoch -1: a broker in ZooKeeper mode."""
         async with connected(ConnectSettings(hosts=self.zookeeper)) as zookeeper:
             try:
-                found = decode_controller((await zookeeper.get(paths.CONTROLLER)).data)
+                holder = decode_controller((await zookeeper.get(paths.CONTROLLER)).data)
             except ZooKeeperError:
                 return None
-        return found.broker_id, found.kraft_epoch
+        return holder.broker_id, holder.kraft_epoch
 
     async def image(self, last: Offset | None = None) -> MetadataImage:
         """The committed metadata up to an offset."""
@@ -105,10 +105,10 @@ class Deployment:
         tries = 0
         while True:
             before = await self.image()
-            found = compare(await self.tree(), before, options)
+            verification = compare(await self.tree(), before, options)
             tries += 1
-            if found.is_equal or tries == _MAX_COMPARISONS:
-                return found
+            if verification.is_equal or tries == _MAX_COMPARISONS:
+                return verification
             await trio.sleep(0.1)
 
     async def steer(self, step: str) -> dict[str, Any]:
@@ -122,22 +122,22 @@ class Deployment:
                 response = await client.call_controller(request, _TIMEOUT_MS)
         if response.error_code is not ErrorCode.none:
             raise Refused(f"The step {step} was rejected.", why=response.error_message)
-        found: dict[str, Any] = json.loads(response.status)
-        return found
+        status: dict[str, Any] = json.loads(response.status)
+        return status
 
     async def until(self, *states: str, within_s: float = 20.0) -> dict[str, Any]:
         """The driver's status once it is in one of these states."""
-        found: dict[str, Any] = {}
+        status: dict[str, Any] = {}
         with trio.move_on_after(within_s):
             while True:
                 with contextlib.suppress(NoResponse, Refused):
-                    found = await self.steer(migration.STATUS)
-                    if found["state"] in states:
-                        return found
+                    status = await self.steer(migration.STATUS)
+                    if status["state"] in states:
+                        return status
                 await trio.sleep(0.1)
         raise TimedOut(
             f"The migration did not reach {' or '.join(states)}.",
-            why=f"it is in {found.get('state')}: {found.get('why')}; {'; '.join(found.get('waiting_for', ()))}",
+            why=f"it is in {status.get('state')}: {status.get('why')}; {'; '.join(status.get('waiting_for', ()))}",
         )
 
 
@@ -281,11 +281,11 @@ async def _write_all(client: ClusterClient, request: Any, items: Callable[[Any],
     tries = 0
     while True:
         response = await client.call_controller(request, _TIMEOUT_MS)
-        failed = [one for one in items(response) if one.error_code is not ErrorCode.none]
+        failed = [result for result in items(response) if result.error_code is not ErrorCode.none]
         if not failed:
             return
         why = f"{failed[0].error_code.name.upper()}: {failed[0].error_message}"
-        if any(one.error_code not in _RETRIABLE for one in failed):
+        if any(result.error_code not in _RETRIABLE for result in failed):
             raise Refused("A request was rejected.", why=why)
         tries += 1
         if tries == _MAX_ATTEMPTS:

@@ -153,45 +153,43 @@ class _Demo:
             await self._roll_back(controller)
             await self._report_writes(f"Voter {controller.id} is Kafka's again.")
 
-    def _replacement(self, kafkas: ServerFiles) -> ServerFiles:
-        return attrs.evolve(
-            kafkas, config=self._cluster.directory / f"quorate-{kafkas.id}/quorate.properties"
-        )
+    def _replacement(self, kafka: ServerFiles) -> ServerFiles:
+        return attrs.evolve(kafka, config=self._cluster.directory / f"quorate-{kafka.id}/quorate.properties")
 
-    async def _replace(self, kafkas: ServerFiles) -> None:
-        ours = self._replacement(kafkas)
-        ours.config.parent.mkdir()
-        config = self._relative(ours.config)
+    async def _replace(self, kafka: ServerFiles) -> None:
+        quorate = self._replacement(kafka)
+        quorate.config.parent.mkdir()
+        config = self._relative(quorate.config)
         await self._quorate(
-            f"quorum check-controller {config} --write-from {self._relative(kafkas.config)} "
-            f"--metadata-log-dir {self._relative(ours.data)}"
+            f"quorum check-controller {config} --write-from {self._relative(kafka.config)} "
+            f"--metadata-log-dir {self._relative(quorate.data)}"
         )
-        self._show(f"Kafka's controller {kafkas.id} stops.")
-        await self._cluster.stop([kafkas])
+        self._show(f"Kafka's controller {kafka.id} stops.")
+        await self._cluster.stop([kafka])
         await self._quorate(
             f"storage format {config} --cluster-id {self._cluster_id} --no-initial-controllers"
         )
         self._show(f"$ quorate controller start {config} &")
-        await self._cluster.start_controllers([ours])
-        await self._wait_for_observer(quorates_identity(ours.data).directory_id)
+        await self._cluster.start_controllers([quorate])
+        await self._wait_for_observer(quorates_identity(quorate.data).directory_id)
         await self._quorate(
-            f"quorum replace-controller {ours.id} --bootstrap {self._bootstrap} --timeout {_STEP_WITHIN_S}"
+            f"quorum replace-controller {quorate.id} --bootstrap {self._bootstrap} --timeout {_STEP_WITHIN_S}"
         )
 
-    async def _roll_back(self, kafkas: ServerFiles) -> None:
-        ours = self._replacement(kafkas)
-        self._show(f"Quorate's controller {ours.id} stops, and Kafka's old directory is moved aside.")
-        await self._cluster.stop([ours])
-        kafkas.data.rename(kafkas.data.with_name("data-before-the-swap"))
-        await self._format_kafka(kafkas, "--no-initial-controllers")
-        config = self._relative(kafkas.config)
+    async def _roll_back(self, kafka: ServerFiles) -> None:
+        quorate = self._replacement(kafka)
+        self._show(f"Quorate's controller {quorate.id} stops, and Kafka's old directory is moved aside.")
+        await self._cluster.stop([quorate])
+        kafka.data.rename(kafka.data.with_name("data-before-the-swap"))
+        await self._format_kafka(kafka, "--no-initial-controllers")
+        config = self._relative(kafka.config)
         self._show(f"$ kafka-server-start.sh {config} &")
-        await self._cluster.start_kafka(self._release, [kafkas])
-        _, log_directory = locate(kafkas.data)
+        await self._cluster.start_kafka(self._release, [kafka])
+        _, log_directory = locate(kafka.data)
         await self._wait_for_observer(kafkas_identity(log_directory).directory_id)
-        old_directory_id = uuid_to_text(quorates_identity(ours.data).directory_id)
+        old_directory_id = uuid_to_text(quorates_identity(quorate.data).directory_id)
         await self._quorum_tool(
-            f"remove-controller --controller-id {ours.id} --controller-directory-id {old_directory_id}"
+            f"remove-controller --controller-id {quorate.id} --controller-directory-id {old_directory_id}"
         )
         await self._quorum_tool(f"--command-config {config} add-controller")
 
@@ -219,8 +217,8 @@ class _Demo:
         )
         await self._run("kafka-storage.sh", self._release.command(_QUIET, _STORAGE_TOOL), line)
 
-    async def _quorum_tool(self, words: str) -> None:
-        line = f"--bootstrap-controller {self._bootstrap} {words}"
+    async def _quorum_tool(self, args: str) -> None:
+        line = f"--bootstrap-controller {self._bootstrap} {args}"
         await self._run("kafka-metadata-quorum.sh", self._release.command(_QUIET, _QUORUM_TOOL), line)
 
     async def _quorate(self, line: str) -> None:

@@ -24,7 +24,9 @@ def load_scenario(path: pathlib.Path) -> Lesson:
             with contextlib.suppress(InvariantViolated):  # a finding, which the page shows
                 step.play()
     except Exception as error:
-        lines = [one.lineno for one in traceback.extract_tb(error.__traceback__) if one.filename == str(path)]
+        lines = [
+            frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == str(path)
+        ]
         raise WrongUsage(
             "The scenario cannot be run.",
             where=f"{path}, line {lines[-1]}" if lines else str(path),
