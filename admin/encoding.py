@@ -11,7 +11,9 @@ _UNDECODED_BYTES: Final = range(0xDC80, 0xDD00)
 
 
 def escape_what_cannot_be_encoded(stream: object) -> None:
-    """The escapes are those of JSON, so a JSON document keeps its meaning."""
+    """Makes a text stream escape the characters that its encoding lacks. It uses JSON's escapes, so JSON stays
+    valid.
+    """
     if isinstance(stream, io.TextIOWrapper):
         codecs.register_error(_HANDLER, _escape)
         stream.reconfigure(errors=_HANDLER)

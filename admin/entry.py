@@ -67,7 +67,10 @@ def _print_version() -> int:
 
 
 def _take_debug(args: list[str]) -> bool:
-    """--debug is accepted anywhere before a "--", so that it can be appended to a failed command line."""
+    """Removes --debug from the arguments, and returns whether it was there.
+
+    It is accepted anywhere before a "--", so that it can be appended to a failed command line.
+    """
     end = args.index("--") if "--" in args else len(args)
     if DEBUG not in args[:end]:
         return False
@@ -76,13 +79,15 @@ def _take_debug(args: list[str]) -> bool:
 
 
 def _block_hypothesis_import() -> None:
-    """kio registers strategies with Hypothesis where that is installed: 0.3 s of every start in a test environment."""
+    """Keeps kio from importing Hypothesis, which costs 0.3 s of every start where it is installed."""
     if "hypothesis" not in sys.modules:
         sys.modules["hypothesis"] = None  # type: ignore[assignment]  # None: "not installed" to an import
 
 
 def _collect_garbage_less_often() -> None:
-    """At Python's default, collections take a quarter of a start; without any, imports leave megabytes of garbage.
+    """Raises the garbage collector's threshold.
+
+    At Python's default, collections take a quarter of a start; without any, imports leave megabytes of garbage.
 
     With the defaults, a controller takes 1.2 times as long to start, although its large changes are no slower.
     """
@@ -91,7 +96,10 @@ def _collect_garbage_less_often() -> None:
 
 
 def _die_by_sigint_if_wrapper(args: list[str]) -> None:
-    """After Ctrl-C, a shell goes on with its script unless the step has died by SIGINT. This covers the imports."""
+    """Lets SIGINT kill `zookeeper lock` even during its imports.
+
+    After Ctrl-C, a shell continues its script unless the step has died by SIGINT.
+    """
     if args[:2] == ["zookeeper", "lock"]:
         import signal
 
@@ -111,7 +119,7 @@ def _prepare_if_long_running(args: list[str]) -> None:
 
 
 def _import_structlog_without_rich() -> None:
-    """Nodes log plain tracebacks, but structlog would import rich: 0.1 s of every start."""
+    """Imports structlog without rich, which would cost 0.1 s of every start. Nodes log plain tracebacks anyway."""
     if "rich" not in sys.modules:
         sys.modules["rich"] = None  # type: ignore[assignment]
         try:

@@ -1,4 +1,6 @@
-"""Explains Python's own exceptions. Ours explain themselves, and any other is reported as a bug."""
+"""Converts Python's exceptions to `ExplainedError`. Quorate's own pass through, and unknown ones are reported as
+bugs.
+"""
 
 import errno
 import sys
@@ -64,7 +66,9 @@ def _system(error: OSError) -> ExplainedError:
 
 
 def _runtime(error: RuntimeError) -> ExplainedError:
-    """Python has no class of its own for a lack of threads."""
+    """Explains a failure to start a thread, for which Python has no exception class. Any other `RuntimeError` is a
+    bug.
+    """
     if "can't start new thread" not in str(error):
         return _bug(error)
     return Refused(

@@ -41,7 +41,9 @@ class Unhealthy(ExplainedError):
 
 
 def belongs_to_ensemble(subject: str, where: object) -> Refused:
-    """For every command that needs Kafka's metadata, and is given a ZooKeeper member's."""
+    """Returns the error for a command that needs Kafka metadata, but was given a ZooKeeper member's directory or
+    port.
+    """
     from quorate.metadata.raft.log.errors import MemberDirectory  # most commands need nothing of Raft
 
     return Refused.like(MemberDirectory(str(where), subject))
@@ -49,7 +51,7 @@ def belongs_to_ensemble(subject: str, where: object) -> Refused:
 
 @contextlib.contextmanager
 def option_value(option: str, remedy: str | None = None) -> Iterator[None]:
-    """The block parses the value of an option: its ValueError is wrong usage."""
+    """Converts a `ValueError` in the block, which parses this option's value, to `WrongUsage`."""
     try:
         yield
     except ValueError as error:

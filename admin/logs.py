@@ -26,7 +26,7 @@ _WEIGHTS: Final = {
 }
 """The numeric level of each logging method."""
 _ENTRY_BYTES: Final = LINE_BYTES // 2
-"""Below the sink's limit, which would cut a JSON object anywhere."""
+"""The size limit of a log entry. It is below the sink's limit, which could truncate a JSON object anywhere."""
 _DROPPED: Final = "log lines were dropped, because the output was closed, full or not read"
 
 
@@ -43,7 +43,7 @@ def configure_logs(config: NodeConfig, stream: TextIO | None = None) -> None:
 
 
 def configure_process_logs(form: LogForm, level: str = "info", stream: TextIO | None = None) -> None:
-    """For a process that is not a node."""
+    """Configures logging for the process from a format and a level, without a node configuration."""
     stream = stream or sys.stderr
     LOG_LEVELS.reset(_LEVELS[level])
     stamp = structlog.processors.TimeStamper(fmt="iso", utc=True)
@@ -110,7 +110,7 @@ def _fits(text: str) -> bool:
 
 
 def _shortened(value: object, characters: int) -> object:
-    """Keeps both ends: a traceback has its error at the end."""
+    """Shortens a long value in the middle. Both ends are kept, because a traceback has its error at the end."""
     if value is None or isinstance(value, int | float):
         return value
     try:

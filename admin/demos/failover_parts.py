@@ -1,4 +1,4 @@
-"""The parts of the demo: a writing client, the leader, the nodes' logs, the final check."""
+"""Helpers of `quorate demo`: a writing client, a watch for the new leader, log readers and the final checks."""
 
 import contextlib
 import datetime
@@ -188,7 +188,7 @@ def config_request(topic: str, key: str, value: str) -> IncrementalAlterConfigsR
 
 
 async def create_topics(files: ClusterFiles) -> list[tuple[str, int]]:
-    """Creates them in one request; (name, partitions) of each.
+    """Creates the demo's topics in one request, and returns the name and partition count of each.
 
     Raises:
         Refused: one was not created.
@@ -231,7 +231,7 @@ class LeaderWatch:
         return f"clients see controller {self._leader} as the active one"
 
     async def _poll(self, node: NodeFiles) -> None:
-        """Over one connection, to keep the polling fast."""
+        """Polls a controller until a new leader is known. It keeps one connection open, so that polling is fast."""
         request = MetadataRequest(topics=(), allow_auto_topic_creation=False)
         async with connected_node(
             Address(LOOPBACK, node.port), RequestOptions(timeout_ms=_TIMEOUT_MS)
@@ -252,7 +252,7 @@ class NodeLogs:
         self._from = {node: node.log.stat().st_size for node in nodes}
 
     def since(self, wall_s: float) -> list[tuple[float, str]]:
-        """(seconds later, "controller-2: the event") of all nodes."""
+        """Returns the nodes' new log events as (seconds after `wall_s`, "controller-2: the event")."""
         events: list[tuple[float, str]] = []
         for node, start in self._from.items():
             with node.log.open("rb") as file:
@@ -337,7 +337,7 @@ async def values_in_log(files: ClusterFiles) -> set[str]:
 
 
 async def values_at_brokers(files: ClusterFiles) -> dict[str, str | None]:
-    """Each broker's value of that config."""
+    """Returns each broker's value of the config that the writer changes."""
     resource = DescribeConfigsResource(
         resource_type=ResourceType.TOPIC, resource_name=TOPIC, configuration_keys=(KEY,)
     )

@@ -45,9 +45,8 @@ class Order(NamedTuple):
 
 
 def kafka_demo(version: str) -> None:
-    """
-    Raises:
-        ExplainedError: Java or a release is missing, or a step failed.
+    """Runs the demo from this Kafka version. Raises `ExplainedError` if Java or a release is missing, or a step
+    fails.
     """
     if not _OLD_RELEASES.fullmatch(version):
         raise typer.BadParameter(
@@ -68,10 +67,7 @@ def kafka_demo(version: str) -> None:
 
 
 def check_orders(written: Sequence[Order], read: Sequence[Order]) -> None:
-    """
-    Raises:
-        Refused: the group did not read each order exactly once.
-    """
+    """Raises `Refused` unless the consumer group has read each order exactly once."""
     missed = collections.Counter(written) - collections.Counter(read)
     surplus = collections.Counter(read) - collections.Counter(written)
     if missed or surplus:

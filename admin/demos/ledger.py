@@ -38,7 +38,7 @@ class Ledger:
         return cls(**entries)
 
     def check(self) -> None:
-        """Raises: Refused: an acknowledged write is missing, or an order was stored twice."""
+        """Raises `Refused` if an acknowledged write is missing, or an order was stored twice."""
         lost_orders = set(self.written) - set(self.read)
         lost_topics = set(self.created) - set(self.listed)
         if lost_orders or lost_topics:
@@ -57,7 +57,7 @@ class _ClientFiles:
 
 
 class LedgerClient(ChildProcess[_ClientFiles]):
-    """It writes from `start` until `finish`. Its waits raise `Refused` if it fails."""
+    """The Java client's process, which writes from `start` until `finish`. Its waits raise `Refused` if it fails."""
 
     stop_within_s = 10.0
     _stdin = subprocess.PIPE

@@ -72,7 +72,7 @@ def demo(page: PageOption = _PAGE, members: MembersOption = 1, kafka: KafkaOptio
 
 @attrs.define
 class _Demo:
-    """The two demos."""
+    """Runs both parts of the demo: a complete migration, and a migration that is rolled back."""
 
     path: pathlib.Path
     members: int

@@ -96,7 +96,7 @@ def _step(name: str, step: _Step) -> str:
 
 
 def _marked(text: str) -> str:
-    """Commands, states, keys and znodes in monospace."""
+    """Escapes text for HTML, and marks up commands, states, keys and znodes as code."""
     return _CODE.sub(lambda match: f"<code>{match[0].strip('`')}</code>", html.escape(text))
 
 

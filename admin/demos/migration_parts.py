@@ -75,7 +75,7 @@ class Deployment:
 
     @property
     def addresses(self) -> tuple[Address, ...]:
-        """Of the brokers."""
+        """The brokers' addresses."""
         return tuple(Address(LOOPBACK, node.port) for node in self.brokers.files.brokers)
 
     async def tree(self) -> Tree:
@@ -207,7 +207,7 @@ async def restart(deployment: Deployment, node: NodeProcess, values: Mapping[str
 
 
 async def start_quorum(deployment: Deployment, name: str = "controllers") -> None:
-    """Three controllers, formatted with the cluster id in ZooKeeper, in a folder of that name."""
+    """Starts three controllers in the folder `name`, formatted with the cluster id from ZooKeeper."""
     tree = await deployment.tree()
     cluster_id = decode_cluster_id(tree[paths.CLUSTER_ID].data)
     settings = {
@@ -270,7 +270,7 @@ async def create_metadata(deployment: Deployment) -> None:
 
 
 async def write_once(deployment: Deployment) -> None:
-    """A change that must succeed."""
+    """Makes one config change, and raises an error if it does not succeed."""
     async with open_client(deployment.addresses) as client:
         await _write_all(
             client, config_request(TOPIC, KEY, str(_FIRST_VALUE)), lambda response: response.responses

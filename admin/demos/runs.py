@@ -33,7 +33,7 @@ async def run_until_stopped(run: Callable[[], Awaitable[None]], timeout_s: float
 
 
 def demo_failure(failure: Exception, timeout_s: float) -> ExplainedError:
-    """Any error fails the demo: exit code 1."""
+    """Converts any error of a demo to `Refused`, so that the exit code is 1."""
     if isinstance(failure, trio.TooSlowError):
         return Refused(
             "The demo timed out.",

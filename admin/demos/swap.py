@@ -61,9 +61,9 @@ _SMALL_BROKER: Final = {
 
 
 def swap_demo(version: str) -> None:
-    """
-    Raises:
-        ExplainedError: Java or the release is missing, a step failed, or a write was lost.
+    """Runs the demo with this Kafka version.
+
+    Raises `ExplainedError` if Java or the release is missing, a step fails, or a write is lost.
     """
     if not _RELEASES.fullmatch(version):
         raise typer.BadParameter(

@@ -17,7 +17,7 @@ from quorate.metadata.errors import InvariantViolated
 
 
 def load_scenario(path: pathlib.Path) -> Lesson:
-    """Runs every step once, so that a mistake is reported with its line before a page opens."""
+    """Loads a scenario and runs every step once, so that a mistake is reported with its line before a page opens."""
     try:
         lesson = _lesson(path, runpy.run_path(str(path)))
         for step in lesson.steps:

@@ -1,1 +1,1 @@
-"""Checks a controller before it joins one of the other kind: Quorate's beside Apache Kafka's, or the reverse."""
+"""Checks a controller before it joins a mixed quorum: a Quorate controller among Kafka controllers, or the reverse."""
