@@ -73,7 +73,7 @@ class ControllerFile:
     def address(self) -> Address:
         """Its advertised address on the listener that the voters use among themselves."""
         name = self.config.controller_listener_names[0]
-        endpoint = next(one for one in self.config.advertised_listeners if one.name == name)
+        endpoint = next(listener for listener in self.config.advertised_listeners if listener.name == name)
         return Address(endpoint.host, endpoint.port)
 
 
@@ -190,16 +190,16 @@ def _compare(settings: ComparedSettings, voters: Sequence[AskedNode], files: Seq
     for voter in voters:
         if voter.texts is not None:
             texts[voter.node_id] = with_hidden_from(voter.texts, texts.get(voter.node_id, {}))
-    kafkas = []
+    kafka_settings = []
     for node_id in sorted(texts):
         if any(file.node_id == node_id for file in files):
-            kafkas.append(settings_with_stores(node_id, texts[node_id], is_kafka=True))
+            kafka_settings.append(settings_with_stores(node_id, texts[node_id], is_kafka=True))
         else:
-            kafkas.append(ComparedSettings.of(node_id, texts[node_id]))
+            kafka_settings.append(ComparedSettings.of(node_id, texts[node_id]))
     # The voter that is being replaced may be stopped already.
     stopped = [voter for voter in voters if voter.node_id == settings.node_id and voter.versions is None]
     unknown = [voter for voter in voters if voter.node_id not in texts and voter not in stopped]
-    findings = [*settings_findings(settings, kafkas), *unasked(unknown)]
+    findings = [*settings_findings(settings, kafka_settings), *unasked(unknown)]
     return Verdict(findings=worst_first(findings), node_id=settings.node_id, compared_with=sorted(texts))
 
 
@@ -273,7 +273,7 @@ async def _stop_findings(
             )
         )
     else:
-        findings += _unfit_rest(replaced, [one for one in voters if one.node_id in working - {node_id}])
+        findings += _unfit_rest(replaced, [voter for voter in voters if voter.node_id in working - {node_id}])
     auto_join = (replaced.texts or {}).get(AUTO_JOIN) or ""
     if auto_join.strip().lower() == "true":
         findings.append(

@@ -33,13 +33,13 @@ def check_import(
     """
     if not files:
         return [_WITHOUT_FILES, *spelling_findings(image)]
-    kafkas = []
+    kafka_settings = []
     for file in files:
         of_cluster, of_node = (dict(image.configs.of(BROKER, name)) for name in ("", str(file.node_id)))
         texts = with_dynamic(file.texts, of_cluster=of_cluster, of_node=of_node)
-        kafkas.append(settings_with_stores(file.node_id, texts, is_kafka=True))
+        kafka_settings.append(settings_with_stores(file.node_id, texts, is_kafka=True))
     own = settings_with_stores(config.node_id, file_texts(config), is_kafka=False)
-    findings = worst_first(settings_findings(own, kafkas, Handover.IMPORT, accepted))
+    findings = worst_first(settings_findings(own, kafka_settings, Handover.IMPORT, accepted))
     blocking = [finding for finding in findings if finding.severity.forbids(voting=True)]
     if blocking:
         raise Refused(

@@ -179,7 +179,7 @@ def _provided(raw: RawSettings, key: str) -> str | None:
 
 
 def write_from(
-    kafka: KafkaFile, path: pathlib.Path, place: Place, accepted: Sequence[str] = ()
+    kafka: KafkaFile, path: pathlib.Path, location: Place, accepted: Sequence[str] = ()
 ) -> WrittenFile:
     """Creates the file of a controller of Quorate that behaves like Kafka's. Only its owner can read it.
 
@@ -190,7 +190,7 @@ def write_from(
         Refused: the file exists.
         WrongUsage: `place` does not fit.
     """
-    own = _own_keys(kafka, path, place)
+    own = _own_keys(kafka, path, location)
     own |= _equivalent_keys(kafka)
     if accepted:
         own[ACCEPTED] = ",".join(accepted)
@@ -199,7 +199,7 @@ def write_from(
         dropped["advertised.listeners"] = "listeners has the controller's address"
     values = own | {key: text for key, text in kafka.written.items() if key not in own and key not in dropped}
     dropped |= _without_effect(values)
-    dropped |= {key: f"{ours} has its value" for key, ours in OWN_LIMITS.items() if ours in own}
+    dropped |= {key: f"{own_key} has its value" for key, own_key in OWN_LIMITS.items() if own_key in own}
     kept = {key: text for key, text in values.items() if key not in dropped}
     as_text = toml_text if path.suffix.lower() == ".toml" else properties_text
     comment = (
@@ -212,22 +212,22 @@ def write_from(
         changed=changed,
         dropped=dict(sorted(dropped.items())),
         directory=pathlib.Path(own[_DIRECTORY]),
-        lacks_host=not place.addresses and any(map(_lacks_host, _advertised(kafka, place))),
+        lacks_host=not location.addresses and any(map(_lacks_host, _advertised(kafka, location))),
     )
 
 
-def _own_keys(kafka: KafkaFile, path: pathlib.Path, place: Place) -> dict[str, str]:
+def _own_keys(kafka: KafkaFile, path: pathlib.Path, location: Place) -> dict[str, str]:
     """Returns the keys that say who and where the controller is. A broker's listeners are left out."""
     names = [name.upper() for name in kafka.listed(_NAMES)]
-    _check_place(kafka, place, names)
-    node_id = kafka.node_id if place.node_id is None else place.node_id
-    if place.addresses:
-        names = names[: len(place.addresses)]
-        listeners = [f"{name}://{address}" for name, address in zip(names, place.addresses, strict=True)]
+    _check_place(kafka, location, names)
+    node_id = kafka.node_id if location.node_id is None else location.node_id
+    if location.addresses:
+        names = names[: len(location.addresses)]
+        listeners = [f"{name}://{address}" for name, address in zip(names, location.addresses, strict=True)]
         advertised = []
     else:
         listeners = _of_listeners(kafka, "listeners", names)
-        advertised = _advertised(kafka, place)
+        advertised = _advertised(kafka, location)
         if advertised == listeners and "advertised.listeners" not in kafka.written:
             advertised = []
     own = {
@@ -238,15 +238,15 @@ def _own_keys(kafka: KafkaFile, path: pathlib.Path, place: Place) -> dict[str, s
         _NAMES: ",".join(names),
         _PROTOCOLS: ",".join(_of_listeners(kafka, _PROTOCOLS, names)),
         _SERVERS: ",".join(kafka.listed(_SERVERS)) or servers_of_voters(kafka.listed(_VOTERS)) or "",
-        _DIRECTORY: str(place.directory.absolute())
-        if place.directory
+        _DIRECTORY: str(location.directory.absolute())
+        if location.directory
         else _new_directory(kafka, path, node_id),
     }
     return {key: value for key, value in own.items() if value}
 
 
-def _check_place(kafka: KafkaFile, place: Place, names: Sequence[str]) -> None:
-    has_new_id = place.node_id not in (None, kafka.node_id)
+def _check_place(kafka: KafkaFile, location: Place, names: Sequence[str]) -> None:
+    has_new_id = location.node_id not in (None, kafka.node_id)
     if "broker" in kafka.listed("process.roles") and not has_new_id:
         raise WrongUsage(
             f"Node {kafka.node_id} is a broker too.",
@@ -254,11 +254,11 @@ def _check_place(kafka: KafkaFile, place: Place, names: Sequence[str]) -> None:
             why="Quorate's controller cannot share an id with a broker",
             remedy="add --node-id with an unused id, and --address HOST:PORT",
         )
-    if has_new_id and not place.addresses:
+    if has_new_id and not location.addresses:
         raise WrongUsage(
             "A controller with a new id needs an address of its own.", remedy="add --address HOST:PORT"
         )
-    if len(place.addresses) > len(names):
+    if len(location.addresses) > len(names):
         raise WrongUsage(
             "There are more addresses than controller listeners.",
             remedy=f"give one --address for each of {printable(', '.join(names))}",
@@ -270,20 +270,22 @@ def _of_listeners(kafka: KafkaFile, key: str, names: Sequence[str]) -> list[str]
     return [member for member in kafka.listed(key) if member.partition(":")[0].strip().upper() in names]
 
 
-def _advertised(kafka: KafkaFile, place: Place) -> list[str]:
+def _advertised(kafka: KafkaFile, location: Place) -> list[str]:
     """Returns what each controller listener advertises. The voter's known address fills in a host that is left open.
 
     Kafka would use its machine's canonical name there, and Quorate the short one, which other hosts may not resolve.
     """
     names = [name.upper() for name in kafka.listed(_NAMES)]
-    known = place.logged or _static_endpoints(kafka, names[0])
+    known = location.logged or _static_endpoints(kafka, names[0])
     advertised = []
     for name in names:
         given = _of_listeners(kafka, "advertised.listeners", [name])
         for member in given or _of_listeners(kafka, "listeners", [name]):
             if known and _lacks_host(member):
                 on_same_host = Endpoint(name, known[0].host, int(member.rpartition(":")[2]))
-                advertised.append(str(next((one for one in known if one.name == name), on_same_host)))
+                advertised.append(
+                    str(next((endpoint for endpoint in known if endpoint.name == name), on_same_host))
+                )
             else:
                 advertised.append(member)
     return advertised
@@ -306,16 +308,18 @@ def _static_endpoints(kafka: KafkaFile, listener: str) -> list[Endpoint]:
 
 
 def _new_directory(kafka: KafkaFile, path: pathlib.Path, node_id: int) -> str:
-    kafkas = kafka.metadata_directory
-    return str(choose_directory(kafkas, path, node_id, has_partitions=kafka.has_partitions_around(kafkas)))
+    kafka_dir = kafka.metadata_directory
+    return str(
+        choose_directory(kafka_dir, path, node_id, has_partitions=kafka.has_partitions_around(kafka_dir))
+    )
 
 
 def _equivalent_keys(kafka: KafkaFile) -> dict[str, str]:
     """Returns the keys that Quorate needs in order to do what Kafka does, where it reads the same file differently."""
-    kafkas = ComparedSettings.of(kafka.node_id, kafka.texts)
+    original = ComparedSettings.of(kafka.node_id, kafka.texts)
     copied = ComparedSettings.of(kafka.node_id, kafka.texts, is_kafka=False)
-    keys = {own: kafkas.values[key] for key, own in OWN_LIMITS.items() if not kafkas.has_default(key)}
-    for name, listener in kafkas.listeners.items():
+    keys = {own: original.values[key] for key, own in OWN_LIMITS.items() if not original.has_default(key)}
+    for name, listener in original.listeners.items():
         client_auth = listener.values.get(CLIENT_AUTH)
         if client_auth != copied.listeners[name].values.get(CLIENT_AUTH):
             keys[listener_prefix(name) + CLIENT_AUTH] = client_auth

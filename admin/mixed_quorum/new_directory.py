@@ -17,18 +17,18 @@ UNIT_DIRECTORY: Final = Path("/var/lib/quorate/controller")
 """The shipped systemd unit reads that file, and can write only in this directory."""
 
 
-def choose_directory(kafkas: Path, file: Path, node_id: int, *, has_partitions: bool) -> Path:
+def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partitions: bool) -> Path:
     """Returns the first suitable directory on the volume of Kafka's. `file` is the new controller's configuration.
 
     Raises:
         WrongUsage: there is none.
     """
-    kafkas = Path(os.path.realpath(kafkas))
-    beside = Path(f"{kafkas}-quorate-{node_id}")
+    kafka_dir = Path(os.path.realpath(kafka_dir))
+    beside = Path(f"{kafka_dir}-quorate-{node_id}")
     is_for_unit = file.absolute() == UNIT_FILE
-    if not os.path.isdir(kafkas):
+    if not os.path.isdir(kafka_dir):
         return UNIT_DIRECTORY if is_for_unit else beside
-    volume = mount_point(kafkas)
+    volume = mount_point(kafka_dir)
     if is_for_unit:
         if mount_point(UNIT_DIRECTORY) == volume:
             return UNIT_DIRECTORY
@@ -38,10 +38,10 @@ def choose_directory(kafkas: Path, file: Path, node_id: int, *, has_partitions: 
     elif has_partitions:
         why = "it is a mount point, and Kafka's broker would take a folder inside it for a partition"
     else:
-        return kafkas / f"quorate-{node_id}"
+        return kafka_dir / f"quorate-{node_id}"
     raise WrongUsage(
         "There is no default for the new directory on the volume of Kafka's log.",
-        where=str(kafkas),
+        where=str(kafka_dir),
         why=why,
         remedy="add --metadata-log-dir with a new directory on a durable volume",
     )

@@ -137,7 +137,10 @@ def place_findings(
             remedy="remove that key, unless the controller is meant to vote",
         )
     for other_id in sorted(report.voters.keys() - {node_id}):
-        if any(Address(one.host, one.port) == address for one in report.listeners.get(other_id, ())):
+        if any(
+            Address(listener.host, listener.port) == address
+            for listener in report.listeners.get(other_id, ())
+        ):
             yield MixedFinding(
                 "wrong-address",
                 Severity.NO_VOTE,

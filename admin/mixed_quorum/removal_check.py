@@ -71,14 +71,14 @@ class _Node:
 
     def addresses(self, key: str, own_host: str = "") -> list[Address]:
         """Returns the addresses in a list of servers, voters or listeners."""
-        found = []
+        addresses = []
         for member in self.values.get(key, "").split(","):
             text = member.strip().rpartition("@")[2].rpartition("://")[2]
             host, _, port = text.rpartition(":")
             with contextlib.suppress(ValueError):
                 is_open = is_wildcard(host.strip("[]"))
-                found.append(Address(own_host, int(port)) if is_open else parse_server(text))
-        return found
+                addresses.append(Address(own_host, int(port)) if is_open else parse_server(text))
+        return addresses
 
 
 async def check_removal(
@@ -104,18 +104,20 @@ async def check_removal(
             endpoints |= others
     harms = list(_rejoining(removed, controllers, has_successor=keeps_address))
     if not keeps_address:
-        places = _places(report, endpoints, controllers)
-        left = [place for id in report.voters if id != removed.id for place in places.get(id, ())]
-        left += [Address(endpoint.host, endpoint.port) for endpoint in added]
+        addresses = _places(report, endpoints, controllers)
+        reachable = [address for id in report.voters if id != removed.id for address in addresses.get(id, ())]
+        reachable += [Address(endpoint.host, endpoint.port) for endpoint in added]
         # The removal of a stopped voter takes nothing from the brokers.
-        known = [place for own in places.values() for place in own] if removed.id in controllers else []
+        known = (
+            [address for own in addresses.values() for address in own] if removed.id in controllers else []
+        )
         brokers, unasked = await _brokers(session, report, removed, controllers)
         remaining = {key for key in report.voters.values() if key != removed}
         remaining |= {step.key for step in steps if step.adds}
-        doubtful = [node.servers for node in brokers.values() if set(node.servers).isdisjoint(left)]
-        unknown = {server for servers in doubtful for server in servers}.difference(*places.values())
-        left += await _leading_to(session, unknown, remaining)
-        harms += [*await _stranded(brokers, left, known), *unasked]
+        doubtful = [node.servers for node in brokers.values() if set(node.servers).isdisjoint(reachable)]
+        unknown = {server for servers in doubtful for server in servers}.difference(*addresses.values())
+        reachable += await _leading_to(session, unknown, remaining)
+        harms += [*await _stranded(brokers, reachable, known), *unasked]
     certain = [harm for harm in harms if harm.is_certain]
     if certain and not force:
         raise Refused(
@@ -130,15 +132,15 @@ def _rejoining(
     removed: ReplicaKey, controllers: Mapping[int, _Node], *, has_successor: bool
 ) -> Iterator[_Harm]:
     """`has_successor`: the process at the voter's address is the one that replaces it."""
-    there = controllers.get(removed.id)
-    if there is not None and not has_successor:
-        if there.joins_again:
+    controller = controllers.get(removed.id)
+    if controller is not None and not has_successor:
+        if controller.joins_again:
             yield _Harm(
                 what=f"Kafka's controller {removed.id} has {AUTO_JOIN}, so it would join again at once.",
                 remedy="remove that key from its file, and restart it while the other voters are a majority",
                 is_certain=True,
             )
-    elif there is not None and there.is_kafkas:
+    elif controller is not None and controller.is_kafkas:
         return  # a rollback
     elif any(node.joins_again for node in controllers.values()):
         yield _Harm(
@@ -152,16 +154,16 @@ def _places(
     report: VoterReport, endpoints: Mapping[int, Endpoint], controllers: Mapping[int, _Node]
 ) -> dict[int, list[Address]]:
     """Returns all addresses of each controller. Brokers may use a listener that Kafka's leader does not report."""
-    places = {}
+    addresses = {}
     for id, first in endpoints.items():
-        places[id] = [
+        addresses[id] = [
             Address(endpoint.host, endpoint.port) for endpoint in report.listeners.get(id, (first,))
         ]
         if id in controllers:
-            places[id] += [
-                place for key in _LISTENERS for place in controllers[id].addresses(key, first.host)
+            addresses[id] += [
+                address for key in _LISTENERS for address in controllers[id].addresses(key, first.host)
             ]
-    return places
+    return addresses
 
 
 async def _leading_to(
@@ -197,8 +199,8 @@ async def _stranded(
         {*left, *known, *(server for node in doubtful.values() for server in node.servers)}
     )
 
-    def is_among(server: Address, places: Iterable[Address]) -> bool:
-        return any(spellings[server] & spellings[place] for place in places)
+    def is_among(server: Address, addresses: Iterable[Address]) -> bool:
+        return any(spellings[server] & spellings[address] for address in addresses)
 
     ids_by_servers: dict[tuple[Address, ...], list[int]] = {}
     for id, node in sorted(doubtful.items()):
@@ -210,7 +212,7 @@ async def _stranded(
             f"{', '.join(map(str, servers))}. A broker looks for the leader there.",
             remedy=_ADD_SERVERS,
             is_certain=any(brokers[id].is_kafkas for id in ids)
-            and all(is_among(one, known) for one in servers),
+            and all(is_among(server, known) for server in servers),
         )
         for servers, ids in ids_by_servers.items()
     ]
@@ -222,8 +224,8 @@ async def _spellings(addresses: Collection[Address]) -> dict[Address, set[Addres
 
     async def look_up(address: Address) -> None:
         with trio.move_on_after(_LOOKUP_TIMEOUT_S), contextlib.suppress(OSError, UnicodeError):
-            for *_, found in await trio.socket.getaddrinfo(address.host, address.port):
-                spellings[address].add(Address(str(found[0]), address.port))
+            for *_, sockaddr in await trio.socket.getaddrinfo(address.host, address.port):
+                spellings[address].add(Address(str(sockaddr[0]), address.port))
 
     async with trio.open_nursery() as nursery:
         for address in addresses:

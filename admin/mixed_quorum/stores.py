@@ -61,11 +61,11 @@ def _certificates(one_store: TlsSettings) -> list[Certificate]:
         store = stores.truststore or stores.keystore
         if store is None:
             return []
-        found = parse_certificates(_java_pem(store) if store.content.startswith(_JAVA_STORES) else store.pem)
+        parsed = parse_certificates(_java_pem(store) if store.content.startswith(_JAVA_STORES) else store.pem)
     except (TlsConfigError, ValueError):
         return []
-    readable = [certificate for certificate in found if certificate is not None]
-    return readable if len(readable) == len(found) else []
+    readable = [certificate for certificate in parsed if certificate is not None]
+    return readable if len(readable) == len(parsed) else []
 
 
 def _java_pem(store: Store) -> bytes:

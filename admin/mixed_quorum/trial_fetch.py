@@ -36,20 +36,23 @@ async def fetched_image(admin: Session, own: Session, listener: str) -> Metadata
     for server, versions in (await call_nodes(requests, own.request_options)).items():
         if isinstance(versions, Failure):
             continue
-        asked = attrs.evolve(leader, address=server, is_kafka=versions.is_from_kafkas_controller)
+        candidate = attrs.evolve(leader, address=server, is_kafka=versions.is_from_kafkas_controller)
         with contextlib.suppress(LeaderMoved):  # a follower has checked the login and the cluster id by then
-            await asked.fetch(LOG_START, max_bytes=1)
+            await candidate.fetch(LOG_START, max_bytes=1)
     return await replayed(LiveLog(own, find=find_leader))
 
 
 async def _leader(admin: Session, own: Session, listener: str) -> Leader:
     response, partition = await describe_quorum(admin, admin.timeout_ms)
     listeners = [
-        one for node in response.nodes if node.node_id == partition.leader_id for one in node.listeners
+        endpoint
+        for node in response.nodes
+        if node.node_id == partition.leader_id
+        for endpoint in node.listeners
     ]
     if not listeners:
         raise LeaderUnlisted(partition.leader_id)
-    used = next((one for one in listeners if one.name == listener), listeners[0])
+    used = next((endpoint for endpoint in listeners if endpoint.name == listener), listeners[0])
     address = Address(used.host, used.port)
     versions = await own.client.call_at(address, API_VERSIONS, own.timeout_ms)
     return Leader(

@@ -63,7 +63,7 @@ async def wait_for_observer(
         if any(key.id == node_id and key in report.fetching for key in report.observers):
             break
         (node,) = await ask_nodes(session, {node_id: address})
-        if not any(one.involves_kafka for one in (node, *await ask_voters(session, report))):
+        if not any(controller.involves_kafka for controller in (node, *await ask_voters(session, report))):
             # The successor of Kafka's last voter may have fetched and registered since the report was made.
             return await describe_voters(session)
         former = report.voters.get(node_id)
@@ -179,11 +179,9 @@ def _wrong_process(survey: _Survey) -> str | None:
             advice = survey.report.instead_of_stop(key.id) or "stop it first"
             return f"the former voter {former} still runs there; {advice}"
         return "the process there is another controller of Kafka" if joining.has_another_id else None
-    found = (joining.versions.replica_id, joining.versions.replica_directory_id)
-    if found != (key.id, key.directory_id):
-        return (
-            f"the process there is node {found[0]} with the directory id {uuid_to_text(found[1])}, not {key}"
-        )
+    identity = (joining.versions.replica_id, joining.versions.replica_directory_id)
+    if identity != (key.id, key.directory_id):
+        return f"the process there is node {identity[0]} with the directory id {uuid_to_text(identity[1])}, not {key}"
     return None
 
 
@@ -219,12 +217,12 @@ def _findings(survey: _Survey) -> Iterator[MixedFinding]:
     yield from _denials(survey)
     yield from _address_findings(survey)
     if survey.joining.kind is Kind.KAFKA:
-        kafkas, quorates = [survey.joining], survey.of_kind(Kind.QUORATE)
+        kafka_nodes, quorate_nodes = [survey.joining], survey.of_kind(Kind.QUORATE)
     else:
-        kafkas, quorates = survey.of_kind(Kind.KAFKA), [survey.joining]
-    if not quorates:
+        kafka_nodes, quorate_nodes = survey.of_kind(Kind.KAFKA), [survey.joining]
+    if not quorate_nodes:
         return
-    if not kafkas:  # the last voter of Kafka is leaving, or is down
+    if not kafka_nodes:  # the last voter of Kafka is leaving, or is down
         if survey.joining.report is not None:
             findings = survey.joining.report.findings or ()
             yield from (
@@ -234,8 +232,10 @@ def _findings(survey: _Survey) -> Iterator[MixedFinding]:
             )
         yield from unasked(survey.others)
         return
-    settings = [ComparedSettings.of(node.node_id, node.texts) for node in kafkas if node.texts is not None]
-    for node in quorates:
+    settings = [
+        ComparedSettings.of(node.node_id, node.texts) for node in kafka_nodes if node.texts is not None
+    ]
+    for node in quorate_nodes:
         if node.report is not None:
             yield from node.report.findings or ()
             yield from settings_findings(node.report.settings, settings)

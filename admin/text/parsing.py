@@ -53,8 +53,8 @@ def many_pairs(option: str, texts: Iterable[str]) -> dict[str, str]:
 
 def names(texts: Iterable[str]) -> list[str]:
     """`a,b` and repeated options alike; each name once, in order."""
-    found = (_enclosed(name, brackets=False) for text in texts for name in _split(text, brackets=False))
-    return list(dict.fromkeys(name for name in found if name))
+    parsed = (_enclosed(name, brackets=False) for text in texts for name in _split(text, brackets=False))
+    return list(dict.fromkeys(name for name in parsed if name))
 
 
 def replica_assignment(option: str, text: str | None) -> list[tuple[int, ...]]:
@@ -89,15 +89,15 @@ def broker_ids(option: str, texts: Iterable[str]) -> list[int]:
     Raises:
         WrongUsage: one is not a broker id.
     """
-    words = names(texts)
-    for word in words:
-        if not (word.isascii() and word.isdecimal()):
+    ids = names(texts)
+    for text in ids:
+        if not (text.isascii() and text.isdecimal()):
             raise WrongUsage(
                 f"Invalid {option}.",
-                why=f"{word!r} is not a broker id",
+                why=f"{text!r} is not a broker id",
                 remedy="give comma-separated numbers, such as 101,102",
             )
-    return [int(word) for word in words]
+    return [int(text) for text in ids]
 
 
 def principal(option: str, text: str) -> tuple[str, str]:
@@ -120,13 +120,13 @@ def principal(option: str, text: str) -> tuple[str, str]:
     return kind, name
 
 
-def unknown(option: str, kind: str, word: str, known: Iterable[str]) -> WrongUsage:
+def unknown(option: str, kind: str, text: str, known: Iterable[str]) -> WrongUsage:
     """The error for an invalid word in an option."""
-    words = list(known)
-    close = closest(word, words)
+    choices = list(known)
+    close = closest(text, choices)
     return WrongUsage(
         f"Invalid {option}.",
-        why=f"unknown {kind} {word}; the valid values are {', '.join(words)}",
+        why=f"unknown {kind} {text}; the valid values are {', '.join(choices)}",
         remedy=None if close is None else f"did you mean {close}?",
     )
 
