@@ -22,7 +22,7 @@ from quorate.metadata.server.log_sink import LogSink
 
 _STOP: Final = frozenset({signal.SIGINT, signal.SIGTERM})
 _DISCARDED: Final = frozenset({signal.SIGPIPE, signal.SIGXFSZ, signal.SIGTTIN, signal.SIGTTOU})
-"""A read or a write causes them. It then fails or succeeds by itself, and the process neither ends nor stops."""
+"""Ignored signals that a read or a write causes. The call then fails or succeeds, and the process keeps running."""
 _CRASHES: Final = frozenset({signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV})
 _UNCHANGED: Final = frozenset(
     {signal.SIGKILL, signal.SIGSTOP, signal.SIGTSTP, signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH}
@@ -87,7 +87,10 @@ _SIGNALS: Final = _Signals()
 
 
 def prepare(*, is_node: bool) -> None:
-    """Call it once, from the main thread. A process that is not a node handles `stop_signals` itself."""
+    """Sets up the output, signal handlers and open file limit. Call it once, from the main thread.
+
+    A process that is not a node handles `stop_signals` itself.
+    """
     if is_node:
         system.use_one_malloc_arena()
     _occupy_standard_descriptors()
@@ -110,7 +113,10 @@ def stop_signals() -> tuple[signal.Signals, ...]:
 
 
 def _occupy_standard_descriptors() -> None:
-    """Otherwise a segment could get the number of a closed stderr, and log lines with it. Writes to these fail."""
+    """Opens /dev/null read-only in place of each closed standard descriptor, so that writes to it fail.
+
+    Otherwise a segment could get the number of a closed stderr, and log lines with it.
+    """
     while (descriptor := os.open(os.devnull, os.O_RDONLY)) <= 2:
         os.set_inheritable(descriptor, True)
     os.close(descriptor)

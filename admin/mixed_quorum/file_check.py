@@ -1,6 +1,6 @@
-"""Checks the file of a controller of Quorate against a running quorum. The controller itself need not run.
+"""Checks a Quorate controller's configuration against a running quorum. The controller itself need not run.
 
-The log is read from the bootstrap servers of that file with its login, and replayed. So the check also shows that the
+The log is fetched with the configured bootstrap servers and credentials, and replayed. That also shows that the
 controller will be admitted, and that it understands every record that a new replica gets.
 """
 
@@ -61,7 +61,7 @@ from quorate.metadata.server.node_certificates import NodeCertificates
 
 @attrs.frozen(kw_only=True)
 class ControllerFile:
-    """A file with which a controller can start."""
+    """A valid controller configuration, with the credentials and settings that were loaded from it."""
 
     config: ControllerConfig
     login: ClientSecurity
@@ -79,7 +79,7 @@ class ControllerFile:
 
 @attrs.frozen(kw_only=True)
 class Verdict:
-    """The result of the check."""
+    """The result of `quorum check-controller`."""
 
     findings: Sequence[MixedFinding]
     node_id: int | None = None
@@ -185,7 +185,11 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
 
 
 def _compare(settings: ComparedSettings, voters: Sequence[AskedNode], files: Sequence[KafkaFile]) -> Verdict:
-    """Reads the stores of a controller only if its file is given: otherwise their paths are of another host."""
+    """Compares the settings with those of the Kafka controllers.
+
+    A controller's keystore and truststore are read only if its configuration file is given. Otherwise their paths
+    belong to another host.
+    """
     texts = {file.node_id: file.texts for file in files}
     for voter in voters:
         if voter.texts is not None:
@@ -255,7 +259,7 @@ def _among_partitions(file: ControllerFile, kafka_files: Sequence[KafkaFile]) ->
 async def _stop_findings(
     session: Session, report: VoterReport, voters: Sequence[AskedNode], node_id: int
 ) -> list[MixedFinding]:
-    """Judges the step after this check, which stops Kafka's voter with this id."""
+    """Checks whether the Kafka voter with this id can be stopped safely, which is the next step of a replacement."""
     replaced = next((voter for voter in voters if voter.node_id == node_id), None)
     if replaced is None or replaced.kind is Kind.QUORATE or report.is_static:
         return []

@@ -1,4 +1,4 @@
-"""Checks the file of a controller that succeeds Kafka's stopped controllers."""
+"""Compares a controller's configuration with those of the stopped Kafka controllers whose log it imports."""
 
 from collections.abc import Collection, Sequence
 from typing import Final

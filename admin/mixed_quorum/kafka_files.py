@@ -1,4 +1,4 @@
-"""Reads the file of one of Apache Kafka's controllers, and writes the file of Quorate's controller from it."""
+"""Reads an Apache Kafka controller's configuration, and derives a Quorate controller's configuration from it."""
 
 import contextlib
 import os
@@ -49,7 +49,7 @@ _REPLACED_BECAUSE: Final = {
 
 @attrs.frozen(kw_only=True)
 class KafkaFile:
-    """The configuration of a node of Kafka that is a controller."""
+    """The configuration of a Kafka controller."""
 
     path: pathlib.Path
     node_id: int
@@ -93,7 +93,9 @@ class KafkaFile:
 
 @attrs.frozen(kw_only=True)
 class Place:
-    """Where the new controller differs from Kafka's. Nothing is given for one that replaces it."""
+    """The id, addresses and directory in which the new controller differs from the Kafka one. A replacement needs
+    none.
+    """
 
     node_id: int | None = None
     addresses: Sequence[Address] = ()
@@ -105,7 +107,7 @@ class Place:
 
 @attrs.frozen(kw_only=True)
 class WrittenFile:
-    """What became of Kafka's keys. Only values that are no secrets are in `changed`."""
+    """The keys that were changed or dropped when a Kafka configuration was converted. `changed` has no secrets."""
 
     source: pathlib.Path
     changed: Mapping[str, str]
@@ -124,7 +126,7 @@ class WrittenFile:
 
 
 def read_kafka_file(path: pathlib.Path) -> KafkaFile:
-    """Reads it as Kafka does.
+    """Reads a Kafka controller's configuration file as Kafka does.
 
     Raises:
         InvalidSettings: it cannot be read.
@@ -164,7 +166,9 @@ def read_kafka_file(path: pathlib.Path) -> KafkaFile:
 
 
 def _provided(raw: RawSettings, key: str) -> str | None:
-    """Resolves each key alone, so that a missing secret hides no other value."""
+    """Resolves a key's config provider placeholders, or returns None. A missing secret thus hides no other key's
+    value.
+    """
     text = raw.texts[key]
     if not has_placeholder(key, text.value):
         return text.value

@@ -28,19 +28,19 @@ from quorate.metadata.protocol.configs import DescribeConfigsResponse
 
 @attrs.frozen(kw_only=True)
 class AskedNode:
-    """What the process at a controller's address has said."""
+    """The responses of the process at a controller's address: its identity and settings, or an error."""
 
     node_id: int
     address: Address
     versions: ApiVersionsResponse | None = None
     texts: Texts | None = attrs.field(default=None, repr=False)
-    """What the file of Kafka's controller sets."""
+    """The settings in a Kafka controller's configuration."""
     report: NodeReport | None = None
     """The report of Quorate's controller; earlier releases have none."""
     error: str | None = None
     """Why it has not described its settings."""
     is_denied: bool = False
-    """That reason is a denial of this client."""
+    """Whether `error` is an authorization failure of this client."""
     has_another_id: bool = False
 
     @property
@@ -63,7 +63,7 @@ async def ask_voters(session: Session, report: VoterReport) -> list[AskedNode]:
 
 
 async def ask_nodes(session: Session, addresses: Mapping[int, Address]) -> list[AskedNode]:
-    """Asks all at once. A node that does not respond is in the result, with the reason."""
+    """Asks all these nodes concurrently. A node that does not respond is in the result, with the reason."""
     options = session.request_options
     versions = await call_nodes({id: (address, API_VERSIONS) for id, address in addresses.items()}, options)
     requests = {

@@ -1,4 +1,4 @@
-"""Counts what the removal of a voter leaves: the brokers' ways to the leader, and a node that would join again.
+"""Checks that after a voter's removal, brokers can still find the leader, and the voter does not rejoin by itself.
 
 Kafka's brokers look for a leader only at their bootstrap servers. Kafka's controller with auto-join asks for a vote
 whenever it has none, and first removes a voter that has its id. `quorum_voters.check_majority` counts the majority.
@@ -66,7 +66,9 @@ class _Node:
 
     @property
     def servers(self) -> list[Address]:
-        """A node of a quorum that was static runs with its list of voters until it restarts."""
+        """The node's bootstrap servers. A node of a formerly static quorum uses its list of voters until it
+        restarts.
+        """
         return self.addresses(_SERVERS) or self.addresses(_VOTERS)
 
     def addresses(self, key: str, own_host: str = "") -> list[Address]:
@@ -131,7 +133,10 @@ async def check_removal(
 def _rejoining(
     removed: ReplicaKey, controllers: Mapping[int, _Node], *, has_successor: bool
 ) -> Iterator[_Harm]:
-    """`has_successor`: the process at the voter's address is the one that replaces it."""
+    """Yields a problem if a Kafka controller with auto-join would take its vote back.
+
+    `has_successor` means that the process at the voter's address is the one that replaces it.
+    """
     controller = controllers.get(removed.id)
     if controller is not None and not has_successor:
         if controller.joins_again:
@@ -284,7 +289,7 @@ def _addresses(endpoints: Mapping[int, Endpoint]) -> dict[int, Address]:
 
 
 async def _ask(session: Session, addresses: Mapping[int, Address]) -> dict[int, _Node]:
-    """Leaves out the nodes that do not describe their settings."""
+    """Asks these nodes for their settings, and returns those that describe them."""
     nodes = {}
     ids = sorted(addresses)
     for first in range(0, len(ids), _AT_ONCE):

@@ -48,14 +48,14 @@ def settings_with_stores(node_id: int, texts: Texts, *, is_kafka: bool) -> Compa
 
 
 def _authority(certificate: Certificate) -> str:
-    """An authority is a name and a key, so it stays the same when its certificate is renewed."""
+    """Identifies a certificate authority by its name and key, which stay the same when its certificate is renewed."""
     key = x509.load_pem_x509_certificate(certificate.pem.encode()).public_key()
     digest = hashlib.sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)).hexdigest()
     return f"{' '.join(certificate.subject.split())} (key {digest[:_KEY_DIGITS]})"
 
 
 def _certificates(one_store: TlsSettings) -> list[Certificate]:
-    """Returns none unless all can be read."""
+    """Returns the certificates of a store, or an empty list unless all can be read."""
     try:
         stores = read_stores(one_store)
         store = stores.truststore or stores.keystore

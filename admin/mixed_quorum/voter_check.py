@@ -140,7 +140,9 @@ async def _ask_advertised(session: Session, joining: AskedNode, listener: str) -
 
 
 def _address_findings(survey: _Survey) -> Iterator[MixedFinding]:
-    """A voter asks the leader to log the address that it advertises, whichever it was added with."""
+    """Checks the new voter's advertised address, which it will ask the leader to log whichever one it was added
+    with.
+    """
     joining, advertised = survey.joining, survey.advertised
     if joining.report is not None:
         address = (advertised or joining).address
@@ -162,7 +164,9 @@ def _address_findings(survey: _Survey) -> Iterator[MixedFinding]:
 
 
 def _obstacle_to_removal(survey: _Survey) -> str | None:
-    """A client that reaches no controller has only the leader's report to go by."""
+    """Says why the old voter must not be removed yet. If no controller is reachable, only the leader's report
+    counts.
+    """
     if survey.is_blind and survey.joining.versions is None:
         return _not_caught_up(survey)
     return _wrong_process(survey) or _not_caught_up(survey)

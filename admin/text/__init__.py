@@ -1,1 +1,1 @@
-"""Values as text, and text as values: tables, records, settings, and the syntax of Kafka's tools."""
+"""Formats and parses text: tables, records, settings, and the syntax of Kafka's tools."""

@@ -63,7 +63,7 @@ def _toml_string(text: str) -> str:
 
 
 def _toml_escape(match: re.Match[str]) -> str:
-    """TOML has no surrogate pairs, unlike JSON and Java."""
+    """Escapes one character for TOML, which has no surrogate pairs, unlike JSON and Java."""
     if match[0] in '"\\':
         return f"\\{match[0]}"
     code = ord(match[0])

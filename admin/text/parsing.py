@@ -14,11 +14,11 @@ from quorate.admin.errors import WrongUsage
 from quorate.metadata.configs.spelling import closest
 
 _QUOTED: Final = re.compile(r'"([^"]*,[^"]*)"(?=\s*(?:,|$))')
-"""Around text with a comma, up to the end of a value."""
+"""Matches quoted text that has a comma and extends to the end of a value."""
 
 
 def one_pair_each(option: str, texts: Iterable[str]) -> dict[str, str]:
-    """`--config k=v --config k=v`: the value is all that follows the first "=".
+    """Parses `--config k=v --config k=v`. The value is all that follows the first "=".
 
     Raises:
         WrongUsage: no "=", an empty key, or a key given twice.
@@ -30,7 +30,7 @@ def one_pair_each(option: str, texts: Iterable[str]) -> dict[str, str]:
 
 
 def many_pairs(option: str, texts: Iterable[str]) -> dict[str, str]:
-    """`--add-config k=v,k=[v1,v2]`: commas separate pairs, except between brackets or quotation marks.
+    """Parses `--add-config k=v,k=[v1,v2]`. Commas separate pairs, except between brackets or quotation marks.
 
     Raises:
         WrongUsage: see `one_pair_each`; or the end of a value is ambiguous.
@@ -52,7 +52,7 @@ def many_pairs(option: str, texts: Iterable[str]) -> dict[str, str]:
 
 
 def names(texts: Iterable[str]) -> list[str]:
-    """`a,b` and repeated options alike; each name once, in order."""
+    """Parses comma-separated or repeated names, and returns each once, in order."""
     parsed = (_enclosed(name, brackets=False) for text in texts for name in _split(text, brackets=False))
     return list(dict.fromkeys(name for name in parsed if name))
 
@@ -84,7 +84,7 @@ def replica_assignment(option: str, text: str | None) -> list[tuple[int, ...]]:
 
 
 def broker_ids(option: str, texts: Iterable[str]) -> list[int]:
-    """`101,102`, or the option repeated.
+    """Parses broker ids that are comma-separated, as in `101,102`, or given in repeated options.
 
     Raises:
         WrongUsage: one is not a broker id.
