@@ -60,22 +60,22 @@ def read_plan(path: pathlib.Path) -> PlanFile:
     Raises:
         WrongUsage: the file is missing or malformed.
     """
-    found: dict[Place, tuple[int, ...]] = {}
+    assignments: dict[Place, tuple[int, ...]] = {}
     named_directories: dict[tuple[Place, int], str] = {}
-    for one in _items(path, "partitions"):
-        place = _place(path, one)
-        replicas = one.get("replicas")
+    for entry in _items(path, "partitions"):
+        partition = _place(path, entry)
+        replicas = entry.get("replicas")
         if not isinstance(replicas, list) or not replicas:
             raise _unusable(
-                path, f'{_name(place)} has no list of broker ids in "replicas"{_found(one, "replicas")}'
+                path, f'{_name(partition)} has no list of broker ids in "replicas"{_found(entry, "replicas")}'
             )
         for replica in replicas:
-            _number(path, f'a broker id in "replicas" of {_name(place)}', replica)
+            _number(path, f'a broker id in "replicas" of {_name(partition)}', replica)
         if len(set(replicas)) < len(replicas):
-            raise _unusable(path, f"{_name(place)} names a broker twice")
-        directories = one.get("log_dirs", [_ANY_DIRECTORY] * len(replicas))
+            raise _unusable(path, f"{_name(partition)} names a broker twice")
+        directories = entry.get("log_dirs", [_ANY_DIRECTORY] * len(replicas))
         if not isinstance(directories, list) or len(directories) != len(replicas):
-            raise _unusable(path, f"{_name(place)} needs one entry of log_dirs for each replica")
+            raise _unusable(path, f"{_name(partition)} needs one entry of log_dirs for each replica")
         for replica, directory in zip(replicas, directories, strict=True):
             if directory == _ANY_DIRECTORY:
                 continue
@@ -84,13 +84,13 @@ def read_plan(path: pathlib.Path) -> PlanFile:
             ):  # accepts both slashes
                 raise _unusable(
                     path,
-                    f'log_dirs of {_name(place)} has {_shown(directory)}; it must be "any" or an absolute path',
+                    f'log_dirs of {_name(partition)} has {_shown(directory)}; it must be "any" or an absolute path',
                 )
-            named_directories[place, replica] = directory
-        if place in found:
-            raise _unusable(path, f"{_name(place)} is listed twice")
-        found[place] = tuple(replicas)
-    return PlanFile(assignments=found, directories=named_directories)
+            named_directories[partition, replica] = directory
+        if partition in assignments:
+            raise _unusable(path, f"{_name(partition)} is listed twice")
+        assignments[partition] = tuple(replicas)
+    return PlanFile(assignments=assignments, directories=named_directories)
 
 
 def read_topics(path: pathlib.Path) -> list[str]:
@@ -100,8 +100,8 @@ def read_topics(path: pathlib.Path) -> list[str]:
         WrongUsage: see `read_plan`.
     """
     names: dict[str, None] = {}
-    for one in _items(path, "topics"):
-        names[_topic(path, "topics", one)] = None
+    for entry in _items(path, "topics"):
+        names[_topic(path, "topics", entry)] = None
     return list(names)
 
 
@@ -111,7 +111,7 @@ def read_places(path: pathlib.Path) -> list[Place]:
     Raises:
         WrongUsage: see `read_plan`.
     """
-    return list(dict.fromkeys(_place(path, one) for one in _items(path, "partitions", versioned=False)))
+    return list(dict.fromkeys(_place(path, entry) for entry in _items(path, "partitions", versioned=False)))
 
 
 def assignments_document(assignments: Assignments) -> dict[str, Any]:
@@ -190,12 +190,14 @@ def _syntax_hint(error: Exception) -> str:
         return ""
     if not error.doc.strip():
         return "; the file is empty"
-    before, found = error.doc[: error.pos].rstrip()[-1:], error.doc[error.pos : error.pos + 1]
-    if error.msg == "Extra data" and found == "{":
+    before, character = error.doc[: error.pos].rstrip()[-1:], error.doc[error.pos : error.pos + 1]
+    if error.msg == "Extra data" and character == "{":
         return f"; {_ONE_PLAN}"
-    if (before == "," and found in ("]", "}")) or "trailing comma" in error.msg:
+    if (before == "," and character in ("]", "}")) or "trailing comma" in error.msg:
         return "; remove the comma before the closing bracket"
-    return next((f"; {hint}" for starts, hint in _SYNTAX_HINTS.items() if found and found in starts), "")
+    return next(
+        (f"; {hint}" for starts, hint in _SYNTAX_HINTS.items() if character and character in starts), ""
+    )
 
 
 def _items(path: pathlib.Path, member: str, *, versioned: bool = True) -> Iterator[dict[str, Any]]:
@@ -258,8 +260,8 @@ def _shown(value: Any) -> str:
     return text if len(text) <= _SHOWN else f"{text[:_SHOWN]}…"
 
 
-def _name(place: Place) -> str:
-    return f"{place[0]}-{place[1]}"
+def _name(partition: Place) -> str:
+    return f"{partition[0]}-{partition[1]}"
 
 
 def _unusable(path: pathlib.Path, why: str) -> WrongUsage:

@@ -139,7 +139,7 @@ def _plain_struct(value: Any) -> dict[str, Any]:
     declared = fields_of(type(value))
     if declared:
         return {_lower_first(field.kafka_name): _plain(getattr(value, field.name)) for field in declared}
-    return {one.name: _plain(getattr(value, one.name)) for one in attrs.fields(type(value))}
+    return {field.name: _plain(getattr(value, field.name)) for field in attrs.fields(type(value))}
 
 
 def _lower_first(name: str) -> str:

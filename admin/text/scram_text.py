@@ -43,20 +43,20 @@ class ScramText:
     salted_password: bytes | None = attrs.field(default=None, repr=False)
 
 
-def mechanism_number(option: str, word: str) -> int:
+def mechanism_number(option: str, name: str) -> int:
     """Kafka's number of a mechanism.
 
     Raises:
         WrongUsage: there is no such mechanism.
     """
-    found = SCRAM.get(word.strip().upper())
-    if found is None:
+    number = SCRAM.get(name.strip().upper())
+    if number is None:
         raise WrongUsage(
             f"Invalid {option}.",
-            why=f"{word!r} is not a SCRAM mechanism",
+            why=f"{name!r} is not a SCRAM mechanism",
             remedy=f"use one of {', '.join(SCRAM)}; for quotas use `quorate quotas`",
         )
-    return found
+    return number
 
 
 def user_credentials(option: str, text: str) -> list[ScramText]:
@@ -81,20 +81,20 @@ def user_credential(option: str, text: str, *, in_file: bool = False) -> ScramTe
     Raises:
         WrongUsage: see `scram_text`.
     """
-    word, mechanism, inner = _split_mechanism(option, text, bare=in_file)
-    found = _pairs(option, word, inner)
-    first = next((at for at, one in enumerate(found) if one[1].lower() == "password"), len(found))
-    if first == 0 and any(one[1].lower() in ("iterations", "salt") for one in found[1:]):
+    name, mechanism, inner = _split_mechanism(option, text, bare=in_file)
+    matches = _pairs(option, name, inner)
+    first = next((at for at, match in enumerate(matches) if match[1].lower() == "password"), len(matches))
+    if first == 0 and any(match[1].lower() in ("iterations", "salt") for match in matches[1:]):
         raise WrongUsage(
             f"Invalid {option}.",
-            why=f"{word}: everything after password= is the password, and it contains iterations= or salt=",
-            remedy=f"write it before the password: {word}=[iterations=8192,password=secret]; if it belongs to the "
-            f"password, write {word}=[iterations={MIN_ITERATIONS},password=…]",
+            why=f"{name}: everything after password= is the password, and it contains iterations= or salt=",
+            remedy=f"write it before the password: {name}=[iterations=8192,password=secret]; if it belongs to the "
+            f"password, write {name}=[iterations={MIN_ITERATIONS},password=…]",
         )
-    values = _values(option, word, inner, found[:first])
-    if first < len(found):
-        values["password"] = inner[found[first].end(1) + 1 :]
-    return _credential(option, word, mechanism, values)
+    values = _values(option, name, inner, matches[:first])
+    if first < len(matches):
+        values["password"] = inner[matches[first].end(1) + 1 :]
+    return _credential(option, name, mechanism, values)
 
 
 def scram_text(option: str, text: str) -> ScramText:
@@ -103,39 +103,39 @@ def scram_text(option: str, text: str) -> ScramText:
     Raises:
         WrongUsage: it is malformed. The error does not contain the password.
     """
-    word, mechanism, inner = _split_mechanism(option, text)
-    return _credential(option, word, mechanism, _values(option, word, inner, _pairs(option, word, inner)))
+    name, mechanism, inner = _split_mechanism(option, text)
+    return _credential(option, name, mechanism, _values(option, name, inner, _pairs(option, name, inner)))
 
 
 def _split_mechanism(option: str, text: str, *, bare: bool = False) -> tuple[str, int, str]:
     """The mechanism as written, its number, and the text in the brackets."""
-    word, equals, rest = text.partition("=")
-    mechanism = mechanism_number(option, word)
+    name, equals, rest = text.partition("=")
+    mechanism = mechanism_number(option, name)
     if bare and not rest.lstrip().startswith("["):
-        return word.strip(), mechanism, rest.lstrip()
+        return name.strip(), mechanism, rest.lstrip()
     rest = rest.strip()
     if not equals or not (rest.startswith("[") and rest.endswith("]")):
-        raise _unreadable(option, word, "its values must be in brackets")
-    return word.strip(), mechanism, rest[1:-1]
+        raise _unreadable(option, name, "its values must be in brackets")
+    return name.strip(), mechanism, rest[1:-1]
 
 
-def _credential(option: str, word: str, mechanism: int, values: dict[str, str]) -> ScramText:
+def _credential(option: str, name: str, mechanism: int, values: dict[str, str]) -> ScramText:
     if ("password" in values) == ("saltedpassword" in values):
-        raise _unreadable(option, word, "it needs either password or saltedpassword")
+        raise _unreadable(option, name, "it needs either password or saltedpassword")
     if "saltedpassword" in values and "salt" not in values:
-        raise _unreadable(option, word, "saltedpassword requires its salt")
+        raise _unreadable(option, name, "saltedpassword requires its salt")
     if not values.get("password", "-"):
-        raise _unreadable(option, word, "the password is empty")
-    salted = _bytes(option, word, "saltedpassword", values.get("saltedpassword"))
+        raise _unreadable(option, name, "the password is empty")
+    salted = _bytes(option, name, "saltedpassword", values.get("saltedpassword"))
     if salted is not None and len(salted) != SIZES[mechanism]:
         raise _unreadable(
-            option, word, f"saltedpassword must have {SIZES[mechanism]} bytes, not {len(salted)}"
+            option, name, f"saltedpassword must have {SIZES[mechanism]} bytes, not {len(salted)}"
         )
     return ScramText(
         mechanism=mechanism,
         name=values.get("name"),
-        iterations=_iterations(option, word, values.get("iterations")),
-        salt=_bytes(option, word, "salt", values.get("salt")),
+        iterations=_iterations(option, name, values.get("iterations")),
+        salt=_bytes(option, name, "salt", values.get("salt")),
         password=values.get("password"),
         salted_password=salted,
     )
@@ -163,48 +163,48 @@ def salt_and_hash(text: ScramText) -> tuple[bytes, bytes]:
         raise WrongUsage("The password cannot be used.", why=str(error)) from None
 
 
-def _pairs(option: str, word: str, text: str) -> list[re.Match[str]]:
-    found = list(_PAIR.finditer(text))
-    if not found or found[0].start() > 0:
-        raise _unreadable(option, word, f"it must begin with one of {', '.join(_KEYS)}")
-    return found
+def _pairs(option: str, name: str, text: str) -> list[re.Match[str]]:
+    matches = list(_PAIR.finditer(text))
+    if not matches or matches[0].start() > 0:
+        raise _unreadable(option, name, f"it must begin with one of {', '.join(_KEYS)}")
+    return matches
 
 
-def _values(option: str, word: str, text: str, found: list[re.Match[str]]) -> dict[str, str]:
+def _values(option: str, name: str, text: str, matches: list[re.Match[str]]) -> dict[str, str]:
     values: dict[str, str] = {}
-    for one in found:
-        key = one[1].lower()
+    for match in matches:
+        key = match[1].lower()
         if key in values:
-            raise _unreadable(option, word, f"{key} is given twice")
-        following = _PAIR.search(text, one.end())
+            raise _unreadable(option, name, f"{key} is given twice")
+        following = _PAIR.search(text, match.end())
         end = len(text) if following is None else following.start()
-        values[key] = text[one.end() : end] if one[2] is None else one[2]
+        values[key] = text[match.end() : end] if match[2] is None else match[2]
     return values
 
 
-def _iterations(option: str, word: str, text: str | None) -> int:
+def _iterations(option: str, name: str, text: str | None) -> int:
     if text is None or text == "-1":  # the default of Kafka's tools
         return MIN_ITERATIONS
     if not text.isdecimal() or not MIN_ITERATIONS <= int(text) <= MAX_ITERATIONS:
-        raise _unreadable(option, word, f"iterations must be from {MIN_ITERATIONS} to {MAX_ITERATIONS}")
+        raise _unreadable(option, name, f"iterations must be from {MIN_ITERATIONS} to {MAX_ITERATIONS}")
     return int(text)
 
 
-def _bytes(option: str, word: str, key: str, text: str | None) -> bytes | None:
+def _bytes(option: str, name: str, key: str, text: str | None) -> bytes | None:
     if text is None:
         return None
     try:
-        found = base64.b64decode(text, validate=True)
+        decoded = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
-        raise _unreadable(option, word, f"{key} is not base64") from None
-    if not found:
-        raise _unreadable(option, word, f"{key} is empty")
-    return found
+        raise _unreadable(option, name, f"{key} is not base64") from None
+    if not decoded:
+        raise _unreadable(option, name, f"{key} is empty")
+    return decoded
 
 
-def _unreadable(option: str, word: str, why: str) -> WrongUsage:
+def _unreadable(option: str, name: str, why: str) -> WrongUsage:
     return WrongUsage(
         f"Invalid {option}.",
-        why=f"{word}: {why}",
-        remedy=f"use the form '{word}=[iterations=8192,password=secret]'",
+        why=f"{name}: {why}",
+        remedy=f"use the form '{name}=[iterations=8192,password=secret]'",
     )

@@ -58,15 +58,15 @@ def for_host(option: str, text: str) -> Iterable[str]:
 
 def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
     """`pa*` as a literal name, `*` as a prefix, two topics as one."""
-    word = resource.name.lower().replace("_", "-")
-    option, start = f"--{word}", name.rstrip("*")
+    kind = resource.name.lower().replace("_", "-")
+    option, start = f"--{kind}", name.rstrip("*")
     all_names = f"{option} '*', without --resource-pattern-type"
     if pattern == Pattern.PREFIXED and name.endswith("*"):
         fix = f"{option} '{start}' --resource-pattern-type prefixed" if start else all_names
         yield f"'{name}' as a prefix matches names that begin with these characters, including the *. Use {fix}"
     elif pattern == Pattern.LITERAL and name.endswith("*") and start and "*" not in start:
         yield (
-            f"'{name}' is the literal name of one {word}. For all names with that prefix, use {option} '{start}' "
+            f"'{name}' is the literal name of one {kind}. For all names with that prefix, use {option} '{start}' "
             "--resource-pattern-type prefixed"
         )
     elif resource is Resource.TOPIC and name != WILDCARD and ILLEGAL_CHARACTER.search(name):
@@ -83,8 +83,8 @@ def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
     """An operation that does not apply to the resource, such as Read on the cluster."""
     known = SUPPORTED_OPERATIONS.get(resource, ())
     if known and operation not in (*known, Operation.ALL):
-        words = ", ".join("".join(part.capitalize() for part in one.name.split("_")) for one in known)
-        yield f"{operation.name} does not apply to a {resource.name.lower()}. Its operations are {words}, All"
+        names = ", ".join("".join(part.capitalize() for part in member.name.split("_")) for member in known)
+        yield f"{operation.name} does not apply to a {resource.name.lower()}. Its operations are {names}, All"
 
 
 def for_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]:

@@ -4,9 +4,9 @@ import json
 from collections.abc import Sequence
 
 
-def plural(count: int, one: str, many: str | None = None) -> str:
+def plural(count: int, singular: str, many: str | None = None) -> str:
     """`1 topic`, `2 topics`."""
-    return f"{count:,} {one if count == 1 else many or one + 's'}"
+    return f"{count:,} {singular if count == 1 else many or singular + 's'}"
 
 
 def first_names(names: Sequence[str], limit: int = 10) -> str:
@@ -20,5 +20,6 @@ def printable(text: str) -> str:
     if text.isprintable():
         return text
     return "".join(
-        one if one.isprintable() else json.dumps(one)[1:-1].replace("\x7f", "\\u007f") for one in text
+        character if character.isprintable() else json.dumps(character)[1:-1].replace("\x7f", "\\u007f")
+        for character in text
     )
