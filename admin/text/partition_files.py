@@ -42,7 +42,7 @@ _SYNTAX_HINTS: Final = {
     "'“”‘’": 'JSON needs straight double quotation marks (")',
     "$": "a variable was not replaced",
 }
-"""By the characters at which the parser stops."""
+"""Hints for JSON syntax errors, by the character at which the parser stops."""
 
 
 @attrs.frozen(kw_only=True)
@@ -115,7 +115,7 @@ def read_places(path: pathlib.Path) -> list[Place]:
 
 
 def assignments_document(assignments: Assignments) -> dict[str, Any]:
-    """In the form of the file."""
+    """Returns the assignments as the JSON document of a reassignment file."""
     return {
         "version": _VERSION,
         "partitions": [

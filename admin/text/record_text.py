@@ -36,7 +36,7 @@ def type_name(record: AnyRecord | type[AnyRecord]) -> str:
 
 
 def kind_name(record: AnyRecord) -> str:
-    """As `type_name`, but what a member's record does: `CREATE`, `MULTI`."""
+    """Returns the operation of a ZooKeeper member's record, such as `CREATE` or `MULTI`, or else its `type_name`."""
     return operations(record.data)["kind"] if isinstance(record, OpaqueRecord) else type_name(record)
 
 
@@ -46,7 +46,7 @@ def type_names() -> list[str]:
 
 
 def record_document(record: AnyRecord, *, reveal: bool = False) -> dict[str, Any]:
-    """{"type", "version", "data"}, and "zookeeper" for a member's record."""
+    """Returns a record as JSON, with "type", "version" and "data", and "zookeeper" for a member's record."""
     document = {"type": type_name(record), "version": record.version, "data": _data(record, reveal=reveal)}
     if isinstance(record, OpaqueRecord):
         document["zookeeper"] = operations(record.data, reveal=reveal)

@@ -60,7 +60,7 @@ def mechanism_number(option: str, name: str) -> int:
 
 
 def user_credentials(option: str, text: str) -> list[ScramText]:
-    """`MECHANISM=[password=…],MECHANISM=[…]`, as kafka-configs has it; brackets may be anywhere in a password.
+    """Parses `MECHANISM=[password=…],MECHANISM=[…]` as kafka-configs does. A password may contain brackets.
 
     Raises:
         WrongUsage: see `scram_text`.
@@ -76,7 +76,7 @@ def user_credentials(option: str, text: str) -> list[ScramText]:
 
 
 def user_credential(option: str, text: str, *, in_file: bool = False) -> ScramText:
-    """A single mechanism. In a file the brackets are optional, as for kafka-configs.
+    """Parses the credential of a single mechanism. In a file the brackets are optional, as for kafka-configs.
 
     Raises:
         WrongUsage: see `scram_text`.
@@ -98,7 +98,7 @@ def user_credential(option: str, text: str, *, in_file: bool = False) -> ScramTe
 
 
 def scram_text(option: str, text: str) -> ScramText:
-    """`MECHANISM=[key=value,…]`, as kafka-storage has it; a password may have commas.
+    """Parses `MECHANISM=[key=value,…]` as kafka-storage does. A password may contain commas.
 
     Raises:
         WrongUsage: it is malformed. The error does not contain the password.
@@ -149,7 +149,7 @@ def password_warnings(text: ScramText) -> Iterator[str]:
 
 
 def salt_and_hash(text: ScramText) -> tuple[bytes, bytes]:
-    """(salt, salted password): the given ones, or with a new salt.
+    """Returns the salt and the salted password. A salt is generated unless one was given.
 
     Raises:
         WrongUsage: the password has characters that SCRAM forbids.

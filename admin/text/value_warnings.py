@@ -28,7 +28,7 @@ _SPACED: Final = re.compile(r"(?<!\\),\s+(?=\w+=)")
 
 
 def for_principal(option: str, text: str) -> Iterable[str]:
-    """`User:x,User:y`, `user:x`, `User: x`, `User:x*`, `User:CN=a, OU=b`."""
+    """Warns about principals such as `User:x,User:y`, `user:x`, `User: x`, `User:x*` and `User:CN=a, OU=b`."""
     kind, _, name = text.partition(":")
     several = _SECOND.split(text)
     if len(several) > 1:
@@ -44,7 +44,7 @@ def for_principal(option: str, text: str) -> Iterable[str]:
 
 
 def for_host(option: str, text: str) -> Iterable[str]:
-    """A host that is neither an address nor a network; connections have only addresses."""
+    """Warns about a host that is neither an address nor a network, because connections have only addresses."""
     if can_match_a_client(text):
         return
     several = text.replace(",", " ").split()
@@ -57,7 +57,7 @@ def for_host(option: str, text: str) -> Iterable[str]:
 
 
 def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
-    """`pa*` as a literal name, `*` as a prefix, two topics as one."""
+    """Warns about `pa*` as a literal name, `*` as a prefix, and two topics given as one."""
     kind = resource.name.lower().replace("_", "-")
     option, start = f"--{kind}", name.rstrip("*")
     all_names = f"{option} '*', without --resource-pattern-type"
@@ -80,7 +80,7 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
 
 
 def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
-    """An operation that does not apply to the resource, such as Read on the cluster."""
+    """Warns about an operation that does not apply to the resource, such as Read on the cluster."""
     known = SUPPORTED_OPERATIONS.get(resource, ())
     if known and operation not in (*known, Operation.ALL):
         names = ", ".join("".join(part.capitalize() for part in member.name.split("_")) for member in known)
@@ -88,7 +88,7 @@ def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
 
 
 def for_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]:
-    """`User:bob` instead of `bob`; `*` and `<default>` instead of the option for the default entity."""
+    """Warns about `User:bob` instead of `bob`, and `*` or `<default>` instead of the option for the default entity."""
     if name.lower().startswith(_USER.lower()):
         yield f"'{name}' is taken as the user's name, including the type. Use {option} '{name[len(_USER) :].strip()}'"
     elif defaults and name in ("*", "<default>"):
@@ -100,9 +100,9 @@ def for_user(option: str, name: str, *, defaults: bool = False) -> Iterable[str]
 
 
 def for_value(key: str, value: str) -> Iterable[str]:
-    """`k="v"`: quotation marks that the shell left. Around text with a comma they are not part of the value.
+    """Warns about quotation marks (`k="v"`) or a variable (`k=${v}`) that the shell left in a value.
 
-    `k=${v}`: a variable that the shell left.
+    Quotation marks around text with a comma are not part of the value.
     """
     if len(value) > 1 and value[0] == value[-1] and value[0] in "\"'":
         yield f"the quotation marks are part of the value of {key}. Remove them if that is not intended"
@@ -114,7 +114,7 @@ def for_value(key: str, value: str) -> Iterable[str]:
 
 
 def for_broker_config(key: str) -> Iterable[str]:
-    """A listener's dynamic TLS config, which only Kafka's brokers apply."""
+    """Warns about a listener's dynamic TLS config, which only Kafka brokers apply."""
     if key != base_name(key) and base_name(key).startswith("ssl."):
         yield (
             f"{key} takes effect on Apache Kafka's nodes only. For a Quorate node, set it in the node's file and "

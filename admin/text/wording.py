@@ -1,16 +1,16 @@
-"""Counts and names inside a sentence."""
+"""Formats counts and names for use in messages."""
 
 import json
 from collections.abc import Sequence
 
 
 def plural(count: int, singular: str, many: str | None = None) -> str:
-    """`1 topic`, `2 topics`."""
+    """Returns a count with its noun, as in `1 topic` or `2 topics`."""
     return f"{count:,} {singular if count == 1 else many or singular + 's'}"
 
 
 def first_names(names: Sequence[str], limit: int = 10) -> str:
-    """`a, b and 3 more`."""
+    """Lists the first names and counts the rest, as in `a, b and 3 more`."""
     left = len(names) - limit
     return ", ".join(names[:limit]) + (f" and {left:,} more" if left > 0 else "")
 

@@ -40,7 +40,10 @@ class Served:
 
 @contextlib.contextmanager
 def entry_files(site: Site, served: Served, fragment: str) -> Iterator[tuple[pathlib.Path, pathlib.Path]]:
-    """A page that leads to the site, and the token. Every user could read a browser's command line."""
+    """Yields two private files: a page that redirects to the site, and the token.
+
+    The token is not passed on the browser's command line, which every user could read.
+    """
     with tempfile.TemporaryDirectory(prefix=f"quorate-{site.name}-") as directory:
         page, token = pathlib.Path(directory, "open.html"), pathlib.Path(directory, "token")
         redirect = render(site.folder, "open.html", url=served.entry_url(fragment))
@@ -79,7 +82,7 @@ def _listen(port: int) -> socket.socket:
 
 
 async def _serve(app: Any, listener: socket.socket, warn: Warn) -> None:
-    """Hypercorn ends when one connection raises, as some malformed headers make it do. It is started again."""
+    """Runs Hypercorn, and restarts it when a connection raises an exception, as some malformed headers make it do."""
     while True:
         config = hypercorn.Config()
         config.bind = [f"fd://{os.dup(listener.fileno())}"]

@@ -26,6 +26,8 @@ Handler = Callable[[dict[str, Any]], Awaitable[object]]
 
 @attrs.frozen(kw_only=True)
 class Site:
+    """A local web page with its static files and JSON handlers."""
+
     name: str
     folder: pathlib.Path
     """Holds the template and the .css, .js and .svg files."""
@@ -39,7 +41,7 @@ class Site:
 
 
 def application(site: Site, port: int, token: str) -> ASGIApp:
-    """The site behind its guards."""
+    """Builds the site's ASGI application, with checks of the host, origin and token."""
     public = [_file_route("/", render(site.folder, site.template, **site.context).encode(), "text/html")]
     for name, path in static_files(site.folder).items():
         public.append(_file_route(f"/{name}", path.read_bytes(), MEDIA_TYPES[path.suffix]))
