@@ -100,7 +100,7 @@ class ClusterFiles:
 
     @property
     def security(self) -> SecurityFiles | None:
-        """None: the cluster was not created with `ClusterSpec.secure`."""
+        """The certificates and passwords, or None if the cluster was not created with `ClusterSpec.secure`."""
         files = SecurityFiles(self.directory / security_files.FOLDER)
         return files if files.passwords.exists() else None
 

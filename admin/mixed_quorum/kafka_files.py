@@ -192,7 +192,7 @@ def write_from(
 
     Raises:
         Refused: the file exists.
-        WrongUsage: `place` does not fit.
+        WrongUsage: `location` does not fit.
     """
     own = _own_keys(kafka, path, location)
     own |= _equivalent_keys(kafka)

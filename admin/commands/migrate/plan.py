@@ -305,7 +305,10 @@ def _foreseen(
 
 
 def _as_text(live_plan: Plan, estimate: Estimate, loaded: LoadedTree) -> Iterator[str | Table]:
-    yield f"Cluster {live_plan.reading.cluster_id or '(unknown)'}, {plural(live_plan.znodes, 'znode')}, from {loaded.source}"
+    yield (
+        f"Cluster {live_plan.reading.cluster_id or '(unknown)'}, {plural(live_plan.znodes, 'znode')}, "
+        f"from {loaded.source}"
+    )
     yield ""
     yield f"The copy writes {plural(live_plan.total, 'record')} in {plural(live_plan.batches, 'batch', 'batches')}:"
     yield Table(("RECORD", "COUNT"), [(kind, f"{count:,}") for kind, count in live_plan.records.items()])

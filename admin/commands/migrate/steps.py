@@ -350,7 +350,8 @@ def _as_text(report: Status) -> list[str | Table]:
     zookeeper = report["zookeeper"]
     if zookeeper["written_offset"] >= 0:
         parts.append(
-            f"ZooKeeper has the log up to offset {zookeeper['written_offset']}; it lags by {zookeeper['lag_records']} records, "
+            f"ZooKeeper has the log up to offset {zookeeper['written_offset']}; "
+            f"it lags by {zookeeper['lag_records']} records, "
             f"for {zookeeper['lag_ms']} ms."
         )
     if report["verified"] is not None:

@@ -288,7 +288,10 @@ def _predict_rejections(reading: Reading, wanted: Assignments, *, may_resize: bo
         elif reasons := [f"broker {id} is {unusable[id]}" for id in replicas if id in unusable]:
             rejections[topic_partition] = (ErrorCode.invalid_replica_assignment, "; ".join(reasons))
         elif not may_resize and len(replicas) != len(view.assignments[topic_partition]):
-            change = f"the replication factor would change from {len(view.assignments[topic_partition])} to {len(replicas)}"
+            change = (
+                f"the replication factor would change from {len(view.assignments[topic_partition])} "
+                f"to {len(replicas)}"
+            )
             rejections[topic_partition] = (ErrorCode.invalid_replication_factor, change)
     return rejections
 

@@ -108,6 +108,9 @@ def _report(reversal: Reversal, dry_run: bool) -> Iterator[str]:
     if reversal.kept_config is None:
         yield f"  {reversal.config_path}: removed"
     else:
-        yield f"  {reversal.config_path}: edited, so it is kept as {reversal.kept_config.name}. Do not start a broker with it"
+        yield (
+            f"  {reversal.config_path}: edited, so it is kept as {reversal.kept_config.name}. "
+            "Do not start a broker with it"
+        )
         if reversal.after_start:
             yield "  Copy its edits and values of --set into the old file: a shorter retention deletes messages"
