@@ -312,6 +312,7 @@ async def test_a_fence_that_changes_no_partition_fails(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.full
 async def test_phases_complete_when_the_broker_has_to_fetch_a_snapshot(tmp_path, monkeypatch):
     fetch, lagging = Fetcher._fetch, []
 

@@ -29,6 +29,7 @@ def test_captions_agree_with_the_run(step):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("step", STEPS.values(), ids=STEPS)
+@pytest.mark.full
 def test_captions_agree_with_other_seeds_and_sliders(step):
     runs = [(seed, {}) for seed in size([1000], full=range(1000, 30_000, 1000))]
     for slider in step.sliders:

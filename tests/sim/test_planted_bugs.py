@@ -20,6 +20,8 @@ from tests.sim.classes import known_seed
 from tests.sim.hunting import first_caught, violation
 from tests.sim.planted_bugs import PlantedBug
 
+CONTROLS = list({bug.where: bug for bug in BUGS}.values())
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", [bug for bug in BUGS if bug.only is None], ids=lambda bug: bug.name)
@@ -30,7 +32,7 @@ def test_the_planted_bug_is_caught(bug: PlantedBug) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("bug", {bug.where: bug for bug in BUGS}.values(), ids=lambda bug: bug.where)
+@pytest.mark.parametrize("bug", CONTROLS[:: size(8, full=1)], ids=lambda bug: bug.where)
 def test_the_same_seeds_pass_without_the_planted_bug(bug: PlantedBug) -> None:
     """Else the tests above would pass for another reason."""
     for seed in size([known_seed(bug)], full=sorted({*range(1, 6), known_seed(bug)})):

@@ -79,6 +79,7 @@ async def restart_last_of_all_to_crash(world: World) -> None:
         ),
     ],
 )
+@pytest.mark.full
 def test_a_short_history_finds_a_planted_bug(jvm, tmp_path, bug, plan, steps, finding):
     with planted(bug):
         report = run_history(plan, steps, jvm, tmp_path)

@@ -99,6 +99,7 @@ def _check_that_tampering_is_detected(finding: Finding) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.full
 async def test_a_cluster_with_random_settings_survives_host_faults_and_a_full_disk(
     tmp_path: pathlib.Path,
 ) -> None:
