@@ -140,7 +140,8 @@ def compare_logs(
     if start > min(left_log.end.offset, right_log.end.offset):
         return _without_overlap(left, left_log, right, right_log)
     left_batches, right_batches = _batches(left, left_log, start), _batches(right, right_log, start)
-    at = OffsetAndEpoch(start, Epoch(0))
+    known_ends = (*left_log.snapshots, *right_log.snapshots, left_log.end, right_log.end)
+    at = next((end for end in known_ends if end.offset == start), OffsetAndEpoch(start, Epoch(0)))
     left_batch, right_batch = next(left_batches, None), next(right_batches, None)
     while left_batch is not None and right_batch is not None and _equal(left_batch, right_batch):
         at = left_batch.end

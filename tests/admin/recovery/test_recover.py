@@ -100,6 +100,16 @@ def test_logs_without_common_offsets_cannot_be_compared(disks, tmp_path):
     assert (found.left.first, found.left.end) == (restored.snapshot_id.offset, restored.snapshot_id.offset)
 
 
+def test_logs_that_only_meet_at_a_snapshot_report_its_epoch(disks, tmp_path):
+    disk, _ = disks
+    backup = write_backup(tmp_path / "backup", CLUSTER, LogFiles.at(disk.path).image(), None)
+    restored = _restore(backup, tmp_path / "restored")
+    divergence = compare(restored.directory, restored.directory)
+
+    assert divergence.at == restored.snapshot_id
+    assert divergence.at.epoch > 0
+
+
 def test_recover_prefers_a_later_epoch_to_a_longer_log(disks):
     one, other = disks
     shown = sources.read_sources([other.path, one.path])
