@@ -99,9 +99,9 @@ def why_incompatible(oldest: int, newest: int) -> str | None:
     """Says why this member cannot work with one that has this range of formats, or returns None if it can."""
     if oldest <= NEWEST_FORMAT and newest >= OLDEST_FORMAT:
         return None
-    theirs = f"format {oldest}" if oldest == newest else f"formats {oldest} to {newest}"
+    peer_formats = f"format {oldest}" if oldest == newest else f"formats {oldest} to {newest}"
     return (
-        f"one has {theirs}, and the other reads only formats {OLDEST_FORMAT} to {NEWEST_FORMAT}: "
+        f"one has {peer_formats}, and the other reads only formats {OLDEST_FORMAT} to {NEWEST_FORMAT}: "
         "run the same release on both, and upgrade by one release at a time"
     )
 

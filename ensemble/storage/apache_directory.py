@@ -114,12 +114,12 @@ def _list_files(files: Files, directory: Path, pattern: re.Pattern[str]) -> list
         names = files.names(directory)
     except (FileNotFoundError, NotADirectoryError):
         return []
-    found = []
+    matching_files = []
     for name in names:
         match = pattern.fullmatch(name)
         if match is not None and name != FENCE:  # a member's fence is named like a snapshot
-            found.append(_File(zxid=int(match["zxid"], 16), path=directory / name))
-    return sorted(found)
+            matching_files.append(_File(zxid=int(match["zxid"], 16), path=directory / name))
+    return sorted(matching_files)
 
 
 def _check_present(snapshots: Path, logs: Path | None, *, has_snapshots: bool, has_logs: bool) -> None:
