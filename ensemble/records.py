@@ -54,7 +54,7 @@ FORMAT_1_BYTES: Final = 7 * 1024 * 1024
 shares its batch with up to 512 KiB of others."""
 _STEP_BYTES: Final = 32 * STEP_ITEMS
 _HEAD: Final = Struct("!Bqqii qqqi")
-"""It has all fields of a record before its changes."""
+"""The layout of a record's fields before its changes."""
 _TRANSACTION: Final = Struct("!qqqi")
 _NODE_NUMBERS: Final = Struct("!qqqqqqiii")
 _ERRORS: Final = {code.value: code for code in ErrorCode}

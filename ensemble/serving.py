@@ -28,11 +28,11 @@ from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.messages import THROUGH_LOG, InvalidRequest, Kind, Request
 
 _TURN_REQUESTS: Final = 32
-"""A connection's turn has at most so many short requests. One step of a long request takes about as long."""
+"""The most short requests in a connection's turn. One step of a long request takes about as long."""
 _SHORT_READS_PER_REQUEST: Final = 4
-"""So many reads by `reads/short.py` take as long as one other short request."""
+"""The number of fast-path reads (`reads/short.py`) that cost as much as one other short request."""
 _FORGOTTEN_AT_ONCE: Final = 32
-"""One step removes the watches of at most so many connections."""
+"""The most connections whose watches one step removes."""
 _INVALID_INPUT: Final = "a connection was closed after invalid input"
 _OWED_TOO_MUCH: Final = (
     "a connection was closed, because the responses between its writes exceed the limit in bytes"
@@ -71,7 +71,7 @@ class Serving:
         self._ready: Final = Turns()
         """The next request of these connections may be able to run."""
         self._turn: Steps[None] | None = None
-        """It is the rest of the turn that is under way."""
+        """The remaining steps of the current turn, if any."""
         self._is_paused = False
         """A transaction is being applied, so no turn may begin."""
         self._watch_removals: deque[Steps[None]] = deque()
@@ -88,7 +88,7 @@ class Serving:
         self._ready.discard(connection)
 
     def remove_watches_later(self, removal: Steps[None]) -> None:
-        """A connection can have a million watches, so their removal takes steps too."""
+        """Queues the removal of a connection's watches. There may be a million, so it runs in steps."""
         self._watch_removals.append(removal)
 
     # ---- taking turns --------------------------------------------------------------------------------
@@ -157,7 +157,7 @@ class Serving:
                 return
 
     def _begin_turn(self) -> None:
-        """Leaves `_turn` None if no connection may have a turn now."""
+        """Starts the next connection's turn. Leaves `_turn` None if no connection may have one now."""
         if self.share.is_used():
             return
         connection = self._ready.pop()
@@ -181,7 +181,9 @@ class Serving:
     # ---- one turn ------------------------------------------------------------------------------------
 
     def _closing_at_bug(self, connection: Connection, steps: Steps[None]) -> Steps[None]:
-        """No request changes the tree here, so a bug in serving one costs only its connection."""
+        """Runs the steps, and closes the connection after an unexpected error. That suffices: they never change the
+        tree.
+        """
         try:
             yield from steps
         except FatalError:
@@ -240,9 +242,10 @@ class Serving:
         return 1
 
     def _forward_single_writes(self, connection: Connection, room: int) -> int:
-        """Forwards the writes of one znode at the head of the queue. Returns their work, or 0 for `_serve_next`.
+        """Forwards the single-znode writes at the head of the queue. Returns their work, or 0 for `_serve_next`.
 
-        They need no steps, and share one look at the clock and the login. That saves 5% of a pipelined write.
+        They need no steps, and share one clock reading and one authentication check. That saves 5% of a pipelined
+        write.
         """
         if not self._reads.logins.admits(connection):
             return 0
@@ -359,7 +362,7 @@ class Serving:
             self._owner.on_answered(connection, decoded.frame, self._now_ms())
 
     def _goes_to_leader(self, connection: Connection, request: Request) -> bool:
-        """The write of a client that has not logged in as required is refused here, like a read."""
+        """Tells whether the request is forwarded. A write that lacks required authentication is rejected locally."""
         return request.kind in THROUGH_LOG and self._reads.logins.admits(connection)
 
     def _must_hold_write(self, connection: Connection) -> bool:

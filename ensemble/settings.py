@@ -50,10 +50,10 @@ class Server:
 
 @attrs.frozen(kw_only=True)
 class KerberosSettings:
-    """What a member needs to accept logins by Kerberos."""
+    """What a member needs to authenticate clients with Kerberos."""
 
     new_context: Callable[[], SecurityContext]
-    """Begins a login. The shell provides it, because a context reads the keytab."""
+    """Creates the context for one authentication. The shell provides it, because a context reads the keytab."""
     names: NameMapping
 
 
@@ -73,17 +73,17 @@ class MemberSettings:
     super_users: frozenset[tuple[str, str]] = frozenset()
     """The scheme and the id of each other identity that has all permissions."""
     sasl_users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
-    """The password of each user that may log in with DIGEST-MD5."""
+    """The password of each user that may authenticate with DIGEST-MD5."""
     kerberos: KerberosSettings | None = None
     """If it is set, SASL has the mechanism GSSAPI in place of DIGEST-MD5."""
     any_sasl_user: str | None = None
     """An ACL entry for the SASL user of this name applies to every SASL user (letAnySaslUserDoX)."""
     allows_failed_sasl: bool = False
-    """A client whose SASL login fails keeps its connection, unless SASL is required (allowSaslFailedClients)."""
+    """A client that fails SASL keeps its connection, unless SASL is required (allowSaslFailedClients)."""
     ensemble_names: frozenset[str] | None = None
     """The names that a client may expect with `addauth ensemble`; if empty, any. With None that scheme is unknown."""
     schemes: frozenset[str] = SCHEMES
-    """The authentication schemes that a new ACL may name. Without `digest`, nobody can log in by it either."""
+    """The schemes that a new ACL may name. Without `digest`, clients cannot authenticate with it either."""
     required_schemes: frozenset[str] = frozenset()
     """A client needs an identity of one of these schemes (enforce.auth.schemes). If the set is empty, it needs none."""
     skips_acls: bool = False

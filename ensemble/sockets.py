@@ -21,13 +21,13 @@ _LINGER_POLL_S: Final = 0.02
 _RESET: Final = struct.pack("ii", 1, 0)
 """With SO_LINGER and a time of 0, closing a socket resets its connection."""
 _UNCOUNTED_BYTES: Final = 1024
-"""So little input is not worth the time to count it."""
+"""Buffers up to this size are not worth the time to count them."""
 _REQUEST_OVERHEAD: Final = 48
-"""A request that is not decoded yet takes about so many bytes of memory besides its data."""
+"""The approximate memory of an undecoded request besides its data, in bytes."""
 _SEND_BYTES: Final = 256 * 1024
 """Queued messages are joined up to this size."""
 _WAITING_BYTES: Final = 32 * 1024
-"""A write that waits for the socket has so many bytes at most. With trio's TCP_NOTSENT_LOWAT, so has the kernel."""
+"""The size limit of a write that waits for the socket. With trio's TCP_NOTSENT_LOWAT, the kernel holds no more."""
 
 
 class BufferBudget:
@@ -70,7 +70,7 @@ class BufferBudget:
 
 
 class _ClosedLink:
-    """It replaces a closed socket, and so ends the cycle with its connection, which `old_objects` would never free."""
+    """Replaces a closed socket, to break the reference cycle with its connection, which `old_objects` never frees."""
 
     is_congested = False
     may_read_ahead = False
@@ -89,7 +89,10 @@ class _ClosedLink:
 
 
 class ClientSocket:
-    """A `connection.Link`. One task reads into `frames`; `run_writer` is started only when the socket is full."""
+    """A client's socket and its buffers, as a `connection.Link`.
+
+    One task reads into `frames`. `run_writer` is started only when the socket is full.
+    """
 
     def __init__(
         self,
@@ -113,7 +116,7 @@ class ClientSocket:
         self._unsent: deque[bytes | memoryview] = deque()
         """The socket has not accepted these messages yet. A writer runs exactly while there are any."""
         self._unsent_bytes = 0
-        """It counts their bytes, and an overhead for each."""
+        """The size of `_unsent`, plus an overhead for each message."""
         self._counted_bytes = 0
         """The budget was last told this size."""
         self._is_aborted = False
@@ -245,7 +248,7 @@ class ClientSocket:
         return joined
 
     async def aclose(self, linger_ms: int) -> None:
-        """Waits so long for the last responses to leave, and frees buffers and socket.
+        """Waits up to `linger_ms` for the last responses to leave, and frees the buffers and the socket.
 
         A reset drops what is left, also in the kernel. It would otherwise go on to tell a client that it is connected.
         """

@@ -1,7 +1,8 @@
-"""Answers a short read of one znode in one call, from the bytes of the request to those of the response (pure).
+"""The fast path for a short read of one znode: from request bytes to response bytes in one call (pure).
 
-Most requests are such reads. The general way makes four objects and passes five generators for each, which takes four
-times as long. This one declines whatever is unusual, and `Reads` then answers it. A test holds both to the same bytes.
+Most requests are such reads. The general path creates four objects and passes through five generators for each,
+which takes four times as long. This path declines anything unusual, and `Reads` then answers it. A test checks that
+both give the same bytes.
 """
 
 import math
@@ -35,7 +36,7 @@ _MAX_ACL_ENTRIES: Final = 8
 _PROBE: Final = lease_probe.PATH.encode()
 _MEASURED_CHILDREN: Final = 64
 _UTF8_BYTES: Final = 3
-"""A character of a znode's name has at most so many bytes."""
+"""The most bytes that one character of a znode's name can take."""
 
 # Comparing with the members of an enum is slow.
 _EXISTS: Final = int(Kind.EXISTS)
@@ -54,7 +55,7 @@ def is_short_read(frame: bytes) -> bool:
 
 
 class ShortReads:
-    """Its methods take only frames that are `is_short_read`."""
+    """Answers short reads directly from the tree. Its methods take only frames that satisfy `is_short_read`."""
 
     def __init__(self, state: ServerState[Connection], limits: ServerLimits, listings: Listings) -> None:
         self._state = state
@@ -138,6 +139,6 @@ class ShortReads:
 
 
 def _is_plainly_readable(node: Node, connection: Connection) -> bool:
-    """A long ACL takes as long to check as many short reads."""
+    """Tells whether the znode has a short ACL that lets the client read. A long ACL is too slow for the fast path."""
     acl = node.stored_acl
     return len(acl) <= _MAX_ACL_ENTRIES and permits(acl, Permission.READ, connection.read_identities)
