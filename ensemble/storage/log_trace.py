@@ -41,16 +41,16 @@ def leave_trace(config: MemberConfig, files: Files) -> tuple[str, ...]:
     The member calls it once the directory has a log, and before it serves.
     """
     data_dir = _data_dir(config)
-    wanted = None if _is_same(data_dir, config.directory) else config.directory.absolute()
+    log_directory = None if _is_same(data_dir, config.directory) else config.directory.absolute()
     try:
-        if traced_directory(files, data_dir) == wanted:
+        if traced_directory(files, data_dir) == log_directory:
             return ()
-        if wanted is None:
+        if log_directory is None:
             files.remove(data_dir / TRACE)
             files.sync_directory(data_dir)
         else:
             files.make_directory(data_dir)
-            replace_file(files, data_dir / TRACE, os.fsencode(wanted) + b"\n")
+            replace_file(files, data_dir / TRACE, os.fsencode(log_directory) + b"\n")
     except OSError as error:  # a dataDir with only myid may be a read-only mount
         return (
             f"cannot write {data_dir / TRACE} ({error.strerror}): if dataLogDir is lost, this member starts empty",
