@@ -1,4 +1,4 @@
-"""Who goes next on a busy member: which connection, and whether clients or committed records (pure)."""
+"""Fair scheduling on a busy member: among connections, and between clients and committed records (pure)."""
 
 from collections.abc import Callable
 from typing import Final
@@ -6,7 +6,7 @@ from typing import Final
 from quorate.ensemble.connection import Connection
 
 _Queue = dict[Connection, None]
-"""A dictionary keeps the order of its keys, and can remove any of them at once."""
+"""An ordered set of connections, from which any can be removed in constant time."""
 
 
 class Turns:
@@ -20,7 +20,7 @@ class Turns:
         self._light: Final[_Queue] = {}
         self._heavy: _Queue = {}
         self._light_turns_left: int | None = None
-        """So many light turns come before the next heavy one. It is None until they have been counted."""
+        """The number of light turns before the next heavy one, or None until they have been counted."""
 
     def __len__(self) -> int:
         return len(self._light) + len(self._heavy)
@@ -70,9 +70,9 @@ class Share:
     """
 
     def __init__(self, steps: int, committed: Callable[[], int], applied: Callable[[], int]) -> None:
-        """A share has so many steps. Both functions return offsets of the log."""
+        """`steps` is the size of a share. Both functions return offsets of the log."""
         self.steps = 0
-        """Clients have had so many steps since the start."""
+        """The number of steps that clients have had since the start."""
         self._steps_per_share = steps
         self._committed = committed
         self._applied = applied

@@ -275,7 +275,7 @@ def _locked(files: Files, directory: Path) -> Iterator[None]:
 
 
 def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> Source:
-    """Reads the tree, and founds an ensemble with it that has this member as its only voter."""
+    """Reads the tree, and bootstraps an ensemble from it with this member as its only voter."""
     directory = config.directory
     if config.is_observer:
         raise SourceRefused(
@@ -310,7 +310,7 @@ def found_ensemble(
     *,
     cluster_id: str | None = None,
 ) -> MetaProperties:
-    """Does steps 1 to 3 in a directory without a log, and returns its new identity.
+    """Bootstraps an ensemble from `state` in a directory without a log (steps 1 to 3). Returns its new identity.
 
     Args:
         extra_files: the names and contents of other files that must exist before the commit.
@@ -399,7 +399,7 @@ def _write_snapshot(files: Files, path: Path, batches: Iterable[RecordBatch]) ->
 
 
 def _move_aside(files: Files, directory: Path) -> None:
-    """Does step 4, or what a crash has left of it."""
+    """Moves the files of releases 0.1 to `ASIDE` (step 4), or finishes that after a crash."""
     names = files.names(directory)
     moving = directory / _MOVING
     if not old_files(names) and _MOVING not in names:

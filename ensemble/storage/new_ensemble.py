@@ -121,7 +121,10 @@ def replace_log(
     state: ServerState[Any],
     cluster_id: str,
 ) -> tuple[MetaProperties, Path]:
-    """Does the three steps. Returns the new identity, and where the old log is kept. The caller holds the lock."""
+    """Replaces the old log with a new ensemble's, in the module's three steps. The caller holds the lock.
+
+    Returns the new identity, and where the old log is kept.
+    """
     with failing_storage("Recovering the directory", directory):
         if RECOVERING not in files.names(directory):
             _copy_log(files, directory)
@@ -135,7 +138,7 @@ def replace_log(
 
 
 def _copy_log(files: Files, directory: Path) -> None:
-    """Does step 1. What an interrupted attempt has copied is discarded."""
+    """Copies the log's files to `RECOVERING` (step 1). The files of an interrupted attempt are discarded."""
     copy = directory / _COPYING
     files.make_directory(copy)
     for name in files.names(copy):
