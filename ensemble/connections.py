@@ -143,8 +143,9 @@ class Connections:
             self.leases.on_heard(connection, now_ms)
 
     def answer_at_once(self, connection: Connection, frame: bytes) -> bool:
-        """Answers a short read directly, bypassing the queue and the outbox. Returns False if `receive` must take
-        it.
+        """Answers a short read directly, bypassing the queue and the outbox.
+
+        Returns False if `receive` must take it.
 
         The connection's touch must be planned already, so that no deadline changes. If many clients send one read
         at a time, this halves the member's CPU time. A test checks that it agrees with the queued path.
@@ -164,8 +165,9 @@ class Connections:
         return True
 
     def _may_answer_ping(self, connection: Connection) -> bool:
-        """Tells whether a ping may bypass the queue. Not if the client reads nothing: responses would fill the
-        memory.
+        """Tells whether a ping may bypass the queue.
+
+        Not if the client reads nothing: responses would fill the memory.
         """
         return bool(connection.session) and self._logins.admits(connection) and not connection.is_congested
 
@@ -197,8 +199,9 @@ class Connections:
         self.serving.wake(connection)
 
     def on_answered(self, connection: Connection, frame: bytes, now_ms: int) -> None:
-        """Records a response. Then closes a drained connection whose client has left, or resumes reading a full
-        one.
+        """Records a response.
+
+        Then closes a drained connection whose client has left, or resumes reading a full one.
         """
         connection.traffic.add_answer(frame[:HEADER_BYTES], self._state.last_zxid, now_ms)
         if connection.is_gone and connection.requests.count == 0:

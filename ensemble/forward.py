@@ -92,8 +92,9 @@ class Touch(NamedTuple):
 
 
 class Forward(NamedTuple):
-    """A member's request to the leader, with handshakes, writes or touches. Release 0.2 sends the first two
-    together.
+    """A member's request to the leader, with handshakes, writes or touches.
+
+    Release 0.2 sends the first two together.
 
     Handshakes are answered at once, writes once they are queued, and touches once the leadership is confirmed.
     """

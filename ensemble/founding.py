@@ -4,8 +4,8 @@ A member without a log asks its peers. If one has a log, the member takes that c
 that asks to vote (`raft.core.joining`). So does a member whose disk was wiped: an empty disk never votes, because it
 has forgotten the writes that it acknowledged (ZOOKEEPER-261).
 
-A new ensemble is founded only if all voters answer that they are empty, because a silent one might have a log.
-The voter with the lowest id then founds a quorum of one, and the others join it as above.
+A new ensemble is bootstrapped only if all voters answer that they are empty, because a silent one might have a log.
+The voter with the lowest id then bootstraps a quorum of one, and the others join it as above.
 
 A member with a log waits here in two cases. If its own line has a wildcard address, it learns from its peers under
 which name they reach it. If a successor has replaced its ensemble (see `agreement`), it keeps its log closed, so that

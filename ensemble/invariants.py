@@ -89,8 +89,9 @@ def timer_rings_in_time(connection: Connection, leases: Leases) -> None:
 
 
 def forwarded_writes_have_consecutive_numbers(connection: Connection) -> None:
-    """Checks that write numbers have no gaps. The forwarder finds a write by its number, and the leader accepts no
-    gap.
+    """Checks that write numbers have no gaps.
+
+    The forwarder finds a write by its number, and the leader accepts no gap.
     """
     queue = connection.requests
     first_number = queue.last_number - len(queue.forwarded) + 1

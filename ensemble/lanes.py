@@ -7,7 +7,7 @@ the other.
 A member can lose the means to open a connection while its open ones go on working: a ticket or a certificate expires,
 or a firewall changes. So it opens all lanes as soon as it knows a leader, and sends a probe on each idle one, which
 would otherwise be closed. The probe is a DescribeMember, which every release answers. A lane that keeps failing is
-*broken*, and `Member.on_lanes_checked` draws the consequences.
+*broken*, and `Member.on_lanes_checked` reacts to that.
 """
 
 import enum

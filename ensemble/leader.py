@@ -496,8 +496,9 @@ class Leader:
         return path not in self.overlay.nodes
 
     def _publish_voters(self, voters: VoterSet) -> Steps[None]:
-        """Writes /zookeeper/config, and marks a new ensemble as bootstrapped. Its commit implies that of the
-        voters.
+        """Writes /zookeeper/config, and marks a new ensemble as bootstrapped.
+
+        Its commit implies that of the voters.
         """
         changes: list[Change] = []
         if not self._is_founded:

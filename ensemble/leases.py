@@ -2,7 +2,7 @@
 
 **The danger.** The leader expires a session whose client has been silent for its timeout T, and its locks go to others.
 The client believes in its session as long as its member answers. A member that is cut off from the leader could go on
-answering pings, and then two clients would hold one lock. So that member must fall silent in time.
+answering pings, and then two clients would hold one lock. So that member must stop sending in time.
 
 **The rule.** A member reports to the leader when it has heard from each client. Such a report is a *touch*. The leader
 extends the session to T plus a *grace* after that time. It confirms the touch once a majority has confirmed its
@@ -17,12 +17,12 @@ the leader answers within another grace/4.
 
 **Quiet clients.** A client that stays quiet for longer than a lease has another pace, or is dead. It still gets its
 watch events, as long as the leader has confirmed all that it has sent. Such a client relies on the member to notice
-trouble. So the member closes every connection T + grace/2 after the last confirmed sign of life, which is grace/2
+trouble. So the member closes every connection T + grace/2 after the last confirmed heartbeat, which is grace/2
 before the leader may expire the session. Sending to a client never extends its session.
 
 **Reads.** Touches overtake writes, so a lease does not wait until records are applied. A read does: the leader's
 confirmation names the last committed zxid, and a read sees all that was committed one lease before it arrived. Say the
-signs of life at 2 s and 4 s are confirmed with the zxids 7 and 9. Once 7 is applied, the tree has *caught up* with 2 s,
+heartbeats at 2 s and 4 s are confirmed with the zxids 7 and 9. Once 7 is applied, the tree has *caught up* with 2 s,
 and reads that arrived until 2 s plus a lease are answered. Only when 9 is applied has it caught up with 4 s. One kind
 of read, the *lease probe* of a lock's holder, also waits until its own arrival is confirmed.
 
@@ -119,7 +119,7 @@ def _silence_ends_ms(connection: Connection) -> int:
 
 
 def closes_ms(connection: Connection) -> int:
-    """Returns the time at which the connection is closed, unless the leader confirms a sign of life before."""
+    """Returns the time at which the connection is closed, unless the leader confirms a heartbeat before."""
     lease = connection.lease
     patience_ms = _patience_ms(connection.timeout_ms)
     deadlines = []
@@ -144,14 +144,14 @@ class _SignOfLife(NamedTuple):
 
 
 class _AwaitedRecords(NamedTuple):
-    """Once the record with this zxid is applied, the tree has caught up with these signs of life."""
+    """Once the record with this zxid is applied, the tree has caught up with these heartbeats."""
 
     zxid: int
     signs: list[_SignOfLife]
 
 
 class Leases:
-    """Reports the signs of life of a member's clients, renews their leases, and closes connections in time."""
+    """Reports the heartbeats of a member's clients, renews their leases, and closes connections in time."""
 
     def __init__(
         self,
@@ -186,7 +186,7 @@ class Leases:
     # ---- the life of a connection --------------------------------------------------------------------
 
     def add(self, connection: Connection) -> None:
-        """Takes a connection whose handshake has arrived. The handshake is its first sign of life."""
+        """Takes a connection whose handshake has arrived. The handshake is its first heartbeat."""
         self._by_ticket[connection.ticket] = connection
         connection.lease.heard_ms = connection.opened_ms
         self.await_leader(connection, connection.opened_ms)
@@ -200,7 +200,7 @@ class Leases:
             self.on_heard(connection, now_ms)
 
     def on_heard(self, connection: Connection, now_ms: int) -> None:
-        """Notes a sign of life, and plans its touch."""
+        """Notes a heartbeat, and plans its touch."""
         connection.lease.heard_ms = now_ms
         if connection in self._unreported or connection.is_gone:
             return
@@ -285,7 +285,7 @@ class Leases:
         self._timers.set(connection.ticket, rings_ms)
 
     def _watch_socket(self, connection: Connection, now_ms: int) -> None:
-        """Looks for a sign of life in the socket of a full connection."""
+        """Looks for a heartbeat in the socket of a full connection."""
         unread_before = connection.lease.unread_bytes
         unread_now = connection.link.unread_bytes
         connection.lease.unread_bytes = unread_now
@@ -350,7 +350,7 @@ class Leases:
             self._on_renewed(connection)
 
     def _restart_queued_waits(self, now_ms: int) -> None:
-        """Begins the wait anew for each sign of life that could not be reported while the last touches were under way.
+        """Begins the wait anew for each heartbeat that could not be reported while the last touches were under way.
 
         The leader has just answered. Otherwise such a client would need two answers within the patience for one, and a
         busy leader would cost it its connection.
@@ -361,7 +361,7 @@ class Leases:
                 connection.lease.awaits_leader_since_ms = now_ms
 
     def _confirm(self, connection: Connection, sign_ms: int, now_ms: int) -> None:
-        """Renews the lease from a sign of life that the leader has confirmed.
+        """Renews the lease from a heartbeat that the leader has confirmed.
 
         Safety rule: the lease counts from when the client was heard, as the session does at the leader. If it counted
         from the leader's answer, a slow answer would let it outlast the session.
@@ -406,7 +406,7 @@ class Leases:
             self._await_records(confirmed_again, self._now_ms())
 
     def _await_records(self, connections: list[Connection], now_ms: int) -> None:
-        """Lets these connections catch up with their confirmed signs of life: now, or when the records are applied."""
+        """Lets these connections catch up with their confirmed heartbeats: now, or when the records are applied."""
         if self._committed_zxid <= self._applied_zxid:
             for connection in connections:
                 connection.lease.caught_up_ms = connection.lease.confirmed_ms

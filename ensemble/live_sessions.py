@@ -140,7 +140,8 @@ class LiveSessions:
 
 
 def _is_next(session: LiveSession, number: int) -> bool:
-    """Tells whether this is the session's next write. A lower number is a retry, and a higher one would leave a
-    gap.
+    """Tells whether this is the session's next write.
+
+    A lower number is a retry, and a higher one would leave a gap.
     """
     return number == session.queued_number + 1

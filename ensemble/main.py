@@ -123,8 +123,8 @@ class Running:
 async def run_member(config: MemberConfig, on_ready: Callable[[Running], None], stop: trio.Event) -> None:
     """Runs a member until `stop` is set, and calls `on_ready` once it serves. It raises the errors of `running_member`.
 
-    A member that is still starting is cancelled, because it may wait for its peers for ever. One that runs stops in
-    order, so that a leader can hand over.
+    A member that is still starting is cancelled, because it may wait for its peers for ever. One that runs shuts down
+    gracefully, so that a leader can hand over.
     """
 
     async def cancel_at_stop() -> None:
@@ -373,8 +373,9 @@ async def _bind_for_peers(
 async def _bind_for_metrics(
     stack: contextlib.AsyncExitStack, config: MemberConfig
 ) -> list[trio.SocketListener]:
-    """Opens the metrics ports. Nodes on one host may inherit the same variable, so a failure at its address only
-    warns.
+    """Opens the metrics ports.
+
+    Nodes on one host may inherit the same variable, so a failure at its address only warns.
     """
     sources = await _bind(stack, config.metrics_address, "metricsProvider.httpPort")
     try:

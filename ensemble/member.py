@@ -191,7 +191,7 @@ class Member(StateMachine):
     def receive(self, connection: Connection, frames: Sequence[bytes]) -> None:
         """Takes later messages, without their lengths. The connection may become full.
 
-        A part of a message is a sign of life too, so `frames` may be empty.
+        A part of a message is a heartbeat too, so `frames` may be empty.
         """
         if connection.is_closed:
             return
@@ -232,8 +232,9 @@ class Member(StateMachine):
             self._settle()
 
     def _settle(self) -> None:
-        """Serves what it can after a call from outside a turn, and requests a turn for the rest. That may run at
-        once.
+        """Serves what it can after a call from outside a turn, and requests a turn for the rest.
+
+        That may run at once.
         """
         if self._is_busy:
             return

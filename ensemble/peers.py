@@ -3,7 +3,7 @@
 The port speaks Kafka's protocol, and serves four kinds of requests:
 
     Raft's requests      replicate the log
-    Forward              brings the leader the handshakes, writes and signs of life of a member's clients (`forward`)
+    Forward              brings the leader the handshakes, writes and heartbeats of a member's clients (`forward`)
     DescribeMember       tells a peer who this member is (`agreement`)
     DescribeQuorum, …    let `quorate quorum` treat a member as it treats a controller
 

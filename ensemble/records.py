@@ -70,7 +70,7 @@ class Entry:
     transaction: Transaction
     origin: int = 0
     """Says whose request this answers. For a write, it is the attachment of its session (`Session.attachment`).
-    For a handshake, it is the ticket: the random number that the client's member drew for it. It is 0 in a record
+    For a handshake, it is the ticket: the random number that the client's member chose for it. It is 0 in a record
     that the leader has made by itself, such as the expiry of a session."""
     number: int = 0
     """The position of the write among those of its attachment, counted from 1."""

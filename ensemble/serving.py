@@ -181,8 +181,9 @@ class Serving:
     # ---- one turn ------------------------------------------------------------------------------------
 
     def _closing_at_bug(self, connection: Connection, steps: Steps[None]) -> Steps[None]:
-        """Runs the steps, and closes the connection after an unexpected error. That suffices: they never change the
-        tree.
+        """Runs the steps, and closes the connection after an unexpected error.
+
+        That suffices: they never change the tree.
         """
         try:
             yield from steps

@@ -2,7 +2,7 @@
 
 Each record of a snapshot is a block, whose first byte is its kind. The header comes first:
 
-    H  format u8 · last zxid i64 · whether the ensemble is founded
+    H  format u8 · last zxid i64 · whether the ensemble is bootstrapped
     S  sessions: id i64 · timeout i32 · password · attachment i64 · number i64
     Z  znodes (`records.write_node`), each after its parent
 

@@ -34,8 +34,9 @@ class State:
         return attrs.asdict(self) | {"clicks": clicks}
 
     def text(self) -> str:
-        """Encodes the state as text that needs no quoting in a shell or URL. zlib's checksum detects a damaged
-        copy.
+        """Encodes the state as text that needs no quoting in a shell or URL.
+
+        zlib's checksum detects a damaged copy.
         """
         _, *values = self.document().values()
         packed = zlib.compress(json.dumps(values, separators=(",", ":")).encode(), 9)

@@ -5,7 +5,7 @@ zoo_cfg.py         reads the file, with the help of the modules below; read it f
 member_keys.py     the server lines, myid and the quorum port
 client_keys.py     the client ports, session timeouts, authentication and limits
 sasl_keys.py       the JAAS file, and the keys of Kerberos
-peer_sasl_keys.py  the logins between members, and their sections of that file
+peer_sasl_keys.py  authentication between members, and their sections of that file
 tls_keys.py        the keystores of both kinds of ports
 jvm_flags.py       the system properties that zkServer.sh would pass
 image_variables.py the variables of other container images, which get a warning

@@ -2,9 +2,9 @@
 
 Three switches turn SASL on. Each needs the one before it, and a running ensemble takes them in this order:
 
-    enableSasl           the member checks the login of a peer that offers one
-    learnerRequireSasl   it logs in to its peers, and talks to none that cannot check that
-    serverRequireSasl    it serves no peer without a login
+    enableSasl           the member authenticates a peer that offers SASL
+    learnerRequireSasl   it authenticates to its peers, and talks to none that cannot check that
+    serverRequireSasl    it serves no unauthenticated peer
 """
 
 import itertools

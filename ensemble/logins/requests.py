@@ -49,8 +49,9 @@ class Logins:
         self._rng = rng
 
     def admits(self, connection: Connection) -> bool:
-        """Tells whether the client may do more than authenticate. If not, any other request, even a ping,
-        disconnects it.
+        """Tells whether the client may do more than authenticate.
+
+        If not, any other request, even a ping, disconnects it.
         """
         required = self._settings.required_schemes
         return not required or _has_scheme(connection, required)

@@ -56,8 +56,9 @@ class QuorumPortSecurity:
     async def authenticate(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service
     ) -> AuthenticatedStream:
-        """Implements `authentication.Security`. Failed authentication closes the connection, even if it is
-        optional.
+        """Implements `authentication.Security`.
+
+        Failed authentication closes the connection, even if it is optional.
         """
         client = host_of(stream)
         secured = await self._transport.authenticate(stream, buffer, service)

@@ -22,8 +22,9 @@ def _encoded(name: str) -> bytes:
 
 
 def _name_bytes(_name: str, encoded: bytes) -> int:
-    """Estimates the memory of a cached name. The cache keeps a deleted znode's name alive, at up to 2 bytes a
-    character.
+    """Estimates the memory of a cached name.
+
+    The cache keeps a deleted znode's name alive, at up to 2 bytes a character.
     """
     return ENTRY_BYTES + 3 * len(encoded)
 

@@ -1,7 +1,7 @@
 """The trace: a file in dataDir that names the directory in which the member last had its log (shell, synchronous).
 
 With a dataLogDir, dataDir has only myid. If that volume is not mounted, or the key is removed, the member would look
-like a new one, and could found an empty ensemble. The trace shows that it has run before, so the start is refused.
+like a new one, and could bootstrap an empty ensemble. The trace shows that it has run before, so the start is refused.
 """
 
 import os

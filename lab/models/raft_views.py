@@ -32,8 +32,9 @@ class RaftViews:
         self.epoch_name = paper_words.EPOCH if trace.in_paper_words else "epoch"
 
     def note_commits(self, node: SimNode) -> None:
-        """Records the node's highest high watermark. The node forgets it in a crash, but its entries stay
-        committed.
+        """Records the node's highest high watermark.
+
+        The node forgets it in a crash, but its entries stay committed.
         """
         if node.up:
             self._committed[node] = max(self._committed.get(node, 0), node.core.high_watermark or 0)

@@ -28,8 +28,9 @@ if TYPE_CHECKING:
 
 
 def _are_equal(batch: RecordBatch, other: RecordBatch) -> bool:
-    """Tells whether two batches have the same bytes. If only one is in Kafka's record format, the other is
-    converted.
+    """Tells whether two batches have the same bytes.
+
+    If only one is in Kafka's record format, the other is converted.
     """
     if batch is other or batch.data == other.data:
         return True

@@ -473,8 +473,9 @@ class World:
                     node.start()
 
     def _format_stranded_observers(self) -> None:
-        """Reformats each observer whose log lists no other existing voter, as in docs/recovery.md. It trusts no
-        server.
+        """Reformats each observer whose log lists no other existing voter, as in docs/recovery.md.
+
+        It trusts no server.
 
         The log may name the observer itself, which then has not learnt of its removal from the voters.
         """

@@ -90,8 +90,9 @@ class Ensemble:
                 self.timeliness.on_expiry(f"c{client.id}")
 
     def check_liveness(self, run_while: Callable[[Callable[[], bool], int, str], object]) -> None:
-        """Checks that every client can write again. Then kills them all, and checks that their sessions are cleaned
-        up.
+        """Checks that every client can write again.
+
+        Then kills them all, and checks that their sessions are cleaned up.
         """
         before = {client: len(client.acknowledged) for client in self.clients}
         for client in self.clients:

@@ -85,8 +85,9 @@ class MixedNetwork(Network):
         return None
 
     def ask(self, target: "SimNode", request: Request, callback: Callable[[Response], None]) -> None:
-        """Delivers a local request. A Quorate controller checks an AddVoter request before Raft does, as in its
-        server.
+        """Delivers a local request.
+
+        A Quorate controller checks an AddVoter request before Raft does, as in its server.
         """
         pass_on = partial(super().ask, target, request, callback)
         machine = target.machine
