@@ -35,8 +35,8 @@ def _field(key: str, type: ConfigType, **more: Any) -> Setting:
 
 
 _FIELDS: Final = {
-    one.key: one
-    for one in (
+    setting.key: setting
+    for setting in (
         _field("bootstrap.servers", ConfigType.LIST, convert=parse_servers),
         _field("bootstrap.controllers", ConfigType.LIST, convert=parse_servers),
         _field("default.api.timeout.ms", ConfigType.INT, narrowed=at_least(1), unit="ms", convert=_bounded),
@@ -102,9 +102,9 @@ def client_settings_from(given: RawSettings, warn: Warn) -> ClientSettings:
     for key in raw.texts:
         _check_unused(reader, key, security.protocol)
     reader.check()
-    warn(str(one) for one in reader.warnings if one.key not in _KNOWN - REFUSED.keys())
+    warn(str(warning) for warning in reader.warnings if warning.key not in _KNOWN - REFUSED.keys())
     warn(f"{raw.texts[key].origin}: {key}: {why}" for key, why in dropped.items())
-    warn(str(one) for one in config_providers.unresolved(raw) if one.key in _USED | SECURITY_KEYS)
+    warn(str(warning) for warning in config_providers.unresolved(raw) if warning.key in _USED | SECURITY_KEYS)
     if (why := security.password_warning()) is not None:
         warn([f"{raw.file}: sasl.jaas.config: {why}"])
     read_passwords = config_providers.store_password_reader(given, raw, os.environ)

@@ -84,8 +84,8 @@ class Leader:
         """
         try:
             versions = await _call(self.session, voter, API_VERSIONS)
-            asked = attrs.evolve(self, address=voter, is_kafka=versions.is_from_kafkas_controller)
-            response = await asked._fetch(LOG_START, max_bytes=1)
+            target = attrs.evolve(self, address=voter, is_kafka=versions.is_from_kafkas_controller)
+            response = await target._fetch(LOG_START, max_bytes=1)
         except (NoResponse, CallFailed, RequestRejected, LogRefused, RemoteProtocolError):
             return False
         is_accepted = response.error in (ErrorCode.none, ErrorCode.not_leader_or_follower)
@@ -195,12 +195,12 @@ async def find_leader(session: Access) -> Leader:
 
 def _address_of(session: Access, quorum: wire.DescribeQuorumResponse, node_id: int) -> Address | None:
     """Prefers the listener at which the client's servers name any node, because the client's settings fit that one."""
-    known = [one for node in quorum.nodes for one in node.listeners]
-    named = {one.name for one in known if Address(one.host, one.port) in session.servers}
-    own = [one for node in quorum.nodes if node.node_id == node_id for one in node.listeners]
+    known = [listener for node in quorum.nodes for listener in node.listeners]
+    named = {listener.name for listener in known if Address(listener.host, listener.port) in session.servers}
+    own = [listener for node in quorum.nodes if node.node_id == node_id for listener in node.listeners]
     if not own:
         return None
-    chosen = next((one for one in own if one.name in named), own[0])
+    chosen = next((listener for listener in own if listener.name in named), own[0])
     return Address(chosen.host, chosen.port)
 
 

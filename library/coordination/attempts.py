@@ -69,7 +69,7 @@ class Attempt:
     def take_over(self) -> None:
         """Makes the caller its owner."""
         self.owner = current_caller()
-        others = [one for one in _enclosing.get() if one is not self.released and not one.done()]
+        others = [outer for outer in _enclosing.get() if outer is not self.released and not outer.done()]
         _enclosing.set((*others[-_MAX_ENCLOSING:], self.released))
 
     @property
@@ -126,7 +126,7 @@ class Attempts:
     def close(self) -> None:
         """Ends the waits before the tenures, so that no lock passes to another caller of this process."""
         self.is_closed = True
-        for attempt in sorted(self._unfinished.copy(), key=lambda one: one.acquired.done()):
+        for attempt in sorted(self._unfinished.copy(), key=lambda attempt: attempt.acquired.done()):
             attempt.interrupt(self._why_closed)
 
     def holding(self) -> dict[Attempt, Held]:

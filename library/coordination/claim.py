@@ -50,9 +50,9 @@ class Claim:
         with trio.move_on_at(deadline + self._session.patience_s):
             while True:
                 is_last = trio.current_time() >= deadline
-                place = await self._look_when_possible(waits_for_room=deadline == math.inf)
-                if place is not None or is_last:
-                    return place
+                entry = await self._look_when_possible(waits_for_room=deadline == math.inf)
+                if entry is not None or is_last:
+                    return entry
                 with trio.move_on_at(deadline):
                     await self._contender.alarm.rung.wait()
         return None

@@ -137,20 +137,20 @@ class Holder:
     async def _acquire(self, claim: Claim, attempt: Attempt) -> Held:
         give_up_at = trio.current_time() + attempt.timeout_s
         with trio.move_on_at(give_up_at + self.session.patience_s), rejections(attempt.path):
-            while (place := await claim.become_first(give_up_at)) is not None:
+            while (entry := await claim.become_first(give_up_at)) is not None:
                 with contextlib.suppress(PlaceGone):
-                    return Held(place, await self._first_deadline(claim, place))
+                    return Held(entry, await self._first_deadline(claim, entry))
                 await self.session.until_worth_retrying()
         what = f"The lock {attempt.path} was not acquired within {attempt.timeout_s:g} s."
         if claim.behind is None:
             raise Unreachable(what, why="the ensemble did not respond")
         raise LockTimeout(what, why=f"{claim.behind} holds it")
 
-    async def _first_deadline(self, claim: Claim, place: Place) -> Deadline:
+    async def _first_deadline(self, claim: Claim, entry: Place) -> Deadline:
         """A slow check may be outdated when it succeeds. Raises: PlaceGone."""
-        proof = await claim.first_proof(place)
+        proof = await claim.first_proof(entry)
         while self._keeper.lasts_until(proof) <= self.session.clock():
-            proof = await claim.next_proof(place)
+            proof = await claim.next_proof(entry)
         return Deadline(self.session.clock, self._keeper.lasts_until(proof))
 
 
