@@ -89,7 +89,7 @@ def load_client_settings(path: pathlib.Path | None, warn: Warn = ignore) -> Clie
 
 
 def client_settings_from(given: RawSettings, warn: Warn) -> ClientSettings:
-    """Raises: InvalidSettings: lists all errors in the settings."""
+    """Parses and validates client settings. Raises `InvalidSettings`, which lists all errors."""
     raw = config_providers.resolved(given, os.environ).cleaned(_forbids_quotes)
     reader = Reader(raw)
     for key in _FIELDS.keys() & raw.texts.keys():
@@ -135,7 +135,7 @@ def _forbids_quotes(key: str) -> bool:
 
 
 def _may_be_secret(key: str) -> bool:
-    """Passwords are not shown in error messages about other keys."""
+    """Returns whether a key's value may be a password, which error messages must hide."""
     return (
         key != "sasl.mechanism"
         and key.startswith(("sasl.", "ssl."))

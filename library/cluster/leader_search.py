@@ -50,7 +50,7 @@ async def ask_leader(
 
 
 async def _without_quorum(session: Access) -> NoQuorum:
-    """Only brokers in ZooKeeper mode do not support this request."""
+    """Builds the error for a cluster in ZooKeeper mode, whose brokers alone do not support DescribeQuorum."""
     seen = await session.client.describe(session.timeout_ms)
     controller_id = None if seen.controller is None else seen.controller.id
     return NoQuorum(", ".join(map(str, session.servers)), controller_id)

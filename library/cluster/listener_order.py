@@ -1,7 +1,8 @@
-"""Puts the listener that the voters use first in a description of the quorum, because the commands take the first one.
+"""Reorders the listeners in a DescribeQuorum response, so that the one which the voters use comes first.
 
-Quorate's leader has its listeners in the order of controller.listener.names. Kafka's writes those of every voter in the
-order of their hashes, and does not say which one it uses. The listener at which this client reaches it is taken then.
+Commands use the first listener. A Quorate leader lists them in the order of controller.listener.names. A Kafka
+leader lists them in hash order and does not say which it uses, so the one at which this client reaches it is
+chosen.
 """
 
 import attrs

@@ -43,7 +43,8 @@ class LeaderSilent(NoResponse):
 
 
 class LiveLog:
-    """Begins with the leader's newest snapshot, or with `oldest` at the oldest state that the leader serves.
+    """Reads a running quorum's committed log, from the newest snapshot or, with `oldest`, the oldest available
+    state.
 
     With `not_after`, it begins at the oldest state only if that is needed, and helps, to pass this offset.
     `find` replaces the session's own search for the leader.
@@ -81,7 +82,7 @@ class LiveLog:
 
     @property
     def leader(self) -> Leader | None:
-        """None: the next read looks for one."""
+        """The leader that is being read, or None if the next read has to find one."""
         return self._leader
 
     def leave_leader(self) -> None:
@@ -137,7 +138,7 @@ class LiveLog:
                 await trio.sleep(_RETRY_INTERVAL_S)
 
     async def _read_same_cluster(self, leader: Leader) -> None:
-        """The log of another cluster never continues what was read."""
+        """Reads from a leader only if it belongs to the same cluster as the records read so far."""
         if self.identity is None:
             if leader.cluster_id:
                 self._session.client.stay_with(leader.cluster_id)

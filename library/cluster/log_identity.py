@@ -7,7 +7,10 @@ import attrs
 
 @attrs.frozen(kw_only=True)
 class LogIdentity:
-    """Kafka's leaders report only the cluster id. `raft.core.recovery_ids` and `history_ids` explain the others."""
+    """The ids that identify a metadata log. A Kafka leader reports only the cluster id.
+
+    `raft.core.recovery_ids` and `history_ids` explain the others.
+    """
 
     cluster_id: str
     recovery_id: uuid.UUID | None

@@ -1,4 +1,4 @@
-"""Fetches the metadata log from a quorum's leader. Hides the differences between Quorate's leader and Kafka's.
+"""Fetches the metadata log from a quorum's leader, hiding the differences between Quorate and Kafka leaders.
 
 Kafka's log has another topic name, topic id and batch format. Its leader also sends uncommitted records.
 """
@@ -43,7 +43,7 @@ class LeaderMoved(NoResponse):
 
 @attrs.frozen(kw_only=True)
 class Leader:
-    """The leader of one epoch. Its methods raise `LeaderMoved`, `LogRefused` and `RequestRejected`."""
+    """A client for the leader of one epoch. Its methods raise `LeaderMoved`, `LogRefused` and `RequestRejected`."""
 
     session: Access
     address: Address
@@ -51,7 +51,7 @@ class Leader:
     cluster_id: str
     is_kafka: bool
     is_member: bool = False
-    """Of a ZooKeeper ensemble."""
+    """Whether the leader is a member of a ZooKeeper ensemble."""
     high_watermark: int
     """As the leader reported it when it was found."""
     voters: tuple[Address | None, ...]
@@ -78,9 +78,11 @@ class Leader:
         return len(agreed) >= majority
 
     async def _is_in_epoch(self, voter: Address) -> bool:
-        """Every replica, Kafka's too, checks the epoch of a Fetch before it checks whether it leads.
+        """Returns whether a voter is in this epoch. Every replica checks a Fetch's epoch before checking that it
+        leads.
 
-        In a mixed quorum a voter may be of another kind than its leader, and Kafka's knows only its own topic.
+        In a mixed quorum a voter may run another product than its leader, and Kafka knows only its own metadata
+        topic.
         """
         try:
             versions = await _call(self.session, voter, API_VERSIONS)
@@ -126,7 +128,8 @@ class Leader:
                 position += len(chunk.data)
                 size = chunk.size
                 if self.is_kafka:
-                    # Its snapshots are several times as large as ours, so they must not be in memory twice.
+                    # Kafka's snapshots are several times as large as Quorate's, so they must not be in memory
+                    # twice.
                     kafkas_batches += _take_whole_batches(data)
                 progress(position)
         if not self.is_kafka:
@@ -168,7 +171,11 @@ class Leader:
 
 
 async def find_leader(session: Access) -> Leader:
-    """Raises: NoResponse: there is no leader. LeaderMoved: it does not respond. LogRefused, RequestRejected."""
+    """Finds the quorum's leader, and asks what kind of node it is.
+
+    Raises `NoResponse` if there is no leader, `LeaderMoved` if it does not respond, and `LogRefused` or
+    `RequestRejected` if the request is refused.
+    """
     try:
         response, partition = await ask_leader(session, session.timeout_ms)
     except RequestRejected as error:
@@ -194,7 +201,7 @@ async def find_leader(session: Access) -> Leader:
 
 
 def _address_of(session: Access, quorum: wire.DescribeQuorumResponse, node_id: int) -> Address | None:
-    """Prefers the listener at which the client's servers name any node, because the client's settings fit that one."""
+    """Returns a node's address, preferably on a listener of the bootstrap servers, which the client's settings fit."""
     known = [listener for node in quorum.nodes for listener in node.listeners]
     named = {listener.name for listener in known if Address(listener.host, listener.port) in session.servers}
     own = [listener for node in quorum.nodes if node.node_id == node_id for listener in node.listeners]

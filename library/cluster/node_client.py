@@ -78,7 +78,7 @@ async def call_node(address: Address, request: Any, options: RequestOptions) -> 
 
 
 def is_member(versions: ApiVersionsResponse) -> bool:
-    """Only the running members of a ZooKeeper ensemble offer Forward."""
+    """Returns whether a node is a running ZooKeeper ensemble member. Only those support the Forward request."""
     from quorate.metadata.protocol.ensemble import ForwardRequest  # most commands never ask
 
     return any(api.api_key == ForwardRequest.api_key for api in versions.api_keys)

@@ -1,4 +1,4 @@
-"""Why a cluster's log cannot be read."""
+"""The errors that explain why a cluster's metadata log cannot be read."""
 
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Offset
@@ -40,7 +40,7 @@ class NotAuthorized(LogRefused):
 
 
 class LeaderUnlisted(LogRefused):
-    """Kafka's controllers report their addresses only since release 3.9."""
+    """The leader's address is unknown. Kafka controllers report their addresses only since release 3.9."""
 
     library_remedy = "upgrade Kafka's controllers to release 3.9 or later"
 
@@ -53,7 +53,7 @@ class LeaderUnlisted(LogRefused):
 
 
 class LogDiverges(LogRefused):
-    """Only committed records were read, so the leader has another history."""
+    """The leader's log diverges from the committed records that were read, so it has a different history."""
 
     def __init__(self, offset: Offset) -> None:
         super().__init__(

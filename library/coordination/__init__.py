@@ -1,1 +1,1 @@
-"""Locks and elections on a ZooKeeper ensemble, Quorate's or Apache's. `coordinator.py` is the entrance."""
+"""Locks and elections on a Quorate or Apache ZooKeeper ensemble. `coordinator.py` is the entry point."""

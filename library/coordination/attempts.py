@@ -1,4 +1,4 @@
-"""What the callers share with the Coordinator's thread: their attempts on locks (shell).
+"""The state of lock attempts, which callers share with the Coordinator's thread (shell).
 
 Any thread, a signal handler and the garbage collector may use these classes, so they have no mutex (`pending.py`).
 """
@@ -86,7 +86,9 @@ class Attempt:
         self.release_if_unused()
 
     def release_if_unused(self) -> None:
-        """Every voluntary release goes through here."""
+        """Releases the lock if it was given up and no shielded work runs. Every voluntary release goes through
+        here.
+        """
         if self._is_given_up and not self.work.is_running:
             self._cancel(self.wanted)
             self.unused.set_result(None)
@@ -109,7 +111,7 @@ class Attempt:
 
 
 class Attempts:
-    """Those of a `Coordinator` or of an `Election`, which are closed together."""
+    """The unfinished lock attempts of one `Coordinator` or `Election`, which are closed together."""
 
     def __init__(self, name: str) -> None:
         """`name` is the public class."""

@@ -1,4 +1,4 @@
-"""One attempt on a lock: it queues, gets one proof after another that it holds the lock, and leaves (shell).
+"""The ZooKeeper side of a lock attempt: it queues, repeatedly confirms that it holds the lock, and leaves (shell).
 
 With a session timeout of T, it asks for a proof (`proofs.py`) every T/12. The create of its znode is the first one. So
 a short wait in the queue needs no check before the lock is used.
@@ -18,7 +18,9 @@ _FULL_PAUSE_S: Final = 1.0
 
 
 class Claim:
-    """One task at a time uses it."""
+    """One contender's entry in a lock's queue, with its newest proof of ownership. Only one task may use it at a
+    time.
+    """
 
     def __init__(self, proofs: Proofs, path: str, name: str, *, container: bool = False) -> None:
         session = proofs.session

@@ -1,4 +1,4 @@
-"""`Coordinator`: the entrance to locks and elections (shell).
+"""`Coordinator`: the entry point for locks and elections (shell).
 
 the caller's thread or task              the Coordinator's thread
 Lock, Election ─▶ Ticket ── Attempt ──▶ Holder ─▶ Claim ─▶ Contender ─▶ ensemble
@@ -251,7 +251,7 @@ class Coordinator:
         )
 
     def _finish_start(self) -> None:
-        """Raises: Closed: it was closed before, or meanwhile."""
+        """Completes a start, and warns if the granted session timeout differs. Raises `Closed` if it was closed."""
         if self._attempts.is_closed:
             self._thread.close()
         holder = self._thread.require_open()
@@ -286,7 +286,9 @@ class Coordinator:
         return any(blocks_thread or owner.task_id is None for owner in in_this_thread)
 
     def _release_callers_locks(self) -> None:
-        """Whoever leaves the Coordinator's block has left its locks, even if it keeps an election's iterator."""
+        """Gives up the caller's locks when it leaves the Coordinator's block, even if it keeps an election's
+        iterator.
+        """
         caller = current_caller()
         for attempt in self._attempts.holding():
             if attempt.owner == caller:

@@ -26,7 +26,7 @@ class _End(NamedTuple):
 
 
 class Deadline:
-    """It moves on with each proof. Once it has passed, or `end` was called, it stays ended."""
+    """The time until which a lock may be used. Each proof extends it, but not after it has passed or was ended."""
 
     def __init__(self, clock: Callable[[], float], at: float) -> None:
         self._clock: Final = clock
@@ -40,7 +40,7 @@ class Deadline:
         return self._end.done() and self._end.result().is_loss
 
     def why_ended(self) -> str | None:
-        """Reads the clock. None: the lock may be used now."""
+        """Checks the clock, and returns why the lock may no longer be used, or None if it may."""
         if os.getpid() != self._pid:
             return "it belongs to the parent process, which can release it at any time"
         if self._clock() >= self._at:
@@ -48,17 +48,17 @@ class Deadline:
         return self._end.result().why if self._end.done() else None
 
     def remaining_s(self) -> float:
-        """Reads the clock. 0: it has ended."""
+        """Returns the seconds until the deadline, or 0 if it has ended."""
         remaining_s = self._at - self._clock()
         return remaining_s if self.why_ended() is None else 0.0
 
     def move_to(self, at: float) -> None:
-        """A proof that arrives after the deadline comes too late: the holder may have been told already."""
+        """Extends the deadline, unless it has passed: the holder may already have been told of the loss."""
         if self.why_ended() is None:
             self._at = at
 
     def end(self, why: str, *, is_loss: bool = True) -> None:
-        """Keeps the first reason."""
+        """Ends the deadline now. If it has already ended, the first reason is kept."""
         if os.getpid() == self._pid:
             self._end.set_result(_End(why, is_loss))
 
@@ -76,5 +76,5 @@ class Deadline:
         return True
 
     def on_end(self, callback: Callable[[], None]) -> None:
-        """`callback` is called once, in the thread that notices the end; now, if it has ended."""
+        """Calls `callback` once, in the thread that notices the end, or immediately if it has already ended."""
         self._end.when_done(callback)

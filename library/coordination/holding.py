@@ -147,7 +147,7 @@ class Holder:
         raise LockTimeout(what, why=f"{claim.behind} holds it")
 
     async def _first_deadline(self, claim: Claim, entry: Place) -> Deadline:
-        """A slow check may be outdated when it succeeds. Raises: PlaceGone."""
+        """Returns a new lock's first deadline. A check that succeeded too late is repeated. Raises `PlaceGone`."""
         proof = await claim.first_proof(entry)
         while self._keeper.lasts_until(proof) <= self.session.clock():
             proof = await claim.next_proof(entry)
@@ -182,7 +182,7 @@ def rejections(path: str) -> Iterator[None]:
 async def open_holder(
     settings: ConnectSettings, close_timeout_s: float, *, waits: bool, disconnects: bool
 ) -> AsyncIterator[Holder]:
-    """Raises: Unreachable, Rejected, InvalidArgument: there is no session."""
+    """Connects to the ensemble, and yields a `Holder`. Raises `Unreachable`, `Rejected` or `InvalidArgument`."""
     async with contextlib.AsyncExitStack() as stack:
         try:
             zookeeper = await stack.enter_async_context(started(QueueClient(settings, waits=waits)))

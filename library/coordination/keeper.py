@@ -35,7 +35,9 @@ class Keeper:
         return proof + SHARE * self._session.timeout_s
 
     async def keep(self, claim: Claim, held: Held) -> None:
-        """Runs until it is cancelled. After the deadline the znode stays, because the holder may still work."""
+        """Keeps renewing a lock until cancelled. After a loss the znode stays, because the holder may still be
+        working.
+        """
         self._proven[held] = claim.proof
         self._unreported.add(held)
         self._has_locks.set()
@@ -57,7 +59,7 @@ class Keeper:
                 await trio.sleep(min([_LOOK_EVERY_S, *filter(None, remaining)]))
 
     def report_losses(self) -> None:
-        """Logs a line for each reason. A line for each lock would hold up the loop."""
+        """Logs the newly lost locks, in one line per reason. One line per lock would stall the loop."""
         lost: dict[str, list[str]] = {}
         for held in list(self._unreported):
             why = held.deadline.why_ended()

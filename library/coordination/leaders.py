@@ -1,4 +1,4 @@
-"""`Leaders`: who leads an election, for those who do not stand in it (shell)."""
+"""`Leaders`: observes the leader of an election without being a candidate (shell)."""
 
 from functools import partial
 from typing import Self
@@ -98,7 +98,8 @@ async def _next_leader(holder: Holder, path: str, former: Leader | None) -> Lead
 
 
 async def _look(session: Session, path: str, alarm: Alarm | None) -> Leader | None:
-    """Sets a watch that rings `alarm` when the result changes. Candidates that only join or leave wake nobody.
+    """Returns the current leader, and sets a watch that rings `alarm` when it changes. Other candidates wake
+    nobody.
 
     Without an alarm it sets none, since a watch on an unused path would stay for as long as the connection.
     """

@@ -1,4 +1,4 @@
-"""`Lock` and `Election`: one attempt on a lock, and one after another (shell)."""
+"""`Lock`, which acquires a lock once, and `Election`, which acquires it repeatedly (shell)."""
 
 import contextlib
 from collections.abc import AsyncIterator, Iterator
@@ -113,7 +113,10 @@ class Election:
 
 
 class _Tenures:
-    """It is no generator, because an async one that `break` abandons is finalized late, or with a warning."""
+    """The iterator over an election's tenures.
+
+    It is not a generator, because an async generator that `break` abandons is finalized late, or with a warning.
+    """
 
     def __init__(self, candidate: Candidate) -> None:
         self._ticket: Ticket | None = None

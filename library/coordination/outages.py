@@ -14,7 +14,7 @@ _REPEAT_S: Final = 60
 
 
 async def report_outages(session: Session, hosts: str) -> None:
-    """Runs until it is cancelled."""
+    """Logs long connection outages and the reconnection after each, until it is cancelled."""
     while True:
         while session.zookeeper.state is SessionState.CONNECTED:
             await _until_change(session)
