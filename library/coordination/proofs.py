@@ -108,14 +108,14 @@ class Proofs:
         """
         return self._zookeeper.silence_ended_s < sent - _REPORT_SHARE * self.session.timeout_s
 
-    async def _check(self, place: Place, *, is_urgent: bool) -> bool:
+    async def _check(self, entry: Place, *, is_urgent: bool) -> bool:
         """Returns whether there is a new proof. Raises: ZooKeeperError: the ensemble refused. PlaceGone."""
         clock = self.session.clock
         usual_silence_s = SILENCE_SHARE * self.session.timeout_s
         sent = clock()
         try:
             with self._zookeeper.leaving_silent_server(usual_silence_s + self._took_s):
-                confirmed = await self._confirm(place, sent, is_urgent=is_urgent)
+                confirmed = await self._confirm(entry, sent, is_urgent=is_urgent)
         except ZooKeeperError as error:
             if not is_passing(error):
                 raise
@@ -128,23 +128,23 @@ class Proofs:
         self._took_s = min(clock() - sent, self.session.timeout_s / 2)
         self.newest = Proof(confirmed, sent)
         # kazoo replaces an expired session, and the life of the new one says nothing about the lock.
-        if confirmed != place.session:
+        if confirmed != entry.session:
             raise expired()
         return True
 
-    async def _confirm(self, place: Place, sent: float, *, is_urgent: bool) -> int | None:
+    async def _confirm(self, entry: Place, sent: float, *, is_urgent: bool) -> int | None:
         """Returns the session that is proven to live. None: try again."""
         zookeeper = self._zookeeper
         if self._may_know_probe and not is_urgent:
             confirmed = await zookeeper.confirm_session()
             if confirmed is not None:
                 # A member that lags must not extend the lock, since it would not tell of a deleted znode.
-                if await zookeeper.exists(place.znode) is None:
+                if await zookeeper.exists(entry.znode) is None:
                     self.newest = Proof(confirmed, sent)  # it holds for the other locks
-                    raise ZooKeeperError(ErrorCode.NO_NODE, place.znode)
+                    raise ZooKeeperError(ErrorCode.NO_NODE, entry.znode)
                 return confirmed
             self._may_know_probe = False
-        await zookeeper.multi([Check(place.znode, ANY_VERSION)])
+        await zookeeper.multi([Check(entry.znode, ANY_VERSION)])
         if self.trusts_write(sent):
             return current_session(zookeeper)
         if not self._may_know_probe:

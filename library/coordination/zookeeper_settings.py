@@ -43,7 +43,7 @@ def zookeeper_settings(
         InvalidSettings: lists all errors.
     """
     raw = config_providers.resolved(given, os.environ).cleaned(lambda key: key in KEYS - SECRET)
-    warn(str(one) for one in config_providers.unresolved(raw) if one.key in KEYS)
+    warn(str(problem) for problem in config_providers.unresolved(raw) if problem.key in KEYS)
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     reader = Reader(raw)
     problems: list[Problem] = []
@@ -51,7 +51,7 @@ def zookeeper_settings(
     def reject(key: str, why: str) -> None:
         if key == SET_ACL:
             return  # most commands create nothing, and a broker's own file may have its login elsewhere
-        if any(one.key == key for one in problems):
+        if any(problem.key == key for problem in problems):
             return
         value = "[hidden]" if key in SECRET and key in texts else texts.get(key)
         problems.append(Problem(origin=raw.file, key=key, value=value, why=why))
@@ -62,14 +62,16 @@ def zookeeper_settings(
                 reject(key, "Quorate does not support this setting of TLS; remove it")
         elif key.startswith(_PREFIXES) and key not in _KNOWN:
             check_unknown(reader, key, _KNOWN | _UNSUPPORTED, _PROTECTIVE, "client of ZooKeeper")
-    found = connect_settings(hosts, texts, reject, reader.warn)
+    settings = connect_settings(hosts, texts, reject, reader.warn)
     if problems or reader.problems:
         raise InvalidSettings([*reader.problems, *problems])
-    warn(str(one) for one in reader.warnings if one not in raw.warnings)
-    found = attrs.evolve(found, read_passwords=config_providers.store_password_reader(given, raw, os.environ))
+    warn(str(problem) for problem in reader.warnings if problem not in raw.warnings)
+    settings = attrs.evolve(
+        settings, read_passwords=config_providers.store_password_reader(given, raw, os.environ)
+    )
     if _CONNECTION_TIMEOUT in texts:
-        return found
-    return attrs.evolve(found, connect_timeout_ms=default_timeout_ms)
+        return settings
+    return attrs.evolve(settings, connect_timeout_ms=default_timeout_ms)
 
 
 def require_login_for_acls(settings: ConnectSettings, given: RawSettings) -> None:

@@ -40,13 +40,13 @@ def parse_position(text: object) -> Position:
     Raises:
         InvalidArgument: no feed has given out this text.
     """
-    found = _TEXT.fullmatch(text.strip()) if isinstance(text, str) else None
-    if found is None:
+    match = _TEXT.fullmatch(text.strip()) if isinstance(text, str) else None
+    if match is None:
         remedy = "pass the `position` of an update, or None"
         raise InvalidArgument(f"Invalid position: {text!r:.200}.", remedy=remedy)
     log = LogIdentity(
-        cluster_id=found["cluster"],
-        recovery_id=None if found["recovery"] is None else uuid.UUID(found["recovery"]),
-        history_id=None if found["history"] is None else int(found["history"]),
+        cluster_id=match["cluster"],
+        recovery_id=None if match["recovery"] is None else uuid.UUID(match["recovery"]),
+        history_id=None if match["history"] is None else int(match["history"]),
     )
-    return Position(log, OffsetAndEpoch(Offset(int(found["offset"])), Epoch(int(found["epoch"]))))
+    return Position(log, OffsetAndEpoch(Offset(int(match["offset"])), Epoch(int(match["epoch"]))))

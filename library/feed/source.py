@@ -127,9 +127,9 @@ class Source:
     async def _follow_successor(self, former: Leader) -> None:
         """Ends the request in flight only for a later leader: a long download must survive unreachable voters."""
         with contextlib.suppress(*READ_FAILURES):  # the reader meets them too, and reports them
-            found = await find_leader(self._access)
-            if found.epoch > former.epoch and self._log.leader is None:
-                self._log.follow(found)
+            leader = await find_leader(self._access)
+            if leader.epoch > former.epoch and self._log.leader is None:
+                self._log.follow(leader)
 
     async def _read(self) -> LoadedSnapshot | RecordBatch | None:
         await trio.lowlevel.checkpoint()  # a response may have thousands of batches

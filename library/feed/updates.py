@@ -189,9 +189,9 @@ class _TopicComparison:
                 deleted[index] = None
             elif old != new:
                 changed[index] = None
-        for found, indexes in (self._created, created), (self._changed, changed), (self._deleted, deleted):
+        for group, indexes in (self._created, created), (self._changed, changed), (self._deleted, deleted):
             if indexes:
-                found.indexes[name] = indexes
+                group.indexes[name] = indexes
         if created or changed or deleted:
             self._changed.topics.append(name)
 
