@@ -1,4 +1,4 @@
-"""Proves again and again that a session lives, for all its locks together (shell).
+"""Repeatedly confirms that a ZooKeeper session is alive, once for all of its locks (shell).
 
 A *proof* is the time at which a request was sent that a majority has confirmed. The session was alive then, so it
 cannot expire for a while. A plain read proves nothing, because Apache's server answers it while it is cut off. A write
@@ -45,7 +45,7 @@ class Proof(NamedTuple):
 
 
 class Proofs:
-    """One holder at a time sends a check, and the others use its result. So a thousand locks cost one check."""
+    """Shares session checks among locks: one holder at a time sends a check, and the others use its result."""
 
     def __init__(self, session: Session) -> None:
         self.session: Final = session
@@ -59,7 +59,7 @@ class Proofs:
         self._took_s = 0.0
         """How long the latest check has waited."""
         self._may_know_probe = True
-        """Whether the present server may. One that does not know it is asked only once."""
+        """Whether the current server may support the lease probe. One that does not is asked only once."""
         session.zookeeper.on_state(self._on_state)
 
     async def until_due(self, proof: float) -> None:

@@ -38,7 +38,7 @@ class TokensWentBack(ZooKeeperError):
 
 
 class Session:
-    """It outlives ZooKeeper's sessions: the client opens a new one after each expiry."""
+    """The connection, retries and warnings that all locks share. It outlives expired ZooKeeper sessions."""
 
     def __init__(
         self, zookeeper: QueueClient, patience_s: float, clock: Callable[[], float] = system.elapsed_s

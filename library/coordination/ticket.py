@@ -48,7 +48,7 @@ _first_cleanup: Final[contextvars.ContextVar[_Cleanup | None]] = contextvars.Con
 
 
 class Ticket:
-    """Giving up the wait for the lock leaves the queue, even if the lock has just come."""
+    """The caller's handle on one lock attempt. Abandoning the wait leaves the queue, even if the lock was just won."""
 
     def __init__(self, thread: LoopThread[Holder], attempt: Attempt) -> None:
         self.release_soon: Final = attempt.give_up
@@ -62,7 +62,7 @@ class Ticket:
         self.path: Final = attempt.path
 
     def __del__(self) -> None:
-        """Ctrl-C can strike between the arrival of the lock and the block that would release it."""
+        """Releases the lock, because Ctrl-C can arrive between its acquisition and the block that would release it."""
         if hasattr(self, "release_soon"):
             self.release_soon()
 
@@ -80,7 +80,7 @@ class Ticket:
         return Job(attempt.acquired, self.release_soon)
 
     def check(self, held: Held) -> None:
-        """Raises: LockLost: the deadline has ended."""
+        """Raises `LockLost` if the tenure has ended."""
         why = held.deadline.why_ended()
         if why is not None:
             raise self._loss(why)
@@ -175,7 +175,7 @@ class Ticket:
 
     @contextlib.contextmanager
     def ignoring_loss(self) -> Iterator[None]:
-        """The loss of this lock ends only the block. That of another one, taken inside the block, is raised."""
+        """Suppresses `LockLost` for this lock. The loss of another lock, taken inside the block, is still raised."""
         try:
             yield
         except LockLost as loss:
@@ -196,7 +196,7 @@ class Ticket:
 
 @attrs.frozen
 class Candidate:
-    """Queues until it has a live tenure. A lock may come and be lost again while its caller is blocked or paused."""
+    """Acquires a lock, and queues again if it was won and lost while the caller was blocked or paused."""
 
     thread: LoopThread[Holder]
     groups: tuple[Attempts, ...]
@@ -224,7 +224,7 @@ class Candidate:
                 return ticket, held
 
     def _tickets(self) -> Iterator[Ticket]:
-        """Each further ticket gives up the former, and has what is left of the timeout."""
+        """Yields a ticket for each attempt. Each gives up the previous one, and gets the rest of the timeout."""
         name = default_name() if self.name is None else self.name
         timeout_s = self.timeout_s
         give_up_at = system.elapsed_s() + timeout_s

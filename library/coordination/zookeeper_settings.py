@@ -37,7 +37,7 @@ _PROTECTIVE = frozenset({SET_ACL, *_UNSUPPORTED, *(key for key in KEYS if key.st
 def zookeeper_settings(
     hosts: str, given: RawSettings, default_timeout_ms: int, *, warn: Callable[[Iterable[str]], None]
 ) -> ConnectSettings:
-    """`default_timeout_ms` applies unless a key says how long to wait for a connection.
+    """Parses and validates ZooKeeper client settings. `default_timeout_ms` is the default connection timeout.
 
     Raises:
         InvalidSettings: lists all errors.
@@ -75,18 +75,14 @@ def zookeeper_settings(
 
 
 def require_login_for_acls(settings: ConnectSettings, given: RawSettings) -> None:
-    """For a client that creates znodes.
-
-    Raises:
-        InvalidSettings: they are to belong to its login, and it has none.
-    """
+    """Raises `InvalidSettings` if new znodes are to be restricted to the client, but it has no credentials."""
     if settings.acl == KafkaAcls(set_acl=True) and not authenticates(settings):
         why = "it requires a login or a client certificate; add one, or remove this key"
         raise InvalidSettings([Problem(origin=given.file, key=SET_ACL, value="true", why=why)])
 
 
 def reject_foreign_keys(given: RawSettings) -> None:
-    """For settings that were written for this client alone. A key of another library may have been meant to protect it.
+    """Rejects non-ZooKeeper keys in settings written for this client, since they may have been meant to secure it.
 
     Raises:
         InvalidSettings: lists the keys that are not ZooKeeper's.

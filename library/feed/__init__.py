@@ -1,1 +1,1 @@
-"""The feed of a cluster's metadata, from Quorate's controllers or Kafka's. `feed.py` is the entrance."""
+"""The feed of metadata changes from Quorate or Kafka controllers. `feed.py` is the entry point."""

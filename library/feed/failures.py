@@ -29,7 +29,7 @@ READ_FAILURES: Final = (
     RemoteProtocolError,
     RequestRejected,
 )
-"""Another leader, or the same one later, may not cause these."""
+"""The errors that may be transient: another leader, or the same one later, may not cause them."""
 
 _RECORD_NAMES: Final = "|".join(sorted({form.record_class.__name__ for form in FORMS.values()}))
 _RECORD_TYPE: Final = re.compile(

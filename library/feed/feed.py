@@ -1,4 +1,4 @@
-"""`Feed`: the entrance to a cluster's metadata (shell).
+"""`Feed`: the entry point for following a cluster's metadata (shell).
 
 the caller's thread or task      the Feed's thread
 Feed ── "update 7, please" ──▶ Subscription ◀─ Follower ◀─ Source ◀─ LiveLog ◀─ the quorum's leader
@@ -153,7 +153,9 @@ class Feed:
         return update
 
     def _is_misused(self) -> bool:
-        """A loop over a feed that was never opened, or in a forked child, must not end as if all were well."""
+        """Returns whether the feed was never opened, or is used in a forked child. Its loop must then fail, not
+        end.
+        """
         return not self._was_opened or self._thread.is_forked
 
     def _ask(self, number: int, timeout_s: float) -> Job[Update | None]:

@@ -55,7 +55,11 @@ class Follower:
         self._given_end = self._replay.end
 
     async def run(self, stored: Position | None) -> NoReturn:
-        """Raises: CannotReplay, CorruptBatch, MalformedRecord, ReplayError: this release cannot replay the log."""
+        """Delivers updates forever, resuming after `stored` if possible.
+
+        Raises `CannotReplay`, `CorruptBatch`, `MalformedRecord` or `ReplayError` if this release cannot replay the
+        log.
+        """
         reason: Reason = "start" if stored is None else await self._replay_up_to(stored)
         while True:
             if reason == "resume":

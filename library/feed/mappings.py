@@ -11,7 +11,9 @@ _SHOWN: Final = 5
 
 
 class LazyMapping(Mapping[K, V]):
-    """`find` returns None for a key that is absent. It gets only keys of the type `kind`."""
+    """A read-only mapping whose values `find` computes. It gets only keys of type `kind`, and returns None if
+    absent.
+    """
 
     __slots__ = ("_find", "_keys", "_kind", "_size")
 

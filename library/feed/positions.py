@@ -1,4 +1,4 @@
-"""A place in one history of one cluster's log, and its text (pure).
+"""A feed's position in one history of a cluster's metadata log, and its text format (pure).
 
 Programs store the text, so every later release must read it:
 
@@ -23,7 +23,7 @@ _TEXT: Final = re.compile(
 
 @attrs.frozen
 class Position:
-    """The end of a batch, or of a snapshot."""
+    """A log's identity, and the end of a batch or a snapshot in that log."""
 
     log: LogIdentity
     end: OffsetAndEpoch

@@ -69,7 +69,7 @@ class Replay:
 
 
 def _with_runs(batch: RecordBatch) -> RecordBatch:
-    """Kafka's batches are read as runs only in the form in which our log stores them."""
+    """Wraps a Kafka batch as Quorate's log stores it, because only that format can be read as runs of records."""
     return RecordBatch.wrap(batch) if isinstance(batch, KafkaRecordBatch) else batch
 
 
@@ -78,7 +78,9 @@ def _without_secrets(records: Sequence[AnyRecord | Run]) -> list[AnyRecord | Run
 
 
 def _for_readers(record: AnyRecord) -> AnyRecord:
-    """A secret config becomes a NoOp, since a program would take its placeholder for the value."""
+    """Removes a record's secrets. A secret config becomes a NoOp, or programs would take a placeholder for its
+    value.
+    """
     if isinstance(record, ConfigRecord):
         return _NO_OP if is_secret_config(record.resource_type, record.name) else record
     return without_secrets(record)

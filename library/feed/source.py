@@ -34,7 +34,7 @@ class OtherHistory(Exception):
 
 
 class Source:
-    """Gives snapshots and batches as `LiveLog` does, but never fails for a reason that may pass."""
+    """Reads snapshots and batches like `LiveLog`, but retries transient failures indefinitely."""
 
     def __init__(self, access: Access, stored: Position | None) -> None:
         """With `stored`, it begins with a snapshot from which that position can be reached, if there is one."""
@@ -47,16 +47,16 @@ class Source:
         self._round_began_at: float | None = None
         """A round ends at the high watermark that its first response reports."""
         self._has_advanced = False
-        """In this round."""
+        """Whether the current round has returned a batch or a snapshot."""
         self._last_round_began_at: float | None = None
-        """Of the last round that has ended."""
+        """When the last completed round began."""
         self._is_reading = False
         self.complete_at: float | None = None
         """When the leader last had no committed record besides those that were taken, by `elapsed_s`."""
 
     @property
     def identity(self) -> LogIdentity:
-        """It is known once `next` has returned."""
+        """The identity of the log, which is known once `next` has returned."""
         assert self._identity is not None
         return self._identity
 
@@ -89,7 +89,7 @@ class Source:
         return None
 
     async def is_leader_confirmed(self) -> bool:
-        """Asks the voters. A leader that they do not confirm is left for another one."""
+        """Returns whether a majority of the voters confirms the leader. If not, the next read looks for another."""
         leader = self._log.leader
         if leader is None:
             return False
@@ -125,7 +125,7 @@ class Source:
                     self._log.leave_leader()
 
     async def _follow_successor(self, former: Leader) -> None:
-        """Ends the request in flight only for a later leader: a long download must survive unreachable voters."""
+        """Switches to the leader of a later epoch, if any. Unreachable voters alone must not abort a long download."""
         with contextlib.suppress(*READ_FAILURES):  # the reader meets them too, and reports them
             leader = await find_leader(self._access)
             if leader.epoch > former.epoch and self._log.leader is None:
@@ -155,7 +155,7 @@ class Source:
             self._identity = seen
 
     async def _check_failure(self, failure: ExplainedError) -> None:
-        """Raises: OtherHistory: that is the cause of the failure."""
+        """Raises `OtherHistory` if the read failed because the leader has a different log."""
         self._check_identity(self._log.identity)
         leader = self._log.leader
         if leader is None or self._identity is None:

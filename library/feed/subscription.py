@@ -63,7 +63,7 @@ class Subscription:
         self._changed = trio.lowlevel.ParkingLot()
 
     def staleness_s(self) -> float:
-        """Any thread may call it."""
+        """Returns the seconds since the feed last had every committed change. Any thread may call it."""
         complete_at = self._source.complete_at
         return math.inf if complete_at is None else elapsed_s() - complete_at
 

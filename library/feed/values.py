@@ -1,4 +1,4 @@
-"""What a `Feed` hands out (pure). All of it is immutable, so threads may share it."""
+"""The values that a `Feed` returns (pure). All are immutable, so threads may share them."""
 
 from collections.abc import Mapping
 from typing import Generic, Literal, TypeAlias, TypeVar

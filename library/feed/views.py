@@ -124,7 +124,7 @@ def _quotas(quotas: QuotasImage) -> Mapping[QuotaEntity, Mapping[str, float]]:
 
 
 def _sorted(settings: Mapping[str, V]) -> Mapping[str, V] | None:
-    """Returns None for no settings. The image's own maps have another order in each process."""
+    """Returns a sorted, read-only copy, or None if it is empty. The image's own order differs between processes."""
     return MappingProxyType(dict(sorted(settings.items()))) if settings else None
 
 
@@ -148,7 +148,7 @@ def _acls(acls: AclsImage) -> Mapping[str, Acl]:
 
 
 def _name(kind: type[enum.IntEnum], number: int) -> str:
-    """A later release of Kafka may have numbers that this one cannot name."""
+    """Returns an enum member's name, or the number as text if a later Kafka release has added it."""
     try:
         return kind(number).name
     except ValueError:
