@@ -67,7 +67,7 @@ class Faults:
                 "Only a proxy can cut a link: create the ensemble with proxies=True and several members."
             )
         self._cut.add(member.files.id)
-        everyone = [Party(str(one)) for one in self.ensemble.members]
+        everyone = [Party(str(member_id)) for member_id in self.ensemble.members]
         self._network.separate([Party(str(member.files.id))], everyone, _CUT)
 
     async def heal(self) -> None:

@@ -117,7 +117,7 @@ async def launch(
             stack.enter_context(collectable_afterwards())
         async with trio.open_nursery() as nursery:
             nodes: list[Node] = [
-                NodeProcess(one) if processes else NodeTask(one, nursery) for one in files.nodes
+                NodeProcess(node) if processes else NodeTask(node, nursery) for node in files.nodes
             ]
             if kafka is not None:
                 nodes += _kafka_brokers(kafka, files, spec, ports)

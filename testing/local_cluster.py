@@ -87,8 +87,8 @@ class LocalCluster:
             user: The user to authenticate as, as for `client_options`.
         """
         security = self._security(user)
-        login = security.librdkafka_settings(user) if security else {}
-        return {"bootstrap.servers": self.bootstrap_servers, **login}
+        credentials = security.librdkafka_settings(user) if security else {}
+        return {"bootstrap.servers": self.bootstrap_servers, **credentials}
 
     def leader(self) -> int:
         """The id of the active controller. Waits for an election that is under way."""
