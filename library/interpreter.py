@@ -1,4 +1,4 @@
-"""What a connection needs of the interpreter: real threads, and to be closed before the exit (shell)."""
+"""Closes open connections at interpreter exit, and rejects processes patched by gevent or eventlet (shell)."""
 
 import atexit
 import contextlib
@@ -28,11 +28,11 @@ class Closable(Protocol):
 
 
 open_connections: Final[dict[Closable, threading.Thread]] = {}
-"""It has the thread that opened each."""
+"""The open connections, each with the thread that opened it."""
 
 
 def refuse_green_threads(name: str) -> None:
-    """`name` is the public class. Raises: Error: the standard library is patched."""
+    """Raises `Error` if gevent or eventlet has patched the standard library. `name` is the public class."""
     for module, question in _PATCHERS.items():
         is_patched = getattr(sys.modules.get(module), question, None)
         if is_patched is not None and any(map(is_patched, ("select", "socket", "thread", "threading"))):
@@ -45,7 +45,7 @@ def refuse_green_threads(name: str) -> None:
 
 
 def _close_at_exit() -> None:
-    """A supervisor may signal twice, and a handler's `sys.exit` asks for what is under way. Ctrl-C ends the wait."""
+    """Closes all connections, ignoring the `sys.exit` of a handler for a repeated signal. Ctrl-C ends the wait."""
     while True:
         with contextlib.suppress(SystemExit):
             _close_all()
@@ -53,14 +53,17 @@ def _close_at_exit() -> None:
 
 
 def _close_all() -> None:
-    """All begin before the first is awaited, because a holder of one may wait for another."""
+    """Starts closing every connection before waiting for any, because a holder of one may wait for another."""
     waits = [connection.close_at_exit() for connection in open_connections.copy()]
     for wait in waits:
         wait()
 
 
 def _close_after_crash() -> None:
-    """Python joins its threads before `atexit`. One that stands for election would keep a crashed program alive."""
+    """Closes the main thread's connections after an uncaught exception.
+
+    Python joins its threads before `atexit`, so a thread in an election would keep a crashed program alive.
+    """
     if hasattr(sys, "last_value"):
         for connection, opener in open_connections.copy().items():
             if opener is threading.main_thread():

@@ -53,7 +53,7 @@ class Job(Generic[T]):
 
 
 class LoopThread(Generic[Connection]):
-    """It is opened once. Any thread of the process that opened it may use it."""
+    """Runs one connection and its jobs in a trio thread. It opens once, and any thread of that process may use it."""
 
     def __init__(
         self,
@@ -106,7 +106,7 @@ class LoopThread(Generic[Connection]):
         return self.connection is not None and not self._is_stopping and not self.is_forked
 
     def require_open(self) -> Connection:
-        """Raises: Closed: a job would not run."""
+        """Returns the connection, or raises `Closed` if it is not open."""
         connection = self.connection
         if connection is None or not self.is_open:
             raise self._not_open()
@@ -150,7 +150,7 @@ class LoopThread(Generic[Connection]):
             self._closed.result()
 
     async def until_closed(self) -> None:
-        """Does the same under asyncio or trio, also in a task that is cancelled."""
+        """The async version of `wait_closed`, for asyncio and trio. It also waits in a cancelled task."""
         if closing_s := self._closing_s():
             await until_done_shielded(self._closed, closing_s)
         if self._closed.done():
@@ -168,7 +168,7 @@ class LoopThread(Generic[Connection]):
         self._call_soon(scope.cancel)
 
     def _call_soon(self, function: Callable[..., object], *arguments: object) -> bool:
-        """Returns False if there is no loop that would call it."""
+        """Schedules a call in the loop's thread. Returns False if no loop is running."""
         if self._token is None or self.is_forked:
             return False
         try:

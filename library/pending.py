@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class Pending(Generic[T]):
-    """The first outcome counts, and later ones are ignored."""
+    """A thread-safe future without a mutex. The first result or error counts, and later ones are ignored."""
 
     def __init__(self) -> None:
         self._outcomes: Final[list[tuple[T] | BaseException]] = []
@@ -47,7 +47,7 @@ class Pending(Generic[T]):
         return outcome[0]
 
     def wait(self, timeout_s: float | None = None) -> bool:
-        """Returns whether it is done."""
+        """Blocks until it is done or the timeout expires, and returns whether it is done."""
         sleeper = threading.Lock()
         sleeper.acquire()
         try:
@@ -61,7 +61,7 @@ class Pending(Generic[T]):
         return self.done()
 
     def when_done(self, callback: Callable[[], None]) -> None:
-        """`callback` is called once, in any thread; now, if it is done."""
+        """Calls `callback` once, in any thread, when it is done, or immediately if it already is."""
         self._callbacks.append(callback)
         if self._outcomes:
             self._call_back()

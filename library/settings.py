@@ -18,7 +18,7 @@ log: Final = logging.getLogger("quorate")
 
 
 def raw_settings(config: object) -> "RawSettings":
-    """Raises: InvalidSettings: the file cannot be read."""
+    """Converts a `config` mapping or file into raw settings. Raises `InvalidSettings` if the file cannot be read."""
     # Kafka's definitions of configs take long to import, and most programs pass no config.
     from quorate.metadata.server.config.files import read
     from quorate.metadata.server.config.settings import RawSettings
@@ -49,7 +49,7 @@ def log_warnings(warnings: Iterable[str]) -> None:
 
 
 def check_seconds(name: str, value: object, *, least: float, most: float) -> None:
-    """Raises: InvalidArgument: the argument `name` is not a number in this range."""
+    """Raises `InvalidArgument` unless the argument `name` is a number in this range."""
     if not isinstance(value, int | float) or not least <= value <= most:
         raise InvalidArgument(
             f"{name} must be a number of seconds from {least:g} to {most:g}, not {value!r}."

@@ -1,4 +1,4 @@
-"""What clusters and ensembles share: their error, their directory, and the way into their thread."""
+"""Helpers for test clusters and ensembles: their error type, their directory, and calls into their thread."""
 
 import contextlib
 import os
@@ -39,7 +39,7 @@ def call_cluster(
 
 @contextlib.contextmanager
 def unused_directory(directory: str | os.PathLike[str] | None) -> Iterator[pathlib.Path]:
-    """The given one, which is kept, or a temporary one."""
+    """Yields the given directory, which must be new or empty and is kept, or else a temporary one."""
     with contextlib.ExitStack() as stack:
         path = pathlib.Path(directory or stack.enter_context(scratch_directory("quorate-")))
         if path.exists() and (path.is_file() or any(path.iterdir())):

@@ -87,7 +87,7 @@ class Faults:
 
 
 async def _close_session(port: int, session: int, password: bytes) -> bool:
-    """Whether the session had ended before."""
+    """Resumes a session and asks to close it. Returns whether it had already ended."""
     connect = Writer().i32(0).i64(0).i32(_ANY_TIMEOUT_MS).i64(session).buffer(password)
     async with await trio.open_tcp_stream(LOOPBACK, port) as stream:
         await stream.send_all(framed(connect) + framed(Writer().i32(1).i32(Kind.CLOSE)))
@@ -103,7 +103,7 @@ async def _close_session(port: int, session: int, password: bytes) -> bool:
 async def launch_ensemble(
     directory: pathlib.Path, count: int, settings: Mapping[str, str], *, proxies: bool, timeout: float
 ) -> AsyncIterator[Faults]:
-    """A ready ensemble. At the end its members are killed."""
+    """Starts an ensemble, waits until it is ready, and kills its members at the end of the block."""
     rng = random.SystemRandom()
     with HeldPorts() as ports:
         members = plan_members(directory, count, ports, rng, proxies=proxies)

@@ -26,7 +26,7 @@ _MAX_REPLICAS: Final = 3
 
 @attrs.frozen(kw_only=True)
 class KafkaBrokers:
-    """Apache Kafka's brokers, in place of Quorate's."""
+    """The settings for running Apache Kafka brokers instead of lightweight ones."""
 
     count: int
     java: str
@@ -51,7 +51,11 @@ class Nodes:
         return 2 * len(self.responsive(self.controllers)) > len(self.controllers)
 
     async def start(self, timeout: float) -> None:
-        """A broker that finds no leader backs off, so tasks wait for the election. Processes start slowly enough."""
+        """Starts all nodes, and waits until they are ready.
+
+        A broker that finds no leader backs off, so in-process brokers start after the election. Processes are slow
+        enough anyway.
+        """
         later = [id for id in self.brokers if isinstance(self.by_id[id], NodeTask)]
         for id, node in self.by_id.items():
             if id not in later:
@@ -109,7 +113,9 @@ async def launch(
     processes: bool,
     timeout: float,
 ) -> AsyncIterator[Nodes]:
-    """A ready cluster. At the end its nodes are killed: a test has no use for a controlled shutdown."""
+    """Starts a cluster, and waits until it is ready. Its nodes are killed at the end, without a controlled
+    shutdown.
+    """
     with HeldPorts() as ports, contextlib.ExitStack() as stack:
         files = lay_out(directory, ports, random.SystemRandom(), spec)
         if not processes:

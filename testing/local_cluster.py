@@ -217,7 +217,7 @@ def cluster(
 
 
 def _reject_misspelt_keys(option: str, config: Config) -> None:
-    """A node only warns of them, in a log that nobody reads while a test passes."""
+    """Raises `ClusterError` for a misspelled key. A node would only warn, in a log that nobody reads."""
     known = ControllerConfig.known_keys() | BrokerConfig.known_keys()
     for key in config.keys() - known:
         if not key.startswith("listener.name.") and (meant := closest_key(key, known)) is not None:
