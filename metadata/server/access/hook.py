@@ -78,16 +78,16 @@ class _Job:
             client_id=self.call.client_id,
             api=APIS[self.call.api_key].name,
         )
-        decisions: object = self.authorizer.authorize(context, actions)
+        allowed: object = self.authorizer.authorize(context, actions)
         # Not by truth value: "DENIED" and {"allow": False} are true.
         if (
-            isinstance(decisions, Sequence)
-            and len(decisions) == len(actions)
-            and {*map(type, decisions)} == {bool}
+            isinstance(allowed, Sequence)
+            and len(allowed) == len(actions)
+            and {*map(type, allowed)} == {bool}
         ):
-            return decisions
+            return allowed
         raise TypeError(
-            f"authorize returned {reprlib.repr(decisions)}; return a list with one bool for each action ({len(actions)})"
+            f"authorize returned {reprlib.repr(allowed)}; return a list with one bool for each action ({len(actions)})"
         )
 
 
