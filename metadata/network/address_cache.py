@@ -65,9 +65,9 @@ class AddressCache(Generic[Name, Found]):
         remaining_ms = max(0, entry.began_ms + REFRESH_WAIT_MS - now_ms)
         return min(remaining_ms, patience_ms)
 
-    def on_found(self, name: Name, found: tuple[Found, ...]) -> None:
+    def on_found(self, name: Name, addresses: tuple[Found, ...]) -> None:
         """An empty result means that the name does not exist."""
-        self._entries[name] = _Entry(found=found, problem=None if found else "DNS does not know it")
+        self._entries[name] = _Entry(found=addresses, problem=None if addresses else "DNS does not know it")
 
     def on_failed(self, name: Name, reason: str) -> None:
         entry = self._entries[name]

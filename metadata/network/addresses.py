@@ -29,9 +29,9 @@ class SecurityProtocol(enum.IntEnum):
     SASL_SSL = 3
 
     @classmethod
-    def named(cls, word: str) -> "SecurityProtocol | None":
+    def named(cls, name: str) -> "SecurityProtocol | None":
         """The protocol of this name, in any letter case."""
-        return cls.__members__.get(word.strip().upper())
+        return cls.__members__.get(name.strip().upper())
 
 
 _LISTENER = re.compile(r"([A-Za-z0-9_.-]+)://(.*)", re.DOTALL)
@@ -127,11 +127,11 @@ def parse_listeners(texts: Iterable[str]) -> tuple[Endpoint, ...]:
         ValueError: with the reason.
     """
     listeners = _parse_endpoints(texts)
-    for index, one in enumerate(listeners):
+    for index, listener in enumerate(listeners):
         for other in listeners[:index]:
-            if one.port == other.port != 0 and not _are_ipv4_and_ipv6(one.host, other.host):
+            if listener.port == other.port != 0 and not _are_ipv4_and_ipv6(listener.host, other.host):
                 raise ValueError(
-                    f"{other.name} and {one.name} both have port {one.port}; each listener needs its own, "
+                    f"{other.name} and {listener.name} both have port {listener.port}; each listener needs its own, "
                     "unless one has an IPv4 and the other an IPv6 address"
                 )
     return listeners
@@ -161,14 +161,14 @@ def parse_protocol_map(text: str) -> Mapping[str, SecurityProtocol]:
     """
     protocols: dict[str, SecurityProtocol] = {}
     for entry in filter(None, (part.strip() for part in text.split(","))):
-        name, colon, word = entry.rpartition(":")
-        name, word = name.strip().upper(), word.strip()
+        name, colon, protocol_name = entry.rpartition(":")
+        name, protocol_name = name.strip().upper(), protocol_name.strip()
         if not colon or not name:
             raise ValueError(f"{entry} is not of the form NAME:PROTOCOL")
-        protocol = SecurityProtocol.named(word)
+        protocol = SecurityProtocol.named(protocol_name)
         if protocol is None:
             raise ValueError(
-                f"{word} is not a security protocol; use one of {', '.join(SecurityProtocol.__members__)}"
+                f"{protocol_name} is not a security protocol; use one of {', '.join(SecurityProtocol.__members__)}"
             )
         if name in protocols:
             raise ValueError(f"{name} is mapped twice")
@@ -237,8 +237,8 @@ def _check_form(text: str) -> None:
         raise ValueError(f"{text} is not of the form host:port; it has no port")
 
 
-def _are_ipv4_and_ipv6(one: str, other: str) -> bool:
+def _are_ipv4_and_ipv6(first_host: str, second_host: str) -> bool:
     try:
-        return {ipaddress.ip_address(one).version, ipaddress.ip_address(other).version} == {4, 6}
+        return {ipaddress.ip_address(first_host).version, ipaddress.ip_address(second_host).version} == {4, 6}
     except ValueError:
         return False

@@ -38,7 +38,7 @@ class _Target:
 
 
 async def listen(
-    where: Address, *, backlog: int = _LARGEST_BACKLOG, one_family: bool = False
+    bind_address: Address, *, backlog: int = _LARGEST_BACKLOG, one_family: bool = False
 ) -> list[trio.SocketListener]:
     """Listens on those addresses of the host that this machine has, all with the same port.
 
@@ -47,14 +47,14 @@ async def listen(
     Raises:
         OSError: the host is unknown, this machine has none of its addresses, or the port cannot be used.
     """
-    targets = await _targets(where, one_family)
-    for _ in range(_PORT_ATTEMPTS if where.port == 0 else 0):
+    targets = await _targets(bind_address, one_family)
+    for _ in range(_PORT_ATTEMPTS if bind_address.port == 0 else 0):
         try:
             return _listen_on_all(targets, 0, backlog, may_skip_implied=False)
         except OSError as error:  # the free port of the first address may be in use at the second
             if error.errno != errno.EADDRINUSE:
                 raise
-    return _listen_on_all(targets, where.port, backlog, may_skip_implied=True)
+    return _listen_on_all(targets, bind_address.port, backlog, may_skip_implied=True)
 
 
 def remedy_for(error: OSError, setting: str) -> str:
@@ -72,32 +72,32 @@ def remedy_for(error: OSError, setting: str) -> str:
     return f"check {setting}"
 
 
-def warn_if_only_loopback(where: Address, sources: Sequence[trio.SocketListener], remedy: str) -> None:
+def warn_if_only_loopback(bind_address: Address, sources: Sequence[trio.SocketListener], remedy: str) -> None:
     """Debian's /etc/hosts maps a machine's own name to 127.0.1.1. Its peers then see only refused connections."""
-    labels = where.host.lower().split(".")
-    if is_ip_address(where.host) or "localhost" in labels:
+    labels = bind_address.host.lower().split(".")
+    if is_ip_address(bind_address.host) or "localhost" in labels:
         return
     bound = [source.socket.getsockname()[0] for source in sources]
     if all(ipaddress.ip_address(host).is_loopback for host in bound):
         _log.warning(
             "this name resolves to a loopback address here, so other machines cannot connect",
-            address=str(where),
+            address=str(bind_address),
             listens_on=", ".join(bound),
             what_to_do=f"correct the name in /etc/hosts, or {remedy}",
         )
 
 
-async def _targets(where: Address, one_family: bool) -> list[_Target]:
-    if is_wildcard(where.host):
-        named = socket.AF_INET6 if ":" in where.host else socket.AF_INET
+async def _targets(bind_address: Address, one_family: bool) -> list[_Target]:
+    if is_wildcard(bind_address.host):
+        named = socket.AF_INET6 if ":" in bind_address.host else socket.AF_INET
         both = [
-            _Target(family, (host, 0), is_implied=bool(where.host) and family != named)
+            _Target(family, (host, 0), is_implied=bool(bind_address.host) and family != named)
             for family, host in ((socket.AF_INET, "0.0.0.0"), (socket.AF_INET6, "::"))
         ]
-        return [one for one in both if not (one_family and one.is_implied)]
-    found = await _look_up(where.host)
+        return [target for target in both if not (one_family and target.is_implied)]
+    address_infos = await _look_up(bind_address.host)
     # A hosts file may list an address twice.
-    return list(dict.fromkeys(_Target(family, address) for family, _, _, _, address in found))
+    return list(dict.fromkeys(_Target(family, address) for family, _, _, _, address in address_infos))
 
 
 async def _look_up(host: str) -> Sequence[tuple[Any, ...]]:
@@ -124,8 +124,8 @@ def _listen_on_all(
         except OSError as error:
             is_shared = may_skip_implied and target.is_implied and error.errno == errno.EADDRINUSE
             if not is_shared and error.errno not in _NOT_ON_THIS_MACHINE:
-                for one in opened:
-                    one.close()
+                for sock in opened:
+                    sock.close()
                 raise
             skipped.append(error)
         else:
@@ -135,7 +135,7 @@ def _listen_on_all(
     if any(error.errno == errno.EADDRINUSE for error in skipped):
         family = "IPv6" if opened[0].family == socket.AF_INET else "IPv4"
         _log.warning("another program has this port in one address family", port=port, family=family)
-    return [trio.SocketListener(trio.socket.from_stdlib_socket(one)) for one in opened]
+    return [trio.SocketListener(trio.socket.from_stdlib_socket(sock)) for sock in opened]
 
 
 def _listening_socket(target: _Target, port: int, backlog: int) -> socket.socket:

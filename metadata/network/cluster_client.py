@@ -382,17 +382,18 @@ class ClusterClient:
         if connection is None:
             return None
         if connection.version_of(MetadataRequest.api_key) is not None:
-            found = await self._try(address, MetadataRequest(topics=()), attempts)
+            response = await self._try(address, MetadataRequest(topics=()), attempts)
         else:
-            found = await self._try(address, DescribeClusterRequest(endpoint_type=CONTROLLERS), attempts)
-        if found is None:
+            response = await self._try(address, DescribeClusterRequest(endpoint_type=CONTROLLERS), attempts)
+        if response is None:
             return None
-        if found.error_code is not ErrorCode.none:
+        if response.error_code is not ErrorCode.none:
             attempts.note(
-                address, f"returned {found.error_code.name.upper()} instead of a description of the cluster"
+                address,
+                f"returned {response.error_code.name.upper()} instead of a description of the cluster",
             )
             return None
-        return _view_of(found)
+        return _view_of(response)
 
     async def _try(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
         """The response of that node, or None if it did not respond and may be retried."""
@@ -423,11 +424,11 @@ class ClusterClient:
     async def _connection(self, address: Address, attempts: "_Attempts") -> Connection | None:
         with trio.move_on_at(attempts.deadline):
             async with self._connecting.setdefault(address, trio.Lock()):
-                held = self._connections.get(address)
-                if held is not None and held.is_open:
-                    return held
+                existing = self._connections.get(address)
+                if existing is not None and existing.is_open:
+                    return existing
                 try:
-                    made = await connect(
+                    connection = await connect(
                         address,
                         timeout_ms=attempts.budget_ms(CONNECT_MS),
                         # Half, so that DNS is named as the cause before the deadline cuts the attempt short.
@@ -445,9 +446,9 @@ class ClusterClient:
                             self.ask_last(address)
                         raise LoginFailed(address, error) from None
                     return None
-                self._connections[address] = made
-                self._nursery.start_soon(made.run)
-                return made
+                self._connections[address] = connection
+                self._nursery.start_soon(connection.run)
+                return connection
         attempts.note(address, "did not accept a connection in time")
         return None
 
@@ -469,10 +470,10 @@ class ClusterClient:
         """All known addresses, without duplicates: the last one that responded first, unreliable ones last."""
         first = () if self._preferred is None else (self._preferred,)
         listed = (node.address for node in self._nodes)
-        known = list(dict.fromkeys((*first, *self._bootstrap, *listed, *self._fallbacks)))
-        if self._asked_last.issuperset(known):
+        addresses = list(dict.fromkeys((*first, *self._bootstrap, *listed, *self._fallbacks)))
+        if self._asked_last.issuperset(addresses):
             self._asked_last.clear()
-        return sorted(known, key=self._asked_last.__contains__)
+        return sorted(addresses, key=self._asked_last.__contains__)
 
 
 class _Attempts:
@@ -507,10 +508,10 @@ class _Attempts:
         if is_in_time:
             self._kinds[address] = Kind.REFUSED if is_refusal else Kind.NO_ANSWER
 
-    def budget_ms(self, most: int | None) -> int:
+    def budget_ms(self, limit_ms: int | None) -> int:
         """The remaining time, at most `most`, at least 1 ms."""
         left = max(1, int((self.deadline - trio.current_time()) * 1000))
-        return left if most is None else min(left, most)
+        return left if limit_ms is None else min(left, limit_ms)
 
     @property
     def longest_ms(self) -> int:
@@ -530,16 +531,18 @@ class _Attempts:
         self.check_deadline()
 
     def no_response(self) -> NoResponse:
-        what = f"{self._api.name}: no response within {self._timeout_ms} ms"
+        summary = f"{self._api.name}: no response within {self._timeout_ms} ms"
         kind = Kind.REFUSED if set(self._kinds.values()) == {Kind.REFUSED} else Kind.NO_ANSWER
-        return NoResponse(what if self._api.reads else what + "; nothing was changed", self._reasons, kind)
+        return NoResponse(
+            summary if self._api.reads else summary + "; nothing was changed", self._reasons, kind
+        )
 
     def outcome_unknown(self, address: Address, failure: Failure) -> OutcomeUnknown:
-        what = (
+        summary = (
             f"{self._api.name}: the request was sent but got no response ({failure.kind.value}); it may have been "
             "executed. Check the result before you retry"
         )
-        return OutcomeUnknown(what, self._reasons | {address: failure.text})
+        return OutcomeUnknown(summary, self._reasons | {address: failure.text})
 
 
 def _is_postponed_listing(request: Any, response: Any) -> bool:
