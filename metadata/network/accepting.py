@@ -33,7 +33,7 @@ class ConnectionBudget:
     """How many connections a node may accept."""
 
     open_files: int
-    """Its share of the limit of open files."""
+    """The node's share of the limit on open files."""
     connections: int
     spare: int
 
@@ -53,7 +53,7 @@ def connection_budget() -> ConnectionBudget:
 
 
 def file_descriptors() -> tuple[int, int]:
-    """Those that the process has open, and their limit."""
+    """Returns the number of file descriptors that the process has open, and their limit."""
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     in_use = 0
     with contextlib.suppress(OSError):
@@ -69,11 +69,11 @@ class RateLimitedWarnings:
         self._windows: dict[str, _Window] = {}
 
     def warn(self, event: str, **fields: Any) -> None:
-        """For a state of the node: one line is enough."""
+        """Logs a warning about the node's state, at most once per window."""
         self._log_if_allowed(event, 1, fields)
 
     def connection_closed(self, client: str, why: str) -> None:
-        """For a client's error, such as a failed handshake: an operator needs to see several clients and reasons."""
+        """Logs a client's error, such as a failed handshake. Several fit in a window, to show different clients."""
         self._log_if_allowed("connection closed", _CLOSED_PER_WINDOW, {"client": client, "why": why})
 
     def _log_if_allowed(self, event: str, limit: int, fields: dict[str, Any]) -> None:

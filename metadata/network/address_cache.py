@@ -1,4 +1,4 @@
-"""What a process remembers of its DNS lookups, and how long a connection waits for one (pure).
+"""A cache of DNS lookups, which also decides how long a connection waits for one (pure).
 
 1. Every connection asks for a lookup, so a node that has moved is found at once while DNS is healthy.
 2. A name has at most one lookup in flight. Its answer is kept even if nobody waits for it any more.
@@ -39,7 +39,10 @@ class _Entry(Generic[Found]):
 
 
 class AddressCache(Generic[Name, Found]):
-    """A connection calls `begin`, waits for the lookup for at most `wait_ms`, and then reads `answer`."""
+    """Caches the addresses of names, and tracks their lookups.
+
+    A connection calls `begin`, waits for the lookup for at most `wait_ms`, and then reads `answer`.
+    """
 
     def __init__(self) -> None:
         self._entries: dict[Name, _Entry[Found]] = {}
@@ -66,7 +69,7 @@ class AddressCache(Generic[Name, Found]):
         return min(remaining_ms, patience_ms)
 
     def on_found(self, name: Name, addresses: tuple[Found, ...]) -> None:
-        """An empty result means that the name does not exist."""
+        """Records the result of a lookup. An empty one means that the name does not exist."""
         self._entries[name] = _Entry(found=addresses, problem=None if addresses else "DNS does not know it")
 
     def on_failed(self, name: Name, reason: str) -> None:
@@ -83,7 +86,10 @@ class AddressCache(Generic[Name, Found]):
         return Answer(found=entry.found, problem=entry.problem)
 
     def _make_room(self) -> bool:
-        """A name stays while its lookup is in flight, so `MAX_NAMES` bounds the waiting lookups too."""
+        """Evicts a name if the cache is full, and returns whether there is room.
+
+        A name stays while its lookup is in flight, so `MAX_NAMES` bounds the waiting lookups too.
+        """
         if len(self._entries) < MAX_NAMES:
             return True
         for name, entry in self._entries.items():

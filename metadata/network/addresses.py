@@ -58,7 +58,7 @@ def is_wildcard(host: str) -> bool:
 
 
 def parse_bind_address(text: str) -> Address:
-    """`host:port` to listen on: the host may be empty, the port 0.
+    """Parses a `host:port` to listen on. The host may be empty, and the port 0.
 
     Raises:
         ValueError: with the reason.
@@ -68,7 +68,7 @@ def parse_bind_address(text: str) -> Address:
 
 
 def parse_named_bind_address(text: str) -> Address:
-    """As `parse_bind_address`, but the host must be explicit: for endpoints without authentication.
+    """Parses a `host:port` to listen on whose host must be explicit, for endpoints without authentication.
 
     Raises:
         ValueError: with the reason.
@@ -83,7 +83,7 @@ def parse_named_bind_address(text: str) -> Address:
 
 
 def parse_servers(texts: str | Iterable[str]) -> tuple[Address, ...]:
-    """Bootstrap servers: a list of `host:port`, or one text with commas.
+    """Parses bootstrap servers, from a list of `host:port` or one comma-separated text.
 
     As in Kafka, a `NAME://` before an address is ignored, and a wildcard address means this machine. Blanks, repeated
     addresses and a trailing comma are ignored too.
@@ -103,7 +103,7 @@ def _bootstrap_server(text: str) -> Address:
 
 
 def parse_server(text: str) -> Address:
-    """`host:port` of one server to connect to. As in Kafka's lists of voters, an IPv6 address needs brackets.
+    """Parses the `host:port` of a server to connect to. As in Kafka's voter lists, IPv6 addresses need brackets.
 
     Raises:
         ValueError: with the reason.
@@ -121,7 +121,7 @@ def parse_server(text: str) -> Address:
 
 
 def parse_listeners(texts: Iterable[str]) -> tuple[Endpoint, ...]:
-    """`NAME://host:port` to listen on: the host may be empty, the port 0; names and ports differ.
+    """Parses `NAME://host:port` listeners. The host may be empty and the port 0. Names and ports must differ.
 
     Raises:
         ValueError: with the reason.
@@ -138,7 +138,7 @@ def parse_listeners(texts: Iterable[str]) -> tuple[Endpoint, ...]:
 
 
 def parse_advertised_listeners(texts: Iterable[str]) -> tuple[Endpoint, ...]:
-    """`NAME://host:port` that others connect to. An empty host is this machine's name, port 0 the bound port.
+    """Parses advertised `NAME://host:port` listeners. An empty host is this machine's name, port 0 the bound port.
 
     Raises:
         ValueError: with the reason.
@@ -154,7 +154,7 @@ def parse_advertised_listeners(texts: Iterable[str]) -> tuple[Endpoint, ...]:
 
 
 def parse_protocol_map(text: str) -> Mapping[str, SecurityProtocol]:
-    """`NAME:PROTOCOL,...`.
+    """Parses a listener security protocol map, `NAME:PROTOCOL,...`.
 
     Raises:
         ValueError: with the reason.

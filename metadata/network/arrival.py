@@ -5,11 +5,11 @@ from typing import Final
 REPORT_EVERY_S: Final = 0.1
 """A frame that is complete within this time is never reported."""
 LEAST_BYTES: Final = 4096
-"""Between two reports: a peer that sends a byte now and then counts as silent."""
+"""The fewest bytes between two reports. A peer that sends only an occasional byte counts as unresponsive."""
 
 
 class Arrival:
-    """Times are seconds; sizes are the bytes of the frame that have arrived."""
+    """Measures the rate at which one frame arrives. Times are seconds, and sizes are the bytes received so far."""
 
     __slots__ = ("_began", "_began_size", "_reported", "_reported_size")
 

@@ -73,7 +73,10 @@ def remedy_for(error: OSError, setting: str) -> str:
 
 
 def warn_if_only_loopback(bind_address: Address, sources: Sequence[trio.SocketListener], remedy: str) -> None:
-    """Debian's /etc/hosts maps a machine's own name to 127.0.1.1. Its peers then see only refused connections."""
+    """Warns if a listener's host name resolves only to loopback addresses, which peers cannot reach.
+
+    Debian's /etc/hosts maps a machine's own name to 127.0.1.1.
+    """
     labels = bind_address.host.lower().split(".")
     if is_ip_address(bind_address.host) or "localhost" in labels:
         return
@@ -101,7 +104,7 @@ async def _targets(bind_address: Address, one_family: bool) -> list[_Target]:
 
 
 async def _look_up(host: str) -> Sequence[tuple[Any, ...]]:
-    """Retries a temporary failure of DNS, which is common while a machine or a container starts."""
+    """Resolves a host. It retries temporary DNS failures, which are common while a machine or container starts."""
     deadline = trio.current_time() + _LOOKUP_PATIENCE_S
     while True:
         try:

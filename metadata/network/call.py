@@ -70,11 +70,11 @@ class Sink(Protocol):
     """The receiver of a call's response."""
 
     def deliver(self, call: "Call", response: Any, data: bytes) -> None:
-        """`data` is the response frame with its length prefix; `response` the value, None if only bytes exist."""
+        """Takes a response. `data` is its frame with the length prefix; `response` is None if only bytes exist."""
         ...
 
     def abandon(self, call: "Call") -> None:
-        """The call gets no response: no response can carry its `unsent_error`."""
+        """Gives up a call, because no response can carry its `unsent_error`."""
         ...
 
 
@@ -226,7 +226,7 @@ class Call:
         return data
 
     def _respond_after(self, error: UnencodableValue, response: Any) -> bytes | None:
-        """As `respond`, for a response that is large or cannot be encoded."""
+        """Continues `respond` for a response that is large or cannot be encoded."""
         is_large = isinstance(error, TooLongToWrite) or self.elements > MAX_ELEMENTS_OF_SMALL_API
         if self.uses_workers and is_large:
             self.respond_from_worker(lambda: response)
@@ -271,7 +271,7 @@ class Call:
         return response, self.response_frame(response)
 
     def response_frame(self, response: Any) -> bytes:
-        """Callable in any thread. Raises what `encode_response` raises."""
+        """Encodes a response as a frame, in any thread. Raises what `encode_response` raises."""
         return encode_response(
             self.api_key, self.api_version, self.correlation_id, response, MAX_RESPONSE_BYTES, self.own_tags
         )
@@ -282,7 +282,7 @@ class Call:
         return self.error_response(ErrorCode.unknown_server_error, str(error)[:200])
 
     def error_response(self, code: ErrorCode, message: str | None) -> Any:
-        """The error response.
+        """Builds the response that rejects this request with the given error.
 
         Raises:
             RequestRejected: the response has no place for the error. `reject` and `fail` abandon such a call.
@@ -311,14 +311,16 @@ class Call:
         return True
 
     def fail(self, error: Exception) -> None:
-        """Its handler raised this error. Unless it is fatal, only this call fails. Later responses are dropped."""
+        """Handles an error of the handler. Unless it is fatal, only this call fails, and later responses are
+        dropped.
+        """
         survive(repr(self), error, request=self.summary())
         if not self.responded:
             self._reject_for_bug("The request failed because of a bug; the node's log has the details.")
         self._failed = True
 
     def guard(self, callback: Callable[_P, object]) -> Callable[_P, None]:
-        """The callback, with its errors passed to `fail`: for one that runs in a turn of the Raft node."""
+        """Wraps a callback so that its errors go to `fail`. Use it for one that runs in a turn of the Raft node."""
 
         def guarded(*arguments: _P.args, **keywords: _P.kwargs) -> None:
             try:
@@ -383,7 +385,7 @@ class Call:
             self.respond(response)
 
     def gone(self) -> None:
-        """For the sink: the client's connection was closed before the response."""
+        """Runs `on_gone`. The sink calls this if the client's connection closes before the response."""
         callback, self.on_gone = self.on_gone, None
         if callback is not None and not self.responded:
             callback()
@@ -393,7 +395,7 @@ class Call:
             self._sink.deliver(self, response, data)
 
     def _mark_responded(self) -> bool:
-        """False: the call has failed, and the response is dropped."""
+        """Marks the call as answered. Returns False if it has already failed, so the response must be dropped."""
         if self.responded:
             if self._failed:
                 return False
@@ -508,7 +510,7 @@ def decoded_ahead(frame: bytes) -> Decode:
 
 
 def _raise(new_error: Callable[[], Exception], _frame: bytes) -> RequestFrame:
-    """A stored error would form a cycle with its traceback, which holds the request until a garbage collection."""
+    """Raises a new error. A stored one would form a cycle with its traceback, and keep the request alive."""
     raise new_error()
 
 

@@ -85,9 +85,9 @@ class ClusterView:
 
 
 class NoResponse(ExplainedError):
-    """No response before the deadline. `reasons`: the last failure of each address.
+    """No node responded before the deadline. `reasons` has the last failure of each address.
 
-    Its kind is REFUSED if each of these is a failed login.
+    Its kind is REFUSED if all of these are authentication failures.
     """
 
     library_remedy = (
@@ -293,7 +293,7 @@ class ClusterClient:
         return response, leaderless
 
     def stay_with(self, cluster_id: str) -> None:
-        """From now on it passes over the nodes of other clusters, as `own_cluster` says. `call_at` does not."""
+        """Pins the client to a cluster, so that it skips nodes of others (`own_cluster`), except in `call_at`."""
         if self._own is None or self._own.id != cluster_id:
             self._own = OwnCluster(cluster_id, self._bootstrap)
             self._identified.clear()
@@ -370,7 +370,7 @@ class ClusterClient:
         return False
 
     async def _try_own(self, address: Address, request: Any, attempts: "_Attempts") -> Any | None:
-        """As `_try`. After `stay_with`, it first asks on each new connection which cluster is there."""
+        """Tries a request at one node. After `stay_with`, it first checks the cluster id of each new connection."""
         connection = self._identified.get(address)
         needs_check = self._own is not None and (connection is None or not connection.is_open)
         if needs_check and await self._describe_at(address, attempts) is None:
@@ -453,7 +453,7 @@ class ClusterClient:
         return None
 
     def _candidates(self) -> Iterator[Address]:
-        """For one round, which ends at the first node that helps. A name comes once for each of its addresses."""
+        """Yields the addresses to try in one round. A host name is repeated for each of its IP addresses."""
         for address in self._addresses():
             tried: set[str] = set()
             while True:
@@ -501,7 +501,7 @@ class _Attempts:
         )
 
     def note(self, address: Address, reason: str, *, is_refusal: bool = False) -> None:
-        """An attempt that the deadline has cut short says less than an earlier one, whose reason then stays."""
+        """Records why an attempt failed. If the deadline cut it short, an earlier reason is kept instead."""
         is_in_time = self.budget_ms(None) > 1
         if address not in self._reasons or is_in_time:
             self._reasons[address] = reason
@@ -509,7 +509,7 @@ class _Attempts:
             self._kinds[address] = Kind.REFUSED if is_refusal else Kind.NO_ANSWER
 
     def budget_ms(self, limit_ms: int | None) -> int:
-        """The remaining time, at most `most`, at least 1 ms."""
+        """Returns the remaining time: at most `limit_ms`, and at least 1 ms."""
         left = max(1, int((self.deadline - trio.current_time()) * 1000))
         return left if limit_ms is None else min(left, limit_ms)
 
@@ -553,7 +553,7 @@ def _is_postponed_listing(request: Any, response: Any) -> bool:
 
 
 def _reason_of(request: Any, failure: Failure) -> str:
-    """A list of all topics has no place for an error, so a node that cannot give it closes the connection."""
+    """Explains a failure. A node that cannot list all topics disconnects, because that response has no error field."""
     lists_all_topics = isinstance(request, MetadataRequest) and request.topics is None
     if lists_all_topics and failure.kind is FailureKind.RESET:
         return f"{failure.text}; {_CANNOT_LIST}"
@@ -571,7 +571,7 @@ def _needs_broker(request: Any) -> bool:
 
 
 def _view_of(response: Any) -> ClusterView:
-    """From a Metadata or a DescribeCluster response, which have different fields for the node id."""
+    """Converts a Metadata or a DescribeCluster response, which have different fields for the node id."""
     return ClusterView(
         cluster_id=response.cluster_id,
         controller_id=response.controller_id,
