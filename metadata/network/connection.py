@@ -261,10 +261,10 @@ class Connection:
         self._security = security
         self._renew_after_ms = secured.renew_after_ms
         self._held: list[tuple[_Request, bytes]] | None = None  # requests that wait for a reauthentication
-        takes_logins = any(one.api_key == _SASL_HANDSHAKE for one in peer.api_keys)
+        offers_sasl = any(api.api_key == _SASL_HANDSHAKE for api in peer.api_keys)
         self._hint = (
             ". The listener may require SASL authentication (security.protocol, sasl.mechanism)"
-            if takes_logins and not secured.logged_in
+            if offers_sasl and not secured.logged_in
             else ""
         )
         self._stream = secured.stream

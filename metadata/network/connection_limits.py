@@ -205,14 +205,18 @@ class ConnectionLimiter:
         candidates: Iterable[LimitedConnection] = admitted if kind is ConnectionKind.PEER else self._silent
         if self._is_address_full(address):
             candidates = (
-                one
-                for one in candidates
-                if self._connections[one] == address and admitted[one] is not ConnectionKind.PEER
+                candidate
+                for candidate in candidates
+                if self._connections[candidate] == address and admitted[candidate] is not ConnectionKind.PEER
             )
         if kind is ConnectionKind.PEER:
             return min(
                 candidates,
-                key=lambda one: (admitted[one].value, one.in_progress > 0, one.active_ms),
+                key=lambda candidate: (
+                    admitted[candidate].value,
+                    candidate.in_progress > 0,
+                    candidate.active_ms,
+                ),
                 default=None,
             )
         oldest = next(iter(candidates), None)
@@ -284,10 +288,14 @@ class ConnectionLimiter:
         if self.unread_bytes > limit + UNREAD_BYTES_OF_PEERS:
             limit += UNREAD_BYTES_OF_PEERS
         else:
-            candidates = [one for one in candidates if self._admitted.get(one) is not ConnectionKind.PEER]
-        total = sum([one.unread_bytes for one in candidates])
+            candidates = [
+                candidate
+                for candidate in candidates
+                if self._admitted.get(candidate) is not ConnectionKind.PEER
+            ]
+        total = sum([candidate.unread_bytes for candidate in candidates])
         if total > limit:
-            worst = max(candidates, key=lambda one: one.unread_bytes)
+            worst = max(candidates, key=lambda candidate: candidate.unread_bytes)
             worst.cut(
                 f"the client has {worst.unread_bytes} bytes of unread responses, the most of all clients; "
                 f"together they have {total}, and the limit is {limit}"

@@ -127,7 +127,7 @@ def connect_error(address: Address, error: OSError) -> ConnectFailed:
 def _leaves(error: BaseException) -> list[OSError]:
     """The errors of all attempts; trio wraps them in one."""
     if isinstance(error, BaseExceptionGroup):
-        return [leaf for one in error.exceptions for leaf in _leaves(one)]
+        return [leaf for member in error.exceptions for leaf in _leaves(member)]
     if isinstance(error, OSError) and error.errno is None and error.__cause__ is not None:
         return _leaves(error.__cause__) or [error]
     return [error] if isinstance(error, OSError) else []

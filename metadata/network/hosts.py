@@ -110,12 +110,12 @@ async def dial(
         raise failed.with_remark(f"Its last known address was used, because {answer.problem}") from failed
 
 
-def _in_order(address: Address, found: Sequence[Address]) -> list[str]:
+def _in_order(address: Address, resolved: Sequence[Address]) -> list[str]:
     """In the resolver's order, except for those that are tried last."""
-    hosts = list(dict.fromkeys(one.host for one in found))
+    hosts = list(dict.fromkeys(candidate.host for candidate in resolved))
     if len(hosts) > 1:
-        places = {host: at for at, (name, host) in enumerate(_TRIED_LAST.get({})) if name == address}
-        hosts.sort(key=lambda host: places.get(host, -1))
+        ranks = {host: rank for rank, (name, host) in enumerate(_TRIED_LAST.get({})) if name == address}
+        hosts.sort(key=lambda host: ranks.get(host, -1))
     return hosts
 
 
@@ -208,9 +208,9 @@ class _Race(Generic[T]):
 
     def _timed_out(self, host: str) -> ConnectFailed:
         accepted = host in self._accepted
-        said = "accepted the connection but did not respond" if accepted else "did not accept a connection"
+        symptom = "accepted the connection but did not respond" if accepted else "did not accept a connection"
         return ConnectFailed(
             FailureKind.TIMED_OUT,
-            f"{self._address} {said} within {self._timeout_ms} ms",
+            f"{self._address} {symptom} within {self._timeout_ms} ms",
             remedy="Check whether the node is overloaded, paused or behind a firewall",
         )

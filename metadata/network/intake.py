@@ -84,9 +84,9 @@ class Intake:
             self._received[sender] = count
         if self._received_bytes > self._max_received_bytes:
             worst = max(self._received, key=self._received.__getitem__)
-            most = self._received.pop(worst)
-            self._received_bytes -= most
+            its_bytes = self._received.pop(worst)
+            self._received_bytes -= its_bytes
             worst.cut(
-                f"the client has {most} bytes of incomplete or waiting requests, the most of all clients; "
+                f"the client has {its_bytes} bytes of incomplete or waiting requests, the most of all clients; "
                 f"together they have more than {self._max_received_bytes}"
             )
