@@ -61,10 +61,10 @@ MAX_CORRELATION_ID: Final = 2**31 - 1
 _HEALTH_CHECK_S: Final = 1.0
 CLIENT_ID: Final = "quorate"
 _SASL_HANDSHAKE: Final = 17
-"""The API key. A client that does not log in need not import the messages of SASL."""
+"""The API key of SaslHandshake. A client without SASL need not import its messages."""
 _SASL_API_KEYS: Final = (_SASL_HANDSHAKE, 36)
 _NUMBER_BYTES: Final = 4
-"""Of a correlation id."""
+"""The size of a correlation id."""
 _RENEW_MS: Final = 10_000
 """The timeout of one step of a reauthentication."""
 
@@ -104,10 +104,10 @@ class ClientSecurity(Protocol):
     async def handshake(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, address: Address
     ) -> SecuredStream:
-        """
-        Raises:
-            AuthenticationFailed: authentication failed on either side.
-            RemoteProtocolError: the other side violates the protocol.
+        """Secures and authenticates a new connection.
+
+        Raises AuthenticationFailed if that fails on either side, or RemoteProtocolError if the peer violates the
+        protocol.
         """
         ...
 
@@ -122,7 +122,7 @@ class ClientSecurity(Protocol):
 
 
 class Plaintext:
-    """No security."""
+    """The `ClientSecurity` of a connection without TLS or SASL."""
 
     async def handshake(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, address: Address
@@ -240,7 +240,7 @@ class ApiCodec(Protocol):
 
 
 class Connection:
-    """An open connection. Everything but `run` and `call` is synchronous."""
+    """An open client connection that pipelines requests. Everything but `run`, `call` and `discard` is synchronous."""
 
     def __init__(
         self,
@@ -422,7 +422,7 @@ class Connection:
         self._to_write.unpark()
 
     async def call(self, request: Any, timeout_ms: int, *, longest_ms: int = 0) -> Any:
-        """As `send`, and waits for the response. Cancelling it drops the response, not the request.
+        """Sends a request and waits for its response. Cancelling drops the response, not the request.
 
         Raises:
             CallFailed: there is no response.

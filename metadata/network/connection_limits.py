@@ -1,4 +1,4 @@
-"""The limits of clients: connections, and responses that they do not read (pure).
+"""Limits the connections of a node's clients, and the responses that they have not read (pure).
 
 All listeners of a node share one `ConnectionLimiter`. `Limits` has the limits of one connection and of all together. A
 client that exceeds one is disconnected or must wait; the node's memory stays bounded.
@@ -38,11 +38,11 @@ class Limits:
     frame_bytes: int = 8 * _MEBIBYTE
     """The largest request (Kafka: socket.request.max.bytes)."""
     connections: int = 2_000
-    """Of all listeners together."""
+    """The most connections of all listeners together."""
     spare_connections: int = 0
-    """Accepted above that limit, until their first request."""
+    """How many connections are accepted above that limit, until their first request."""
     connections_per_address: int = 2**31 - 1
-    """Of one client's address (max.connections.per.ip)."""
+    """The most connections from one client address (max.connections.per.ip)."""
     connections_of_addresses: Mapping[str, int] = attrs.field(factory=dict)
     """The addresses that have a limit of their own (max.connections.per.ip.overrides)."""
     connections_per_second: int = 2**31 - 1
@@ -81,11 +81,11 @@ class LimitedConnection(Protocol):
     active_ms: int
 
     def refuse(self, refusal: "Refusal") -> None:
-        """Closes it, because there are too many."""
+        """Closes the connection, because there are too many."""
         ...
 
     def cut(self, why: str) -> None:
-        """Closes it, because of its client's behaviour."""
+        """Closes the connection, because of its client's behaviour."""
         ...
 
 
@@ -99,7 +99,7 @@ class Refusal:
 
 
 class ConnectionLimiter:
-    """The current use of the limits by all listeners of a node."""
+    """Tracks the connections and unread responses of all listeners of a node, and enforces their `Limits`."""
 
     def __init__(self, limits: Limits) -> None:
         self.limits = limits
@@ -156,7 +156,7 @@ class ConnectionLimiter:
             self._refuse(next(iter(self._spare)))
 
     def identify(self, connection: LimitedConnection, kind: ConnectionKind, now_ms: int) -> bool:
-        """A request has shown what the connection is. False: it has no place, and is closed."""
+        """Records whether a connection is a client's or a peer's. Returns False if it is closed for lack of room."""
         if connection in self._spare:
             idle = self._displaced_by(connection, kind, now_ms)
             if idle is None:
@@ -255,7 +255,10 @@ class ConnectionLimiter:
         self._pipelines -= connection.in_progress > 1
 
     def is_at_its_share(self, connection: LimitedConnection) -> bool:
-        """Whether it must wait for a response. Many pipelines get less each: a new request queues behind all."""
+        """Whether the connection must wait for a response before it sends more.
+
+        With many pipelining connections each gets a smaller share, because a new request queues behind all.
+        """
         limits = self.limits
         if self._pipelines > _FEW_PIPELINES:
             return connection.in_progress > max(1, _REQUESTS_OF_MANY_PIPELINES // self._pipelines)
@@ -275,7 +278,7 @@ class ConnectionLimiter:
             self._pipelines -= connection.in_progress == 1
 
     def add_unread(self, connection: LimitedConnection, count: int) -> None:
-        """A response waits to be read."""
+        """Counts the bytes of an unread response, and closes the slowest connection if the total is over the limit."""
         connection.unread_bytes += count
         self.unread_bytes += count
         if self.unread_bytes > self.limits.unread_bytes_of_all:
@@ -302,6 +305,6 @@ class ConnectionLimiter:
             )
 
     def release_unread(self, connection: LimitedConnection, count: int) -> None:
-        """These bytes were read or discarded."""
+        """Subtracts bytes that were read or discarded."""
         connection.unread_bytes -= count
         self.unread_bytes -= count

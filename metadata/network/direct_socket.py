@@ -35,8 +35,11 @@ def accept_now(source: trio.abc.Listener[Any]) -> trio.SocketStream | None:
 
 
 class DirectSocket:
-    """For any stream. A stream that is no plain socket is read by its own `feed` if it has one, and written immediately
-    if it has a `write` with this meaning (TLS has both), otherwise never (tests)."""
+    """Reads and writes a stream's socket directly, bypassing trio's stream methods where possible.
+
+    A stream that is not a plain socket is read through its own `feed` and written through its own `write`, if it
+    has them, as TLS does. Otherwise, as in tests, it is never written directly.
+    """
 
     __slots__ = ("_feed", "_socket", "_stream", "_write")
 
@@ -65,7 +68,7 @@ class DirectSocket:
             return 0  # the buffer is full, or the connection broke: the writer task gets the same error
 
     async def read(self) -> bytes | bytearray:
-        """Some bytes; none at the end of the stream.
+        """Reads some bytes. Returns no bytes at the end of the stream.
 
         Raises:
             trio.BrokenResourceError, trio.ClosedResourceError: as the stream's own `receive_some`.

@@ -1,4 +1,4 @@
-"""Why a request to another node got no response, in words for operators."""
+"""The reasons why a request to another node got no response, with messages for operators."""
 
 import errno
 from enum import Enum
@@ -84,7 +84,7 @@ class CallFailed(ExplainedError):
 
 
 class LoginFailed(CallFailed):
-    """A call was given up at the login or the TLS handshake. A node that only disconnects may be full or restarting."""
+    """A call failed in authentication or the TLS handshake. A node that only disconnects may be full or restarting."""
 
     def __init__(self, address: Address, cause: ConnectFailed) -> None:
         super().__init__(cause.failure)
@@ -112,7 +112,7 @@ _ADVICE: Final = {
 
 
 def connect_error(address: Address, error: OSError) -> ConnectFailed:
-    """Of several errors, reports the one that got furthest."""
+    """Converts a socket error to ConnectFailed. Of several attempts, it reports the one that got furthest."""
     causes = _leaves(error)
     for cause in causes:
         cause.__traceback__ = None  # trio's frames refer to the error, which is a reference cycle

@@ -8,7 +8,9 @@ WRONG_HOST: Final = 62
 _UNKNOWN_ISSUER: Final = (2, 18, 19, 20, 21)
 """OpenSSL's codes for a chain that reaches no trusted certificate."""
 _PASSING_ALERTS: Final = ("TLSV1_ALERT_INTERNAL_ERROR", "TLSV1_ALERT_USER_CANCELLED")
-"""Their sender is short of something or is stopping. They say nothing about this side (RFC 8446, section 6)."""
+"""Transient alerts: their sender lacks resources or is stopping, through no fault of this side (RFC 8446, section
+6).
+"""
 
 
 def closed_without_alert(error: BaseException) -> bool:
@@ -31,7 +33,9 @@ def _tls_cause(error: BaseException) -> ssl.SSLError | None:
 
 
 def _is_end(cause: ssl.SSLError) -> bool:
-    """Python 3.11.2 reports the end of a connection by another class, without a reason."""
+    """Whether the error is the end of the connection. Python 3.11.2 reports that by another class, without a
+    reason.
+    """
     ends = (ssl.SSLEOFError, ssl.SSLZeroReturnError, ssl.SSLSyscallError)
     return isinstance(cause, ends) or cause.reason == _END
 

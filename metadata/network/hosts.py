@@ -1,4 +1,4 @@
-"""Reaches a node under a name with several addresses: all are tried, and a retry begins with another one (shell).
+"""Connects to a host name with several addresses. All are tried, and a retry begins with another one (shell).
 
 One name may stand for all controllers, or for several routes to one of them. An accepted connection proves nothing: the
 process may be paused, or be another node. So an attempt counts only when the node has responded. Attempts overlap, as
@@ -18,9 +18,9 @@ from quorate.metadata.network.keepalive import configure_keepalive
 from quorate.metadata.network.lookups import addresses_of
 
 MAX_HOSTS: Final = 64
-"""Of one attempt. The next attempt begins with the others."""
+"""The most addresses that one attempt tries. The next attempt begins with the others."""
 HEAD_START_S: Final = 0.25
-"""Of each address before the next one, at most."""
+"""The longest head start of an address before the next one is tried."""
 LOOK_AGAIN_S: Final = 10.0
 """A name with one address is looked up again when its node has been of no use for this long."""
 _REMEMBERED: Final = 1024
@@ -41,7 +41,7 @@ T = TypeVar("T")
 
 
 class Route:
-    """The address `host` of a name, which had `count` addresses when a connection was opened there."""
+    """The IP address (`host`) that a connection uses, out of the `count` addresses that its name had at the time."""
 
     def __init__(self, address: Address, host: str, count: int) -> None:
         self.host: Final = host
@@ -78,7 +78,7 @@ async def dial(
     discard: Callable[[T], Awaitable[None]],
     lookup_ms: int,
 ) -> tuple[T, Route]:
-    """The first result of `greet` at any address of the name. `discard` gets the later ones.
+    """Connects to the addresses of a name, and returns the first result of `greet`. `discard` gets later ones.
 
     `greet` raises ConnectFailed, and closes its stream unless it returns. `timeout_ms` begins after the lookup of the
     name, for which it waits at most `lookup_ms`.
@@ -111,7 +111,7 @@ async def dial(
 
 
 def _in_order(address: Address, resolved: Sequence[Address]) -> list[str]:
-    """In the resolver's order, except for those that are tried last."""
+    """Orders a name's IP addresses as the resolver did, except that those which failed before come last."""
     hosts = list(dict.fromkeys(candidate.host for candidate in resolved))
     if len(hosts) > 1:
         ranks = {host: rank for rank, (name, host) in enumerate(_TRIED_LAST.get({})) if name == address}
@@ -129,7 +129,7 @@ def _try_last(address: Address, host: str) -> None:
 
 
 class _Race(Generic[T]):
-    """The attempts at the addresses of one name."""
+    """Races overlapping connection attempts to the addresses of one name."""
 
     def __init__(
         self,
@@ -183,7 +183,7 @@ class _Race(Generic[T]):
                 await self._discard(greeted)
 
     def result(self) -> tuple[T, Route]:
-        """Raises ConnectFailed."""
+        """Returns the winning attempt, or raises the most informative ConnectFailed."""
         for host in self._begun if self._count > 1 else ():
             if self.won is not None and host == self.won[1].host:
                 break

@@ -18,9 +18,9 @@ SMALL_REQUEST_BYTES: Final = 512
 """Votes, heartbeats and Fetch requests are smaller, so they never wait for the requests of others."""
 TURN_BYTES: Final = 64 * 1024
 BUDGET_BYTES: Final = 8 * 1024 * 1024
-"""Of the large requests in progress. Decoded, they may take fifty times as much."""
+"""The total size of the large requests in progress. Decoded, they may take fifty times as much memory."""
 MAX_RECEIVED_BYTES: Final = 256 * 1024 * 1024
-"""Of requests that are not decoded yet; at least four frames."""
+"""The total size of the requests that are not decoded yet. It is raised to hold at least four frames."""
 MAX_CHARGE_BYTES: Final = BUDGET_BYTES // 4
 """A frame of this size may reach the limit of elements, so a larger one takes little more memory."""
 _HUGE_BYTES: Final = 256 * 1024
@@ -29,10 +29,10 @@ decoded, and visiting a million of them stops the event loop for a fifth of a se
 
 
 class Sender(Protocol):
-    """A connection."""
+    """A connection that sends requests, as the intake sees it."""
 
     def cut(self, why: str) -> None:
-        """Closes it, because of its client's behaviour."""
+        """Closes the connection, because of its client's behaviour."""
         ...
 
 
@@ -78,7 +78,7 @@ class Intake:
             NO_FULL_COLLECTIONS.release()
 
     def set_received(self, sender: Sender, count: int) -> None:
-        """The undecoded bytes of a connection. Above the limit of all, the connection with most is closed."""
+        """Records a connection's undecoded bytes. Above the total limit, the connection with the most is closed."""
         self._received_bytes += count - self._received.pop(sender, 0)
         if count:
             self._received[sender] = count

@@ -36,7 +36,7 @@ class _Link(Generic[R]):
         self.has_long_attempt = False
 
     async def wait_for_request(self) -> bool:
-        """Returns False if there is none for `_IDLE_S`."""
+        """Waits until a request is queued. Returns False if there is none for `_IDLE_S`."""
         await trio.lowlevel.checkpoint()
         if not self.waiting:
             self.wanted = trio.Event()
@@ -68,7 +68,7 @@ class LinkPool(Generic[D, R]):
         self._nursery: trio.Nursery | None = None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Runs until cancelled."""
+        """Hosts the tasks of all links, until cancelled."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             task_status.started()
@@ -143,7 +143,7 @@ class LinkPool(Generic[D, R]):
 
 
 async def _run(connection: Connection, destination: object) -> None:
-    """A retired connection runs beside its successor, until its requests have ended."""
+    """Runs a connection until it closes. A retired one runs beside its successor until its requests have ended."""
     with surviving(f"the connection to {destination}"):
         await connection.run()
 
