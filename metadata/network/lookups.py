@@ -81,11 +81,11 @@ class _Lookups(Generic[Name, Found]):
     async def _look_up(self, name: Name) -> None:
         try:
             async with self._running:
-                found = await self._resolve(name)
+                resolved = await self._resolve(name)
         except Exception as error:  # noqa: BLE001  an invalid name or a lack of threads must not end the event loop
             _note_failure(self._cache, name, error)
         else:
-            self._cache.on_found(name, found)
+            self._cache.on_found(name, resolved)
         self._ended.pop(name).set()
 
 
@@ -121,14 +121,17 @@ class BlockingLookups:
 
     def _look_up(self, name: Address) -> None:
         try:
-            found = socket.getaddrinfo(name.host, name.port, type=socket.SOCK_STREAM)
+            address_infos = socket.getaddrinfo(name.host, name.port, type=socket.SOCK_STREAM)
         except Exception as error:  # noqa: BLE001  otherwise the name would stay in flight for ever
             with self._changed:
                 _note_failure(self._cache, name, error)
                 self._changed.notify_all()
         else:
             with self._changed:
-                self._cache.on_found(name, tuple(Address(_host_in(at), int(at[1])) for *_, at in found))
+                self._cache.on_found(
+                    name,
+                    tuple(Address(_host_in(sockaddr), int(sockaddr[1])) for *_, sockaddr in address_infos),
+                )
                 self._changed.notify_all()
 
 
@@ -155,18 +158,18 @@ def _of_this_loop(
 
 
 async def _resolve(address: Address) -> tuple[Address, ...]:
-    found = await trio.socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
-    return tuple(Address(_host_in(where), int(where[1])) for *_, where in found)
+    address_infos = await trio.socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+    return tuple(Address(_host_in(sockaddr), int(sockaddr[1])) for *_, sockaddr in address_infos)
 
 
-def _host_in(where: tuple[object, ...]) -> str:
+def _host_in(sockaddr: tuple[object, ...]) -> str:
     """A link-local IPv6 address needs its interface."""
-    host = str(where[0])
-    return f"{host}%{where[3]}" if len(where) > 3 and where[3] and "%" not in host else host
+    host = str(sockaddr[0])
+    return f"{host}%{sockaddr[3]}" if len(sockaddr) > 3 and sockaddr[3] and "%" not in host else host
 
 
 async def _resolve_in_reverse(ip_address: str) -> tuple[str, ...]:
     """As in Java, a name counts only if it resolves to the address: its owner chooses the reverse entry."""
     name, _ = await trio.socket.getnameinfo((ip_address, 0), socket.NI_NAMEREQD)
-    found = await trio.socket.getaddrinfo(name, 0, type=socket.SOCK_STREAM)
-    return (name,) if any(where[0] == ip_address for *_, where in found) else ()
+    address_infos = await trio.socket.getaddrinfo(name, 0, type=socket.SOCK_STREAM)
+    return (name,) if any(sockaddr[0] == ip_address for *_, sockaddr in address_infos) else ()

@@ -44,7 +44,7 @@ class OwnCluster:
             self._tried.add(address)
             if self._doubted_since_s is None:
                 self._doubted_since_s = now_s
-            silent = [one for one in self._bootstrap if one not in self._strangers]
+            silent = [server for server in self._bootstrap if server not in self._strangers]
             wait_s = SILENT_WAIT_S if silent else REPLACED_WAIT_S
             if now_s - self._doubted_since_s < wait_s or not self._tried.issuperset(known):
                 return

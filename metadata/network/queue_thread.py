@@ -38,15 +38,15 @@ class QueueThread:
 
     async def run(self, work: Callable[[], T]) -> T:
         """Returns the result of `work`, or raises its error or `Stalled`. A cancelled caller leaves the queue."""
-        result: Future[T] = Future()
+        future: Future[T] = Future()
         done = trio.Event()
         loop = trio.lowlevel.current_trio_token()
 
         def step() -> None:
             try:
-                result.set_result(work())
+                future.set_result(work())
             except Exception as error:  # noqa: BLE001  the caller gets it
-                result.set_exception(error)
+                future.set_exception(error)
             with contextlib.suppress(trio.RunFinishedError):
                 loop.run_sync_soon(done.set)
 
@@ -56,9 +56,9 @@ class QueueThread:
         finally:
             with self._lock:
                 self._waiting.pop(step, None)
-        if not result.done():
+        if not future.done():
             raise Stalled
-        return result.result()
+        return future.result()
 
     async def _wait_while_progressing(self, done: trio.Event) -> None:
         idle_looks = 0

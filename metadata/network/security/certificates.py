@@ -95,19 +95,19 @@ def parse_certificates(pem: bytes) -> list[Certificate | None]:
 
 def _parse(block: bytes) -> Certificate | None:
     try:
-        found = x509.load_pem_x509_certificate(block)
-        key_id = _extension(found, x509.SubjectKeyIdentifier)
-        issuer_key_id = _extension(found, x509.AuthorityKeyIdentifier)
-        usage = _extension(found, x509.KeyUsage)
-        extended = _extension(found, x509.ExtendedKeyUsage)
+        parsed = x509.load_pem_x509_certificate(block)
+        key_id = _extension(parsed, x509.SubjectKeyIdentifier)
+        issuer_key_id = _extension(parsed, x509.AuthorityKeyIdentifier)
+        usage = _extension(parsed, x509.KeyUsage)
+        extended = _extension(parsed, x509.ExtendedKeyUsage)
         return Certificate(
-            pem=found.public_bytes(Encoding.PEM).decode(),
-            subject=found.subject.rfc4514_string(),
-            issuer=found.issuer.rfc4514_string(),
+            pem=parsed.public_bytes(Encoding.PEM).decode(),
+            subject=parsed.subject.rfc4514_string(),
+            issuer=parsed.issuer.rfc4514_string(),
             key_id=None if key_id is None else key_id.digest,
             issuer_key_id=None if issuer_key_id is None else issuer_key_id.key_identifier,
-            not_before_s=found.not_valid_before_utc.timestamp(),
-            not_after_s=found.not_valid_after_utc.timestamp(),
+            not_before_s=parsed.not_valid_before_utc.timestamp(),
+            not_after_s=parsed.not_valid_after_utc.timestamp(),
             may_sign=usage is None or usage.digital_signature,
             purposes=None
             if extended is None
@@ -134,20 +134,24 @@ def certification_path(
     """
     path = list(chain[:1])
     while path and len(path) < _MAX_PATH and not path[-1].issued(path[-1]):
-        issuers = [one for one in (*authorities, *chain) if one.issued(path[-1]) and one not in path]
+        issuers = [
+            issuer for issuer in (*authorities, *chain) if issuer.issued(path[-1]) and issuer not in path
+        ]
         if not issuers:
             break
-        path.append(next((one for one in issuers if one.is_valid(now_s)), issuers[0]))
+        path.append(next((issuer for issuer in issuers if issuer.is_valid(now_s)), issuers[0]))
     return path
 
 
 def date_faults(certificates: Sequence[Certificate], now_s: float) -> Iterator[Fault]:
-    for one in certificates:
-        if now_s > one.not_after_s:
-            yield Fault(FaultKind.DATES, f"{one} expired at {time_text(one.not_after_s)}", one)
-        elif now_s < one.not_before_s:
-            why = f"{one} is not valid before {time_text(one.not_before_s)}"
-            yield Fault(FaultKind.DATES, why, one, ends_s=one.not_before_s)
+    for certificate in certificates:
+        if now_s > certificate.not_after_s:
+            yield Fault(
+                FaultKind.DATES, f"{certificate} expired at {time_text(certificate.not_after_s)}", certificate
+            )
+        elif now_s < certificate.not_before_s:
+            why = f"{certificate} is not valid before {time_text(certificate.not_before_s)}"
+            yield Fault(FaultKind.DATES, why, certificate, ends_s=certificate.not_before_s)
 
 
 def usage_faults(certificate: Certificate, *, as_server: bool, as_client: bool) -> Iterator[Fault]:

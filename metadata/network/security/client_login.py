@@ -151,11 +151,13 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
 
 
 def _broken(error: BaseException, address: Address, advice: LoginAdvice) -> AuthenticationFailed:
-    what = f"{address} closed the connection during authentication"
+    summary = f"{address} closed the connection during authentication"
     if is_tls_refusal(error):  # TLS 1.3 rejects a client's certificate late
-        return AuthenticationFailed(what, why=explain_handshake(error), remedy="Check this side's keystore")
+        return AuthenticationFailed(
+            summary, why=explain_handshake(error), remedy="Check this side's keystore"
+        )
     why = None if error.__cause__ is None else explain_handshake(error)
-    return Disconnected(what, why=why, remedy=advice.closed)
+    return Disconnected(summary, why=why, remedy=advice.closed)
 
 
 async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
@@ -191,24 +193,24 @@ async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
 
 def password_account(sasl: SaslClientSettings, advice: LoginAdvice = _CLIENT_ADVICE) -> Account:
     """Returns the account that logs in by PLAIN or SCRAM."""
-    login = sasl.login
-    user = login.username or ""
+    jaas_entry = sasl.login
+    user = jaas_entry.username or ""
 
     async def begin(address: Address) -> ClientMechanism:
         try:
             return client_mechanism(
                 sasl.mechanism,
                 user,
-                login.password or "",
+                jaas_entry.password or "",
                 lambda: secrets.token_hex(16),
-                by_token=login.by_token,
+                by_token=jaas_entry.by_token,
             )
         except ValueError as error:
             raise AuthenticationFailed(
                 f"{address} cannot be sent these credentials", why=str(error)
             ) from None
 
-    shown = redacted_id(user) if login.by_token else user
+    shown = redacted_id(user) if jaas_entry.by_token else user
     return Account(mechanism=sasl.mechanism, user=shown, begin=begin, advice=advice)
 
 

@@ -24,7 +24,7 @@ def certificate_fields(certificate: bytes) -> list[Element]:
     """
     (whole,) = elements(certificate)
     signed, *_ = elements(whole.content)
-    return [one for one in elements(signed.content) if one.tag != _VERSION_TAG]
+    return [field for field in elements(signed.content) if field.tag != _VERSION_TAG]
 
 
 def dotted(identifier: bytes) -> str:
@@ -43,17 +43,17 @@ def dotted(identifier: bytes) -> str:
 
 
 def elements(data: bytes) -> Iterator[Element]:
-    at = 0
-    while at < len(data):
-        tag, length = data[at : at + 2]
-        begin = at + 2
+    position = 0
+    while position < len(data):
+        tag, length = data[position : position + 2]
+        begin = position + 2
         if length == 0x80:
             raise ValueError("an element has an indefinite length")
         if length > 0x80:
             begin += length - 0x80
-            length = int.from_bytes(data[at + 2 : begin])
+            length = int.from_bytes(data[position + 2 : begin])
         end = begin + length
         if end > len(data):
             raise ValueError("an element is cut off")
-        yield Element(tag, data[begin:end], data[at:end])
-        at = end
+        yield Element(tag, data[begin:end], data[position:end])
+        position = end

@@ -50,4 +50,4 @@ def _attribute(attribute: Element) -> str:
 def _escaped(value: str) -> str:
     text = _SPECIAL.sub(r"\\\g<0>", value).replace("\0", r"\00")
     begin, end = len(text) - len(text.lstrip(_BLANKS)), len(text.rstrip(_BLANKS))
-    return "".join(char if begin <= at < end else f"\\{char}" for at, char in enumerate(text))
+    return "".join(char if begin <= position < end else f"\\{char}" for position, char in enumerate(text))

@@ -35,8 +35,10 @@ def host_mismatch(certificate: Mapping[str, Any], host: str, *, as_zookeeper: bo
             return None
     elif not _NUMERIC.fullmatch(host) and any(matches(bare, name) for name in candidates):
         return None
-    known = [*(f"DNS:{name}" for name in names), *(f"IP:{one}" for one in addresses)]
-    shown = ", ".join([*known[:_MAX_NAMES_SHOWN], *(["..."] if len(known) > _MAX_NAMES_SHOWN else [])])
+    valid_for = [*(f"DNS:{name}" for name in names), *(f"IP:{ip}" for ip in addresses)]
+    shown = ", ".join(
+        [*valid_for[:_MAX_NAMES_SHOWN], *(["..."] if len(valid_for) > _MAX_NAMES_SHOWN else [])]
+    )
     why = f"its certificate is not valid for the host {host!r}, but for {shown or 'no host'!r}"
     return why + ("; as in Java, a host name has no _" if "_" in host and not as_zookeeper else "")
 
@@ -53,8 +55,8 @@ def _common_name(certificate: Mapping[str, Any]) -> list[str]:
         [value for kind, value in part if kind == "commonName"]
         for part in certificate.get("subject", ())[::-1]
     )
-    found = next(filter(None, parts), [])
-    return found if len(found) == 1 and unicodedata.is_normalized("NFKC", found[0]) else []
+    names = next(filter(None, parts), [])
+    return names if len(names) == 1 and unicodedata.is_normalized("NFKC", names[0]) else []
 
 
 def _address(text: str) -> bytes | None:

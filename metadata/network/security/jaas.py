@@ -154,10 +154,10 @@ def _expanded(value: str, properties: Properties, where: str) -> str:
         name = match["name"]
         if name is None:
             return match[0]
-        found = "/" if name == "/" else properties(name)
-        if found is None:
+        substitute = "/" if name == "/" else properties(name)
+        if substitute is None:
             raise UnsetPlaceholder(f"{where} has a ${{NAME}} whose system property is not set")
-        return found
+        return substitute
 
     expanded = _PLACEHOLDER.sub(replacement, value)
     if value and not expanded:
@@ -171,8 +171,8 @@ def has_section(text: str, name: str) -> bool:
 
 
 def _section_begin(tokens: list[tuple[str, bool]], name: str) -> int | None:
-    words = [word for word, _is_sign in tokens]
-    return next((index for index in range(len(words)) if words[index : index + 2] == [name, "{"]), None)
+    texts = [text for text, _is_sign in tokens]
+    return next((index for index in range(len(texts)) if texts[index : index + 2] == [name, "{"]), None)
 
 
 def _file_tokens(text: str) -> list[tuple[str, bool]]:
@@ -212,8 +212,8 @@ def _tokens(text: str) -> list[tuple[str, bool]]:
 
 
 def _after_blanks(text: str, position: int) -> int:
-    found = _BETWEEN.match(text, position)
-    return position if found is None else found.end()
+    blanks = _BETWEEN.match(text, position)
+    return position if blanks is None else blanks.end()
 
 
 def _unescaped(escape: re.Match[str]) -> str:
