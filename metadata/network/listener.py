@@ -69,10 +69,10 @@ _EXPIRE_SPARE_S: Final = 1.0
 _SHARE_MS: Final = 2
 """If requests take long, a connection's share of a turn is what fits into this time."""
 _ACCEPTED_AT_ONCE: Final = 64
-"""In one turn of the loop."""
+"""The most connections that are accepted in one turn of the event loop."""
 _LINGER_S: Final = 0.25
 _WRITE_BYTES: Final = 1024 * 1024
-"""Of one write: copying or encrypting a whole response may take long."""
+"""The size of one write. Copying or encrypting a whole response may take long."""
 
 _log = structlog.get_logger(__name__)
 
@@ -220,7 +220,7 @@ class Listener:
 
 
 class _Connection:
-    """One client's connection."""
+    """The server side of one client's connection: it reads requests, and writes their responses in order."""
 
     def __init__(
         self,
@@ -290,7 +290,7 @@ class _Connection:
         self.close()
 
     def is_open(self) -> bool:
-        """Until either side has closed it; the kernel does so for a killed process."""
+        """Whether neither side has closed the connection. The kernel closes it for a killed process."""
         return not self._over
 
     def close(self) -> None:
@@ -525,7 +525,7 @@ class _Connection:
         return True
 
     def _take_login(self, call: Call, renewals: Renewals) -> bool:
-        """Whether the request belongs to authentication; others are accepted until the session expires."""
+        """Handles a reauthentication request, and returns whether it was one. Others need an unexpired session."""
         if call.api_key in renewals.keys:
             self._pending.append(call)
             failure = renewals.step(call)

@@ -33,7 +33,7 @@ async def addresses_of(address: Address, patience_ms: int) -> Answer[Address]:
 
 
 async def addresses_of_all(addresses: Sequence[Address], patience_ms: int) -> dict[Address, Answer[Address]]:
-    """Looks them up at the same time, so that their delays do not add up."""
+    """Resolves several names concurrently, so that their delays do not add up."""
     answers: dict[Address, Answer[Address]] = {}
 
     async def ask(address: Address) -> None:
@@ -59,7 +59,7 @@ def is_ip_address(host: str) -> bool:
 
 
 class _Lookups(Generic[Name, Found]):
-    """The lookups of one direction."""
+    """The cached DNS lookups of one event loop, either forward or reverse."""
 
     def __init__(self, resolve: Callable[[Name], Awaitable[tuple[Found, ...]]]) -> None:
         self._resolve = resolve
@@ -90,14 +90,14 @@ class _Lookups(Generic[Name, Found]):
 
 
 class BlockingLookups:
-    """For threads that must not depend on an event loop. Each name in flight has a daemon thread."""
+    """Cached DNS lookups for threads that must not depend on an event loop. Each lookup has a daemon thread."""
 
     def __init__(self) -> None:
         self._cache = AddressCache[Address, Address]()
         self._changed = threading.Condition()
 
     def addresses_of_all(self, names: Sequence[Address], patience_ms: int) -> dict[Address, Answer[Address]]:
-        """Looks them up at the same time, and blocks for at most `patience_ms`."""
+        """Resolves several names concurrently, and blocks for at most `patience_ms`."""
         with self._changed:
             now_ms = round(system.elapsed_s() * 1000)
             end_ms = now_ms + patience_ms
@@ -163,13 +163,15 @@ async def _resolve(address: Address) -> tuple[Address, ...]:
 
 
 def _host_in(sockaddr: tuple[object, ...]) -> str:
-    """A link-local IPv6 address needs its interface."""
+    """Returns the host of a socket address, with the interface that a link-local IPv6 address needs."""
     host = str(sockaddr[0])
     return f"{host}%{sockaddr[3]}" if len(sockaddr) > 3 and sockaddr[3] and "%" not in host else host
 
 
 async def _resolve_in_reverse(ip_address: str) -> tuple[str, ...]:
-    """As in Java, a name counts only if it resolves to the address: its owner chooses the reverse entry."""
+    """Looks up an address's name. As in Java, it must resolve back, since an address's owner sets its reverse
+    entry.
+    """
     name, _ = await trio.socket.getnameinfo((ip_address, 0), socket.NI_NAMEREQD)
     address_infos = await trio.socket.getaddrinfo(name, 0, type=socket.SOCK_STREAM)
     return (name,) if any(sockaddr[0] == ip_address for *_, sockaddr in address_infos) else ()

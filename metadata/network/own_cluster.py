@@ -1,7 +1,7 @@
-"""Says when a long-running client gives up its cluster for another one that has taken its addresses (pure).
+"""Decides when a long-running client leaves its cluster for another one that has taken its addresses (pure).
 
-Any response of its own cluster keeps it there, also from a node that knows no leader. A silent address may belong to a
-node that restarts. So it gets time, and the client returns if its cluster serves there later.
+Any response from its own cluster keeps it there, even from a node that knows no leader. An unresponsive address may
+belong to a restarting node. So it gets time, and the client returns if its cluster serves there later.
 """
 
 from collections.abc import Collection
@@ -15,7 +15,7 @@ SILENT_WAIT_S: Final = 30.0
 
 
 class OwnCluster:
-    """It is told the outcome of each request for a description of the cluster."""
+    """Tracks which cluster a client belongs to, from the outcome of each request for the cluster's description."""
 
     def __init__(self, cluster_id: str, bootstrap: Collection[Address]) -> None:
         self.id = cluster_id
@@ -38,7 +38,7 @@ class OwnCluster:
     def on_response(
         self, address: Address, cluster_id: str, known: Collection[Address], now_s: float
     ) -> None:
-        """Afterwards `id` is that of the response, unless the client must pass this node over."""
+        """Records a node's cluster id. Afterwards `id` equals it, unless the client must skip this node."""
         if cluster_id != self.id:
             self._strangers.add(address)
             self._tried.add(address)

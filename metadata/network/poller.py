@@ -21,7 +21,7 @@ READ_BYTES: Final = 64 * 1024
 
 
 class Poller:
-    """The sockets of one trio run."""
+    """Waits for all sockets of one trio run with a single epoll descriptor, and passes their data to callbacks."""
 
     def __init__(self) -> None:
         self._epoll = system.Epoll()

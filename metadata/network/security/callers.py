@@ -1,4 +1,4 @@
-"""Checks that a member of an ensemble calls from a host that its certificate names, as ZooKeeper does (shell)."""
+"""Checks that an ensemble member connects from a host that its certificate names, as ZooKeeper does (shell)."""
 
 from collections.abc import Mapping
 from typing import Any, Final
@@ -15,7 +15,7 @@ _LOOKUP_MS: Final = 5_000
 async def check_caller(
     stream: trio.abc.Stream, certificate: Mapping[str, Any], *, reverse_dns: bool = True
 ) -> None:
-    """The name of the caller's address is looked up only if the certificate lacks that address.
+    """Checks that the certificate has the peer's address or, failing that, its reverse DNS name.
 
     Raises:
         RemoteProtocolError: the certificate has neither.

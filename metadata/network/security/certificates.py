@@ -1,4 +1,4 @@
-"""Reads X.509 certificates, and finds the faults that their own fields show: dates, usage, chain (pure).
+"""Parses X.509 certificates, and finds the problems that their own fields show: dates, usage and chain (pure).
 
 Signatures and constraints are left to OpenSSL, in `tls_checks`.
 """
@@ -72,7 +72,7 @@ class Certificate:
     not_after_s: float
     may_sign: bool
     purposes: frozenset[str] | None
-    """Of `serverAuth` and `clientAuth`; None: it has no extended key usage, which allows both."""
+    """Which of `serverAuth` and `clientAuth` it allows. None: it has no extended key usage, which allows both."""
 
     def is_valid(self, now_s: float) -> bool:
         return self.not_before_s <= now_s <= self.not_after_s
@@ -167,6 +167,6 @@ def usage_faults(certificate: Certificate, *, as_server: bool, as_client: bool) 
 
 
 def time_text(seconds: float) -> str:
-    """`2031-05-17T09:30:00Z`."""
+    """Formats a Unix time in UTC, such as `2031-05-17T09:30:00Z`."""
     epoch = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
     return f"{epoch + datetime.timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%SZ}"

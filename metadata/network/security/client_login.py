@@ -41,7 +41,7 @@ _Ask = Callable[[Any], Awaitable[Any]]
 
 @attrs.frozen(kw_only=True)
 class LoginAdvice:
-    """What the operator is told to do after each kind of failed login. It names the keys of their configuration."""
+    """The remedy for each kind of authentication failure, naming the keys of the operator's configuration."""
 
     closed: str
     """The server has closed the connection without a reason."""
@@ -52,16 +52,16 @@ class LoginAdvice:
 
 @attrs.frozen(kw_only=True)
 class Account:
-    """As whom, and by which mechanism, a client logs in."""
+    """The user and the SASL mechanism with which a client authenticates."""
 
     mechanism: str
     user: str
     """The name for messages."""
     begin: Callable[[Address], Awaitable[ClientMechanism]]
-    """Prepares one login at a server. It raises AuthenticationFailed."""
+    """Prepares one SASL exchange with a server. It raises AuthenticationFailed."""
     advice: LoginAdvice
     on_rejected: Callable[[], None] | None = None
-    """Is called when a server has rejected a login. It must not wait."""
+    """Called when a server has rejected the credentials. It must not block."""
 
 
 _CLIENT_ADVICE: Final = LoginAdvice(
@@ -74,7 +74,7 @@ _CLIENT_ADVICE: Final = LoginAdvice(
 
 
 class ClientLogin:
-    """The security settings for connections to other nodes. All of them share it."""
+    """Secures and authenticates outgoing connections with TLS and SASL. All connections share one instance."""
 
     def __init__(
         self,
@@ -161,7 +161,7 @@ def _broken(error: BaseException, address: Address, advice: LoginAdvice) -> Auth
 
 
 async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
-    """The lifetime of the session in ms; 0: no expiry."""
+    """Runs the SASL exchange, and returns the session's lifetime in ms, or 0 if it does not expire."""
     welcome = await ask(SaslHandshakeRequest(mechanism=account.mechanism))
     if welcome.error_code is not ErrorCode.none:
         raise AuthenticationFailed(
@@ -192,7 +192,7 @@ async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
 
 
 def password_account(sasl: SaslClientSettings, advice: LoginAdvice = _CLIENT_ADVICE) -> Account:
-    """Returns the account that logs in by PLAIN or SCRAM."""
+    """Returns the account that authenticates with PLAIN or SCRAM."""
     jaas_entry = sasl.login
     user = jaas_entry.username or ""
 

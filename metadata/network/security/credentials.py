@@ -21,7 +21,7 @@ _TOKEN_ITERATIONS: Final = 4096
 
 @attrs.frozen(kw_only=True)
 class CredentialStore:
-    """Implements `sasl_mechanisms.Credentials`."""
+    """Looks up passwords, SCRAM credentials and delegation tokens. Implements `sasl_mechanisms.Credentials`."""
 
     plain_users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
     image: Callable[[], MetadataImage] = attrs.field(repr=False)
@@ -55,6 +55,8 @@ def token_password(token_id: str, secret: str) -> str:
 
 @lru_cache(maxsize=1024)
 def _token_credential(mechanism: int, token_id: str, password: str) -> ScramCredential:
-    """Cached: it takes some milliseconds. The password is random, so its salt need not be."""
+    """Derives a token's SCRAM credential, which takes milliseconds. The password is random, so the salt need not
+    be.
+    """
     salt = hashlib.sha256(f"{mechanism}:{token_id}".encode()).digest()
     return scram_credential(mechanism, password, salt, _TOKEN_ITERATIONS)

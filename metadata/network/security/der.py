@@ -28,7 +28,7 @@ def certificate_fields(certificate: bytes) -> list[Element]:
 
 
 def dotted(identifier: bytes) -> str:
-    """X.690, section 8.19: numbers in base 128, of which the first holds two."""
+    """Formats an object identifier with dots. It has base-128 numbers, the first of which holds two (X.690, 8.19)."""
     if len(identifier) > _MAX_IDENTIFIER_BYTES:
         raise ValueError(f"an object identifier has more than {_MAX_IDENTIFIER_BYTES} bytes")
     numbers, number = [], 0

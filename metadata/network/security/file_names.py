@@ -19,10 +19,7 @@ _MISTAKES: Final = (
 
 
 def parse_path(text: str) -> pathlib.Path:
-    """
-    Raises:
-        ValueError: with the reason.
-    """
+    """Parses a local path from a configuration value. Raises ValueError with the reason if it is not one."""
     if not text:
         raise ValueError("The value is empty; give a path")
     for pattern, why in _MISTAKES:

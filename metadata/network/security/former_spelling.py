@@ -1,4 +1,4 @@
-"""How release 0.1.0 made a principal of a certificate (pure).
+"""Derives a principal from a certificate as release 0.1.0 did (pure).
 
 It differed from Java in some attribute names, in escaping, and in the dialect of mapping rules. DENY ACLs in that
 spelling still match, and with a setting all else does too, so this module must keep its results.

@@ -50,7 +50,7 @@ def caller_mismatch(certificate: Mapping[str, Any], address: str, name: str | No
 
 
 def _common_name(certificate: Mapping[str, Any]) -> list[str]:
-    """The most specific one, unless that part of the subject has two."""
+    """Returns the subject's most specific common name, or none if that part of the subject has two."""
     parts = (
         [value for kind, value in part if kind == "commonName"]
         for part in certificate.get("subject", ())[::-1]
@@ -68,7 +68,10 @@ def _address(text: str) -> bytes | None:
 
 
 def _matches(host: str, name: str) -> bool:
-    """A `*` stands for any part of one label, but not for a part of its Punycode. The last label has none."""
+    """Matches a host to a certificate's name by Java's rules.
+
+    A `*` stands for any part of one label, but not for a part of its Punycode. The last label may have none.
+    """
     labels, patterns = _labels(host), _labels(name)
     if not labels or len(labels) != len(patterns) or "*" in patterns[-1] or "*" in host:
         return False
@@ -79,7 +82,7 @@ def _matches(host: str, name: str) -> bool:
 
 
 def _labels(name: str) -> list[str]:
-    """Empty: it is not a host name."""
+    """Splits a host name into lowercase IDNA labels. Returns an empty list if it is not a host name."""
     try:
         labels = name.encode("idna").decode().lower().split(".")
     except UnicodeError:
@@ -88,7 +91,7 @@ def _labels(name: str) -> list[str]:
 
 
 def _matches_in_zookeeper(host: str, name: str) -> bool:
-    """The first `*` stands for any text without a dot."""
+    """Matches a host to a certificate's name as ZooKeeper does: the first `*` stands for any text without a dot."""
     before, star, after = name.partition("*")
     if not star:
         return name.isascii() and host.lower() == name.lower()

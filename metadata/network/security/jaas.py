@@ -148,7 +148,7 @@ def section_entry(text: str, name: str, properties: Properties) -> LoginEntry | 
 
 
 def _expanded(value: str, properties: Properties, where: str) -> str:
-    """Errors do not name the property: the value may be a password that only looks like a placeholder."""
+    """Replaces each `${name}`. Errors omit the name, since the value may be a password that only looks like one."""
 
     def replacement(match: re.Match[str]) -> str:
         name = match["name"]
@@ -194,7 +194,7 @@ def _options(rest: list[tuple[str, bool]]) -> dict[str, str]:
 
 
 def _tokens(text: str) -> list[tuple[str, bool]]:
-    """(text, whether it is an unquoted sign) of each token."""
+    """Splits JAAS text into tokens. Each has its text, and whether it is an unquoted `=` or `;`."""
     tokens: list[tuple[str, bool]] = []
     position = 0
     while (position := _after_blanks(text, position)) < len(text):
