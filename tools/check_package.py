@@ -22,10 +22,10 @@ SDIST_FILES = {"LICENSE", "MANIFEST.in", "NOTICE", "PKG-INFO", "README.md", "pyp
 
 
 def files_below(folder: Path) -> list[str]:
-    found = (path.relative_to(folder) for path in folder.rglob("*") if path.is_file())
+    files = (path.relative_to(folder) for path in folder.rglob("*") if path.is_file())
     # docs.d is a link, which rglob does not follow.
     pages = (path.relative_to(folder) for path in folder.glob("docs.d/*.md"))
-    return [path.as_posix() for path in {*found, *pages} if "__pycache__" not in path.parts]
+    return [path.as_posix() for path in {*files, *pages} if "__pycache__" not in path.parts]
 
 
 def source_files() -> dict[str, str]:
@@ -37,10 +37,10 @@ def source_files() -> dict[str, str]:
     }
 
 
-def differences(expected: Iterable[str], found: Iterable[str]) -> list[str]:
-    expected, found = set(expected), set(found)
-    missing = [f"{name} is missing" for name in sorted(expected - found)]
-    return missing + [f"{name} does not belong there" for name in sorted(found - expected)]
+def differences(expected: Iterable[str], actual: Iterable[str]) -> list[str]:
+    expected, actual = set(expected), set(actual)
+    missing = [f"{name} is missing" for name in sorted(expected - actual)]
+    return missing + [f"{name} does not belong there" for name in sorted(actual - expected)]
 
 
 def check_wheel(path: Path) -> list[str]:
@@ -56,7 +56,7 @@ def check_sdist(path: Path) -> list[str]:
 
 
 def check_installation() -> list[str]:
-    found = [
+    installed = [
         f"{package.replace('.', '/')}/{name}"
         for package in FOLDERS
         if importlib.util.find_spec(package)
@@ -67,8 +67,8 @@ def check_installation() -> list[str]:
     for name in {*folders, *(f"quorate.{folder}" for folder in folders)} - FOLDERS.keys():
         spec = importlib.util.find_spec(name)
         if spec and spec.origin and Path(spec.origin).resolve().parent.parent == ROOT:
-            found.append(name)
-    if problems := differences(source_files(), found):
+            installed.append(name)
+    if problems := differences(source_files(), installed):
         return problems
     for name in source_files():
         if name.endswith(".py") and not name.endswith("__main__.py"):
@@ -86,4 +86,4 @@ def main(paths: list[Path]) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main([Path(word) for word in sys.argv[1:]]))
+    sys.exit(main([Path(arg) for arg in sys.argv[1:]]))

@@ -20,13 +20,13 @@ SERVICE_MODE = "# pyright: standard, reportMissingImports=false\n"
 
 def programs() -> dict[str, str]:
     """Returns the text of each program, by a file name that tells where it stands."""
-    found = {Path(name).name: (ROOT / name).read_text() for name in EXAMPLES}
+    sources = {Path(name).name: (ROOT / name).read_text() for name in EXAMPLES}
     for page in PAGES:
         blocks = re.findall(r"^```python\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
         if not blocks:
             sys.exit(f"{page} has no program.")
-        found |= {f"{Path(page).stem}-{number}.py": block for number, block in enumerate(blocks, 1)}
-    return found
+        sources |= {f"{Path(page).stem}-{number}.py": block for number, block in enumerate(blocks, 1)}
+    return sources
 
 
 def main(python: str) -> int:

@@ -63,19 +63,19 @@ def served_site(site: Site) -> Iterator[Served]:
 
 
 @contextlib.contextmanager
-def served_command(*words: str) -> Iterator[Served]:
+def served_command(*args: str) -> Iterator[Served]:
     """Runs `quorate WORDS --no-browser` as a process, which must end with code 0 at SIGTERM."""
     from quorate.admin.clusters.cluster import QUORATE
     from quorate.admin.web.server import Served
 
-    command = [*QUORATE, *words, "--no-browser"]
+    command = [*QUORATE, *args, "--no-browser"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout is not None
             printed = "".join(process.stdout.readline() for _ in range(3))
-            found = re.search(r"http://([\d.]+):(\d+)/.* cat ([^\n]+)", printed, re.DOTALL)
-            assert found, printed
-            yield Served(found[1], int(found[2]), pathlib.Path(found[3]).read_text().strip())
+            match = re.search(r"http://([\d.]+):(\d+)/.* cat ([^\n]+)", printed, re.DOTALL)
+            assert match, printed
+            yield Served(match[1], int(match[2]), pathlib.Path(match[3]).read_text().strip())
         finally:
             process.terminate()
     assert process.returncode == 0

@@ -141,7 +141,7 @@ class Cluster:
 
     @property
     def bootstrap_controllers(self) -> str:
-        return ",".join(place.advertised for place in self.places.values())
+        return ",".join(location.advertised for location in self.places.values())
 
     def new_port(self) -> int:
         return self._ports.reserve(random.Random())
@@ -152,23 +152,23 @@ class Cluster:
 
     def new_voter_list(self) -> str:
         """Returns a value for --initial-controllers, with new directory ids."""
-        return ",".join(f"{id}@{place.advertised}:{new_id()}" for id, place in self.places.items())
+        return ",".join(f"{id}@{location.advertised}:{new_id()}" for id, location in self.places.items())
 
     # ---- files
 
-    def new_node(self, kind: Kind, place: Place) -> Node:
+    def new_node(self, kind: Kind, location: Place) -> Node:
         """Returns a node with a configuration file and no data. `format` puts it in its place."""
-        home = self.directory / f"{kind.value}-{place.id}"
+        home = self.directory / f"{kind.value}-{location.id}"
         if home.exists():
             home = home.with_suffix(f".{len(self.all_nodes)}")
         if not kind.is_kafkas:
-            node = Node(kind, place, home)
+            node = Node(kind, location, home)
             node.use_quorate(self.quorate_launcher)
         elif self._host is None:
-            node = Node(kind, place, home)
+            node = Node(kind, location, home)
             node.use_kafka(self.layout.version, self.layout.jvm_options)
         else:
-            node = HostedNode(kind, place, home, self._host)
+            node = HostedNode(kind, location, home, self._host)
         self.configure(node)
         self.all_nodes.append(node)
         return node
@@ -190,7 +190,7 @@ class Cluster:
         else:
             settings["metadata.log.dir"] = str(node.files.data)
         if self.is_static and node.kind.is_kafkas:
-            voters = (f"{id}@{place.advertised}" for id, place in self.places.items())
+            voters = (f"{id}@{location.advertised}" for id, location in self.places.items())
             settings["controller.quorum.voters"] = ",".join(voters)
         else:
             settings["controller.quorum.bootstrap.servers"] = self.bootstrap_controllers
@@ -229,8 +229,8 @@ class Cluster:
     async def start(self, *, with_brokers: bool = True) -> None:
         """Formats and starts the nodes of the layout, and waits until they are ready."""
         options = self._options_of_first_voters()
-        for place in self.places.values():
-            await self.format(self.new_node(self.layout.controller_kind, place), *options)
+        for location in self.places.values():
+            await self.format(self.new_node(self.layout.controller_kind, location), *options)
         for id in self.layout.lightweight_ids:
             await self.format(self.new_node(Kind.LIGHTWEIGHT, self.new_place(id)), JOINING)
         for id in self.layout.broker_ids:
@@ -296,25 +296,25 @@ class Cluster:
         version = self.layout.version
         return self._resources.enter_context(Jvm(version, ["-Xmx384m", *jvms.archive_flags(version)]))
 
-    async def try_quorate(self, *words: object) -> Ran:
-        ran = await quorate_async(*words, launcher=self.quorate_launcher, cwd=self.directory)
+    async def try_quorate(self, *args: object) -> Ran:
+        ran = await quorate_async(*args, launcher=self.quorate_launcher, cwd=self.directory)
         return ran.noted_in(self.directory)
 
-    async def quorate(self, *words: object) -> str:
+    async def quorate(self, *args: object) -> str:
         """Returns the stdout and stderr of a command of Quorate, which must succeed."""
-        return self._checked(await self.try_quorate(*words)).output
+        return self._checked(await self.try_quorate(*args)).output
 
-    async def try_tool(self, name: str, *words: str) -> Ran:
-        done = await trio.to_thread.run_sync(self.jvm.run, name, words)
-        return Ran(done.exit, done.out, done.err, (name, *words)).noted_in(self.directory)
+    async def try_tool(self, name: str, *args: str) -> Ran:
+        done = await trio.to_thread.run_sync(self.jvm.run, name, args)
+        return Ran(done.exit, done.out, done.err, (name, *args)).noted_in(self.directory)
 
-    async def tool(self, name: str, *words: str) -> str:
+    async def tool(self, name: str, *args: str) -> str:
         """Returns the stdout of one of Kafka's tools, which must succeed."""
-        return self._checked(await self.try_tool(name, *words)).out
+        return self._checked(await self.try_tool(name, *args)).out
 
-    async def admin(self, name: str, *words: str, at: str | None = None) -> str:
+    async def admin(self, name: str, *args: str, at: str | None = None) -> str:
         """Runs `tool` against Kafka's brokers, or against the broker with the address `at`."""
-        return await self.tool(name, "--bootstrap-server", at or self.bootstrap, *words)
+        return await self.tool(name, "--bootstrap-server", at or self.bootstrap, *args)
 
     def _checked(self, ran: Ran) -> Ran:
         assert ran.code == 0, f"{ran.transcript}{self.trouble()}"

@@ -52,7 +52,7 @@ class Ran:
 
 
 def quorate(
-    *words: object,
+    *args: object,
     launcher: Sequence[str] = QUORATE,
     env: Mapping[str, str] | None = None,
     cwd: pathlib.Path | None = None,
@@ -61,7 +61,7 @@ def quorate(
 ) -> Ran:
     """Blocks until the command's process ends. Another `launcher` starts an earlier release or a planted bug."""
     done = subprocess.run(
-        [*launcher, *map(str, words)],
+        [*launcher, *map(str, args)],
         capture_output=True,
         text=True,
         input=input,
@@ -70,11 +70,11 @@ def quorate(
         timeout=within_s,
         check=False,
     )
-    return Ran(done.returncode, done.stdout, done.stderr, ("quorate", *words))
+    return Ran(done.returncode, done.stdout, done.stderr, ("quorate", *args))
 
 
 async def quorate_async(
-    *words: object,
+    *args: object,
     launcher: Sequence[str] = QUORATE,
     env: Mapping[str, str] | None = None,
     cwd: pathlib.Path | None = None,
@@ -83,21 +83,21 @@ async def quorate_async(
     """Lets other tasks run until the command's process ends. A cancellation ends the process."""
     with trio.fail_after(within_s):
         done = await trio.run_process(
-            [*launcher, *map(str, words)],
+            [*launcher, *map(str, args)],
             capture_stdout=True,
             capture_stderr=True,
             env=environment() | dict(env or {}),
             cwd=cwd,
             check=False,
         )
-    return Ran(done.returncode, done.stdout.decode(), done.stderr.decode(), ("quorate", *words))
+    return Ran(done.returncode, done.stdout.decode(), done.stderr.decode(), ("quorate", *args))
 
 
-def call_main(*words: object) -> Ran:
+def call_main(*args: object) -> Ran:
     """Calls the command's `main` in this process, which saves a start and lets the test's patches apply."""
     with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.redirect_stderr(io.StringIO()) as err:
-        code = main([str(word) for word in words])
-    return Ran(code, out.getvalue(), err.getvalue(), ("quorate", *words))
+        code = main([str(arg) for arg in args])
+    return Ran(code, out.getvalue(), err.getvalue(), ("quorate", *args))
 
 
 def environment() -> dict[str, str]:

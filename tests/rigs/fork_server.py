@@ -62,15 +62,17 @@ def forking(*, even_at_full_size: bool = False) -> Iterator[None]:
 
         @functools.cache
         def connection() -> socket.socket:
-            ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-            command = [sys.executable, "-P", __file__, str(theirs.fileno())]
+            client_socket, server_socket = socket.socketpair(type=socket.SOCK_SEQPACKET)
+            command = [sys.executable, "-P", __file__, str(server_socket.fileno())]
             pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-            with theirs:
-                server = subprocess.Popen(command, env=environment, pass_fds=[theirs.fileno()], **pipes)
+            with server_socket:
+                server = subprocess.Popen(
+                    command, env=environment, pass_fds=[server_socket.fileno()], **pipes
+                )
             stack.enter_context(server)
-            stack.enter_context(ours)
+            stack.enter_context(client_socket)
             assert server.stdout.readline(), server.stderr.read().decode()
-            return ours
+            return client_socket
 
         if sys.platform == "linux" and (even_at_full_size or not FULL):
             stack.callback(setattr, subprocess.Popen, "_execute_child", subprocess.Popen._execute_child)
@@ -90,7 +92,7 @@ def _redirect_popen(connection: Callable[[], socket.socket]) -> None:
             _execute_child(popen, *arguments)
             return
         request = {
-            "command": [os.fsdecode(word) for word in call["args"]],
+            "command": [os.fsdecode(arg) for arg in call["args"]],
             "environment": {name: os.fsdecode(value) for name, value in environment.items()},
             "directory": os.path.abspath(call["cwd"] or "."),
             "new_session": call["start_new_session"],
@@ -108,10 +110,10 @@ def _read_at_start(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def _can_fork(call: Mapping[str, Any], files: list[int]) -> bool:
-    words = [word for word in call["args"] if word != "-P"] if isinstance(call["args"], list) else []
+    args = [arg for arg in call["args"] if arg != "-P"] if isinstance(call["args"], list) else []
     return (
-        words[:3] == [sys.executable, "-m", "quorate.admin"]
-        and (not _FORKED.isdisjoint(words[3:4]) or not _QUORUM_COMMANDS.isdisjoint(words[4:5]))
+        args[:3] == [sys.executable, "-m", "quorate.admin"]
+        and (not _FORKED.isdisjoint(args[3:4]) or not _QUORUM_COMMANDS.isdisjoint(args[4:5]))
         and not any(call[name] for name in ("executable", "preexec_fn", "pass_fds", "shell", "uid", "gid"))
         and call["umask"] == call["process_group"] == -1
         and not any(map(os.isatty, files))
@@ -173,16 +175,16 @@ def _serve(connection: socket.socket) -> None:
 
 def _fork_own_server() -> None:
     """A process can only adopt its own descendants."""
-    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    client_socket, server_socket = socket.socketpair(type=socket.SOCK_SEQPACKET)
     if os.fork() != 0:
-        theirs.close()
-        _redirect_popen(lambda: ours)
+        server_socket.close()
+        _redirect_popen(lambda: client_socket)
         return
-    ours.close()
+    client_socket.close()
     with open(os.devnull, "r+b") as null:
         for number in range(3):
             os.dup2(null.fileno(), number)
-    _serve(theirs)
+    _serve(server_socket)
 
 
 def _become_child(files: list[int], command: list[str], environment: dict[str, str], directory: str) -> None:

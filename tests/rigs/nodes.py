@@ -69,11 +69,11 @@ class Node(ServerProcess):
 
     stop_within_s = 60.0
 
-    def __init__(self, kind: Kind, place: Place, home: pathlib.Path) -> None:
+    def __init__(self, kind: Kind, location: Place, home: pathlib.Path) -> None:
         """The node can start after `use_kafka` or `use_quorate`."""
-        super().__init__(ServerFiles(id=place.id, port=place.port, config=home / "node.properties"), ())
+        super().__init__(ServerFiles(id=location.id, port=location.port, config=home / "node.properties"), ())
         self.kind = kind
-        self.place = place
+        self.place = location
         self.is_paused = False
 
     def __repr__(self) -> str:
@@ -102,10 +102,10 @@ class Node(ServerProcess):
         """From its next start, it runs this `quorate` command."""
         self.command = start_command(self.kind.role, self.files.config, launcher)
 
-    def move_to(self, place: Place) -> None:
+    def move_to(self, location: Place) -> None:
         """Changes its ports. `Cluster.configure` then writes them to its file."""
-        self.place = place
-        self.files = attrs.evolve(self.files, port=place.port)
+        self.place = location
+        self.files = attrs.evolve(self.files, port=location.port)
 
     def override(self, settings: Mapping[str, str]) -> None:
         """Changes these keys in the file. They apply from the next start."""
@@ -143,8 +143,8 @@ class Node(ServerProcess):
 class HostedNode(Node):
     """A node of Kafka inside a JVM that it shares with others. It is cheap, and ends only with that JVM."""
 
-    def __init__(self, kind: Kind, place: Place, home: pathlib.Path, host: Jvm) -> None:
-        super().__init__(kind, place, home)
+    def __init__(self, kind: Kind, location: Place, home: pathlib.Path, host: Jvm) -> None:
+        super().__init__(kind, location, home)
         self._host = host
         self._has_started = False
 

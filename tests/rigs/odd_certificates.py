@@ -63,7 +63,7 @@ def extension(value, critical=False):
 
 
 def key_usage(*names):
-    return extension(x509.KeyUsage(*(one in names for one in _USAGES), False, False), critical=True)
+    return extension(x509.KeyUsage(*(usage in names for usage in _USAGES), False, False), critical=True)
 
 
 def alternative_names(*names):
@@ -117,7 +117,7 @@ class Plan:
             der(0x02, b"\1", os.urandom(8)),
             algorithm,
             self.subject if issuer is None else issuer.subject,
-            der(0x30, *(der(0x17, f"{one:%y%m%d%H%M%SZ}".encode()) for one in times)),
+            der(0x30, *(der(0x17, f"{moment:%y%m%d%H%M%SZ}".encode()) for moment in times)),
             self.subject,
             key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo),
             der(0xA3, der(0x30, *extensions)) if extensions else b"",

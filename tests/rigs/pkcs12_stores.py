@@ -45,9 +45,9 @@ def key_bag(issued, alias=None, key_id=None, *, password=PASSWORD):
 
 def store(*bags, password=PASSWORD, cipher=CIPHERS[0], has_mac=True):
     """As `keytool` writes it: a section of keys, then one of certificates. `cipher` None: they are not encrypted."""
-    of_keys = [one for one in bags if one["bag_id"] != "cert_bag"]
+    of_keys = [bag for bag in bags if bag["bag_id"] != "cert_bag"]
     sections = [{"content_type": "data", "content": pkcs12.SafeContents(of_keys).dump()}] if of_keys else []
-    plain = pkcs12.SafeContents([one for one in bags if one["bag_id"] == "cert_bag"]).dump()
+    plain = pkcs12.SafeContents([bag for bag in bags if bag["bag_id"] == "cert_bag"]).dump()
     if cipher is None:
         sections.append({"content_type": "data", "content": plain})
     else:
@@ -73,7 +73,8 @@ def store(*bags, password=PASSWORD, cipher=CIPHERS[0], has_mac=True):
 
 def truststore(*authorities, **options):
     return store(
-        *(certificate_bag(one, f"ca-{at}", trusted=True) for at, one in enumerate(authorities)), **options
+        *(certificate_bag(authority, f"ca-{at}", trusted=True) for at, authority in enumerate(authorities)),
+        **options,
     )
 
 

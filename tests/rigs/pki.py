@@ -38,7 +38,7 @@ class Issued:
         return self.private_key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, encryption).decode()
 
     def keystore(self, *chain: "Issued") -> str:
-        return "".join(one.pem for one in (self, *chain)) + self.key()
+        return "".join(issued.pem for issued in (self, *chain)) + self.key()
 
 
 def issue(
@@ -118,7 +118,7 @@ def p12(own, *others, password="sesame", legacy=False):
             builder = builder.key_cert_algorithm(pkcs12.PBES.PBESv1SHA1And3KeyTripleDESCBC)
             builder = builder.hmac_hash(hashes.SHA1())
         encryption = builder.build(password.encode())
-    named = [one if isinstance(one, tuple) else (None, one) for one in others]
-    entries = [pkcs12.PKCS12Certificate(one.certificate, alias) for alias, one in named]
+    named = [other if isinstance(other, tuple) else (None, other) for other in others]
+    entries = [pkcs12.PKCS12Certificate(issued.certificate, alias) for alias, issued in named]
     key, certificate = (own.private_key, own.certificate) if own else (None, None)
     return pkcs12.serialize_key_and_certificates(b"own", key, certificate, entries, encryption)

@@ -45,10 +45,10 @@ class Certificates:
     ) -> pathlib.Path:
         """Writes a certificate and its key to one file. The subject is `CN=common_name,...`."""
         until = _LONG_AGO if expired else None
-        made = self._authority.issue_cert(*names, common_name=common_name, not_after=until)
+        certificate = self._authority.issue_cert(*names, common_name=common_name, not_after=until)
         path = self._directory / file
-        chain = [blob.bytes() for blob in made.cert_chain_pems]
-        path.write_bytes(b"".join([*chain, _as_pkcs8(made.private_key_pem.bytes())]))
+        chain = [blob.bytes() for blob in certificate.cert_chain_pems]
+        path.write_bytes(b"".join([*chain, _as_pkcs8(certificate.private_key_pem.bytes())]))
         return path
 
 

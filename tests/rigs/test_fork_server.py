@@ -15,18 +15,18 @@ from tests.rigs.sizes import FULL
 @pytest.mark.slow
 def test_a_forked_command_has_the_output_and_exit_code_of_a_new_interpreter(tmp_path):
     (tmp_path / "café.toml").write_text("node.id = [")
-    words = ("controller", "start", "café.toml")
+    args = ("controller", "start", "café.toml")
 
-    forked = quorate(*words, cwd=tmp_path)
+    forked = quorate(*args, cwd=tmp_path)
 
     assert forked.code != 0
-    assert forked == quorate(*words, cwd=tmp_path, env=NEW_INTERPRETER)
+    assert forked == quorate(*args, cwd=tmp_path, env=NEW_INTERPRETER)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the fork server")
 def test_a_forked_command_is_a_child_of_the_caller(tmp_path):
-    words = ["dev", "--dir", tmp_path, "--in-process", "--controllers=1", "--brokers=0", "--output=json"]
-    command = [sys.executable, "-m", "quorate.admin", *words]
+    args = ["dev", "--dir", tmp_path, "--in-process", "--controllers=1", "--brokers=0", "--output=json"]
+    command = [sys.executable, "-m", "quorate.admin", *args]
     with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment()) as process:
         try:
             assert process.stdout.readline()

@@ -26,9 +26,9 @@ def wait_until(
     """Blocks the thread until the condition holds."""
     deadline = time.monotonic() + within_s
     while True:
-        found = condition()
-        if found:
-            return found
+        outcome = condition()
+        if outcome:
+            return outcome
         if time.monotonic() >= deadline:
             raise _failure(otherwise, within_s)
         time.sleep(every_s)
@@ -47,11 +47,11 @@ async def until(
     """
     with trio.move_on_after(within_s):
         while True:
-            found = condition()
-            if inspect.isawaitable(found):
-                found = await found
-            if found:
-                return found
+            outcome = condition()
+            if inspect.isawaitable(outcome):
+                outcome = await outcome
+            if outcome:
+                return outcome
             await trio.sleep(every_s)
     raise _failure(otherwise, within_s)
 

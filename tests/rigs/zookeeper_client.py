@@ -87,8 +87,8 @@ class RawClient(RawSession):
     async def request(self, xid: int, request: Any) -> int:
         """The error code of its response."""
         await self.send(xid, request)
-        found, _, error = await self.response()
-        assert found == xid
+        response_xid, _, error = await self.response()
+        assert response_xid == xid
         return error
 
     async def call(self, request: Any) -> Reply:
@@ -113,7 +113,9 @@ class RawClient(RawSession):
         return events
 
     async def pipeline(self, messages: list[bytes]) -> None:
-        await self.stream.send_all(b"".join(len(one).to_bytes(4, "big") + one for one in messages))
+        await self.stream.send_all(
+            b"".join(len(message).to_bytes(4, "big") + message for message in messages)
+        )
 
 
 class Port:
@@ -133,9 +135,9 @@ class Port:
         assert await wire.connect(**options)
         return wire
 
-    async def four_letter_word(self, word: bytes) -> str:
+    async def four_letter_word(self, command: bytes) -> str:
         stream = await trio.open_tcp_stream("127.0.0.1", self.port)
-        await stream.send_all(word)
+        await stream.send_all(command)
         async with stream:
             return b"".join([part async for part in stream]).decode()
 

@@ -48,12 +48,12 @@ class Reply(NamedTuple):
 
     def results(self) -> list[tuple[int, Any]]:
         """Of a multi of creates: each op's type, with its path or its error."""
-        reader, found = self.read(), []
+        reader, results = self.read(), []
         while True:
             kind, done, _ = reader.i32(), reader.flag(), reader.i32()
             if done:
-                return found
-            found.append((kind, reader.i32() if kind == -1 else reader.text()))
+                return results
+            results.append((kind, reader.i32() if kind == -1 else reader.text()))
             if kind == 15:
                 reader.stat()
 
@@ -126,6 +126,6 @@ def set_watches(zxid: int = 2**62, data=(), exist=(), child=(), persistent=(), r
 
 def multi(requests: Any) -> Raw:
     writer = Writer()
-    for one in requests:
-        writer.i32(one.type).flag(False).i32(-1).raw(one.serialize())
+    for request in requests:
+        writer.i32(request.type).flag(False).i32(-1).raw(request.serialize())
     return Raw(14, writer.i32(-1).flag(True).i32(-1).done())

@@ -95,17 +95,17 @@ class Server:
 
     def mode(self) -> str | None:
         """Its role according to `srvr`. None: it does not serve."""
-        found = re.search(r"^Mode: (\w+)", self.ask("srvr"), re.MULTILINE)
-        return found[1] if found else None
+        match = re.search(r"^Mode: (\w+)", self.ask("srvr"), re.MULTILINE)
+        return match[1] if match else None
 
-    def ask(self, word: str, within_s: float = WITHIN_S) -> str:
+    def ask(self, command: str, within_s: float = WITHIN_S) -> str:
         """The answer to a four-letter word; empty if it is down."""
         with (
             contextlib.suppress(OSError),
             socket.create_connection((LOOPBACK, self.port), within_s) as connection,
             connection.makefile() as answer,
         ):
-            connection.sendall(word.encode())
+            connection.sendall(command.encode())
             return answer.read()
         return ""
 
@@ -118,8 +118,8 @@ class Server:
                 self._process.wait(WITHIN_S)
             hangs = self._process.poll() is None
             self.kill()
-            said = self.log.read_text()
-            assert not any((has_ended, hangs, "Traceback" in said)), f"{self.log}:\n{said[-3000:]}"
+            output = self.log.read_text()
+            assert not any((has_ended, hangs, "Traceback" in output)), f"{self.log}:\n{output[-3000:]}"
 
     def kill(self) -> None:
         if self._process is not None:

@@ -326,19 +326,19 @@ _ROLES: Final = (
 
 def declared() -> dict[str, tuple[Setting, str]]:
     """Each key that a node reads, with its role; brokers in ZooKeeper mode are named where nobody else reads it."""
-    fields = [one for _, config in _ROLES for _, one in settings_of(config)]
-    found: dict[str, tuple[Setting, str]] = {}
-    for one in (*fields, *_WITHOUT_FIELD):
-        roles = [role for role, config in _ROLES if one.key in config.used_keys()]
+    fields = [setting for _, config in _ROLES for _, setting in settings_of(config)]
+    by_key: dict[str, tuple[Setting, str]] = {}
+    for setting in (*fields, *_WITHOUT_FIELD):
+        roles = [role for role, config in _ROLES if setting.key in config.used_keys()]
         if "broker" in roles:
             roles = ["all"] if "controller" in roles else ["broker"]
-        found.setdefault(one.key, (one, ", ".join(roles)))
-    return found | {one.key: (one, "all") for one in _OF_PROVIDERS}
+        by_key.setdefault(setting.key, (setting, ", ".join(roles)))
+    return by_key | {setting.key: (setting, "all") for setting in _OF_PROVIDERS}
 
 
 def page() -> str:
-    rows = [_row(one, role) for _, (one, role) in sorted(declared().items())]
-    inherited = ", ".join(f"`{one.key}`" for one in _OF_TOPICS_AND_GROUPS)
+    rows = [_row(setting, role) for _, (setting, role) in sorted(declared().items())]
+    inherited = ", ".join(f"`{setting.key}`" for setting in _OF_TOPICS_AND_GROUPS)
     return "".join([
         _HEAD,
         _KEYS,
@@ -358,12 +358,18 @@ def _table(head: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> Iterator[s
         yield f"| {' | '.join(row)} |\n"
 
 
-def _row(one: Setting, *role: str) -> tuple[str, ...]:
-    definition = one.definition
+def _row(setting: Setting, *role: str) -> tuple[str, ...]:
+    definition = setting.definition
     secret = definition.type is ConfigType.PASSWORD
     default = "required" if definition.required else f"`{definition.default}`" if definition.default else ""
-    kind = "password" if secret else re.sub("^an? ", "", one.allowed)
-    return (f"`{one.key}`", kind, "" if secret else default.replace(",", ", "), *role, _linked(sentence(one)))
+    kind = "password" if secret else re.sub("^an? ", "", setting.allowed)
+    return (
+        f"`{setting.key}`",
+        kind,
+        "" if secret else default.replace(",", ", "),
+        *role,
+        _linked(sentence(setting)),
+    )
 
 
 def _linked(text: str) -> str:
@@ -371,13 +377,13 @@ def _linked(text: str) -> str:
     return re.sub(r"docs/([\w-]+\.md)(#[\w-]+)?", r"[\1](\1\2)", text)
 
 
-def sentence(one: Setting) -> str:
+def sentence(setting: Setting) -> str:
     """The description in the key's declaration. For a key of Kafka it is ours, or the first sentence of Kafka's."""
-    text = one.definition.documentation
-    if one.own is not None:
+    text = setting.definition.documentation
+    if setting.own is not None:
         return text
-    if one.key in OF_KAFKAS_KEYS:
-        return OF_KAFKAS_KEYS[one.key]
+    if setting.key in OF_KAFKAS_KEYS:
+        return OF_KAFKAS_KEYS[setting.key]
     return re.split(r"(?<=\.)\s", re.sub(r"<[^>]+>", "", text))[0].rstrip(".") + "."
 
 
@@ -391,7 +397,7 @@ def reference() -> str:
     """configs/reference.toml."""
 
     def of_role(wanted: str) -> list[Setting]:
-        return [one for _, (one, role) in sorted(declared().items()) if role == wanted]
+        return [setting for _, (setting, role) in sorted(declared().items()) if role == wanted]
 
     parts = {
         "Controllers and brokers": of_role("all"),
@@ -407,13 +413,13 @@ def reference() -> str:
     lines = [_REFERENCE_HEAD]
     for title, settings in parts.items():
         lines.append(f"\n# --- {title} ---\n")
-        for one in settings:
-            required = "Required. " if one.definition.required else ""
-            text = f"{required}{_plain(sentence(one))}"
+        for setting in settings:
+            required = "Required. " if setting.definition.required else ""
+            text = f"{required}{_plain(sentence(setting))}"
             comment = textwrap.fill(text, 118, initial_indent="# ", subsequent_indent="# ")
-            lines.append(f"\n{comment}\n#{one.key} = {_toml(one)}\n")
+            lines.append(f"\n{comment}\n#{setting.key} = {_toml(setting)}\n")
     lines.append("\n# --- Defaults of topics and groups, with Kafka's meaning ---\n\n")
-    lines += [f"#{one.key} = {_toml(one)}\n" for one in _OF_TOPICS_AND_GROUPS]
+    lines += [f"#{setting.key} = {_toml(setting)}\n" for setting in _OF_TOPICS_AND_GROUPS]
     return "".join(lines)
 
 
@@ -421,9 +427,9 @@ def _plain(markdown: str) -> str:
     return re.sub(r"\[([^]]*)\]\(([^)]*)\)", r"\1: docs/\2", markdown).replace("`", "")
 
 
-def _toml(one: Setting) -> str:
+def _toml(setting: Setting) -> str:
     """The default as TOML; where there is none, an empty text or list."""
-    definition = one.definition
+    definition = setting.definition
     default = definition.default or ""
     if definition.type is ConfigType.LIST:
         return json.dumps([part for part in default.split(",") if part])

@@ -40,8 +40,8 @@ The tables below are written from the declarations by `python -m tools.pages met
 
 def declared_in(module: ModuleType) -> tuple[Family, ...]:
     """The metrics of a module, in the order of their declarations."""
-    groups = (one.values() if isinstance(one, dict) else [one] for one in vars(module).values())
-    return tuple(one for group in groups for one in group if isinstance(one, Family))
+    groups = (member.values() if isinstance(member, dict) else [member] for member in vars(module).values())
+    return tuple(member for group in groups for member in group if isinstance(member, Family))
 
 
 _SECTIONS: Final[tuple[tuple[str, str, tuple[Family, ...]], ...]] = (
