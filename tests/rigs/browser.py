@@ -64,7 +64,7 @@ def served_site(site: Site) -> Iterator[Served]:
 
 @contextlib.contextmanager
 def served_command(*args: str) -> Iterator[Served]:
-    """Runs `quorate WORDS --no-browser` as a process, which must end with code 0 at SIGTERM."""
+    """Runs `quorate ARGS --no-browser` as a process, which must end with code 0 at SIGTERM."""
     from quorate.admin.clusters.cluster import QUORATE
     from quorate.admin.web.server import Served
 
