@@ -179,7 +179,9 @@ class LogFiles:
         if path.is_dir():
             names = _FILES.names(path)
             segments = tuple(path / name for name in names if segment_base(name) is not None)
-            snapshots = tuple(found for name in names if (found := snapshot_id_of(name)) is not None)
+            snapshots = tuple(
+                snapshot_id for name in names if (snapshot_id := snapshot_id_of(name)) is not None
+            )
             if segments or snapshots:
                 return cls(path=path, format=format, segments=segments, snapshots=snapshots)
             why = "there is neither a log segment (*.log) nor a snapshot (*.checkpoint)"
@@ -287,7 +289,11 @@ class LogFiles:
                 raise self._beyond(last, f"the snapshot has only the image at offset {own.offset - 1}")
             builder.load_snapshot(own, self.snapshot_batches(own))
             return builder
-        usable = [one for one in self.snapshots if target_end is None or one.offset <= target_end]
+        usable = [
+            snapshot_id
+            for snapshot_id in self.snapshots
+            if target_end is None or snapshot_id.offset <= target_end
+        ]
         start = usable[-1] if usable else LOG_START
         if start.offset > 0:
             builder.load_snapshot(start, self.snapshot_batches(start))
