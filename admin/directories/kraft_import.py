@@ -83,7 +83,7 @@ def read_source(directories: Sequence[pathlib.Path]) -> Source:
 
     Raises:
         Refused: they belong to several clusters, or have unsupported feature levels.
-        NotKrafts: one of them does not belong to a stopped controller.
+        KraftDirectoryRefused: one of them does not belong to a stopped controller.
     """
     candidates = tuple(read_kraft_directory(directory) for directory in directories)
     clusters = {candidate.cluster_id for candidate in candidates}
@@ -376,7 +376,10 @@ def lines(imported: Imported) -> list[str]:
         f"Topics        {topics.topic_count:,}, with {plural(topics.partition_count, 'partition')}",
         f"Image digest  {source.digest} (read back and compared)",
         "",
-        f"Imported into {imported.directory} for controller {imported.meta.node_id}; the log continues in epoch {imported.epoch}.",
+        (
+            f"Imported into {imported.directory} for controller {imported.meta.node_id}; "
+            f"the log continues in epoch {imported.epoch}."
+        ),
         f"Voters {voters}: repeat this for each of them. Start them, then the brokers, with",
         "controller.quorum.bootstrap.servers naming them. Never start Kafka's controllers again.",
     ]

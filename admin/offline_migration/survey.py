@@ -174,7 +174,10 @@ def _with_topic_ids(tree: Tree, inventories: Sequence[Inventory], issues: IssueC
             continue  # the reader reports it
         id = _id_of_disks(topic, on_disks[paths.name(path)])
         if id is not None:
-            message = f"It keeps the id {uuid_to_text(id)} of all its replicas; an old tool removed it here (KAFKA-14190)"
+            message = (
+                f"It keeps the id {uuid_to_text(id)} of all its replicas; "
+                "an old tool removed it here (KAFKA-14190)"
+            )
             issues.warn(Category.TOPICS, path, "topic-id-from-disks", message, "")
         elif topic.topic_id is None:
             id = derived_id(None if cluster is None else cluster.data, path, node.stat.czxid)

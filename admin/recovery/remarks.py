@@ -8,7 +8,10 @@ import attrs
 
 from quorate.controller.wording import listed
 
-SILENT_HOST_DELAY: Final = "Brokers wait up to 30 s per attempt at a silent address, and can need two minutes to find the new controller."
+SILENT_HOST_DELAY: Final = (
+    "Brokers wait up to 30 s per attempt at a silent address, "
+    "and can need two minutes to find the new controller."
+)
 
 
 class Kind(enum.Enum):

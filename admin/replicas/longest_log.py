@@ -138,7 +138,10 @@ class LongestLogElection:
             if objection := self._objection(topic_partition):
                 refusals[topic_partition] = (ErrorCode.eligible_leaders_not_available, objection)
             elif topic_partition in blocked:
-                message = f"broker {self._order(topic_partition)[0]} cannot become the first replica: {reorder_failures[topic_partition]}"
+                message = (
+                    f"broker {self._order(topic_partition)[0]} cannot become "
+                    f"the first replica: {reorder_failures[topic_partition]}"
+                )
                 refusals[topic_partition] = (ErrorCode.invalid_replica_assignment, message)
         return refusals
 

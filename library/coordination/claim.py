@@ -82,28 +82,28 @@ class Claim:
             if self._contender.place is not former_place:
                 self.proof = began if self._proofs.trusts_write(began) else -math.inf
 
-    async def first_proof(self, place: Place) -> float:
+    async def first_proof(self, entry: Place) -> float:
         """Returns a proof with which the lock may be used. Raises as `next_proof`."""
         outdated = self._session.clock() - CHECK_SHARE * self._session.timeout_s
         if self.proof <= outdated:
-            self.proof = await self._proofs.after(place, outdated, is_urgent=True)
+            self.proof = await self._proofs.after(entry, outdated, is_urgent=True)
         return self.proof
 
-    async def next_proof(self, place: Place) -> float:
+    async def next_proof(self, entry: Place) -> float:
         """Waits until the next check is due, and then until one succeeds. Raises: PlaceGone: the lock is lost."""
         await self._proofs.until_due(self.proof)
-        self.proof = await self._proofs.renew(place, self.proof)
+        self.proof = await self._proofs.renew(entry, self.proof)
         return self.proof
 
-    async def until_gone(self, place: Place) -> PlaceGone:
+    async def until_gone(self, entry: Place) -> PlaceGone:
         """Watches its znode, at which another lock's check does not look. Returns why the lock is lost."""
         await self._proofs.renewed.wait()  # a shorter tenure is not worth the request
         try:
             while await self._watch():
                 await self._contender.alarm.rung.wait()
         except ZooKeeperError as error:
-            return gone(place, error)
-        return gone(place, ZooKeeperError(ErrorCode.NO_NODE, place.znode))
+            return gone(entry, error)
+        return gone(entry, ZooKeeperError(ErrorCode.NO_NODE, entry.znode))
 
     async def _watch(self) -> bool:
         """Returns False if the znode is missing. Raises: ZooKeeperError: the ensemble refused."""

@@ -28,10 +28,10 @@ class PlaceGone(Exception):
     """The contender has no place in the queue any more. The text says why."""
 
 
-def gone(place: Place, error: ZooKeeperError) -> PlaceGone:
+def gone(entry: Place, error: ZooKeeperError) -> PlaceGone:
     """Explains the refusal of a request for the contender's own znode."""
     if error.code is ErrorCode.NO_NODE:
-        return PlaceGone(f"{place.znode} is gone: it was deleted, or the session has expired")
+        return PlaceGone(f"{entry.znode} is gone: it was deleted, or the session has expired")
     return PlaceGone(f"the check of its znode failed: {error}")
 
 
@@ -69,32 +69,32 @@ class Proofs:
         with trio.move_on_after(max(0.0, due_in_s)):
             await alarm.rung.wait()
 
-    async def renew(self, place: Place, proof: float) -> float:
+    async def renew(self, entry: Place, proof: float) -> float:
         """Returns the next proof of a lock that is held. Raises as `after`."""
-        proof = await self.after(place, proof)
+        proof = await self.after(entry, proof)
         self.renewed.set()
         self.renewed = trio.Event()
         return proof
 
-    async def after(self, place: Place, time: float, *, is_urgent: bool = False) -> float:
-        """Returns a proof for the session of `place` that is newer than `time`, however long that takes.
+    async def after(self, entry: Place, time: float, *, is_urgent: bool = False) -> float:
+        """Returns a proof for the session of `entry` that is newer than `time`, however long that takes.
 
         An urgent check is first tried as a write: a member keeps a probe waiting, so that many travel together.
 
         Raises:
             PlaceGone: the lock is lost.
         """
-        while self.newest.session != place.session or self.newest.sent <= time:
+        while self.newest.session != entry.session or self.newest.sent <= time:
             if self._checked is not None:
                 await self._checked.wait()
                 continue
             checked = self._checked = trio.Event()
             try:
-                while not await self._check(place, is_urgent=is_urgent):
+                while not await self._check(entry, is_urgent=is_urgent):
                     await self.session.until_worth_retrying()
                     is_urgent = False  # the write may wait behind other clients' data
             except ZooKeeperError as error:
-                raise gone(place, error) from None
+                raise gone(entry, error) from None
             finally:
                 self._checked = None
                 checked.set()

@@ -58,10 +58,10 @@ def unreadable_log(why: str) -> Error:
     return Rejected("The metadata log cannot be read.", why=why, remedy=remedy)
 
 
-def fault_in(place: str, failure: Exception) -> str:
+def fault_in(location: str, failure: Exception) -> str:
     """Returns where a record cannot be read, and its type if the failure names that."""
     record_type = _RECORD_TYPE.search(str(failure))
-    fault = f"{place} has a record that is damaged, unknown, or does not fit"
+    fault = f"{location} has a record that is damaged, unknown, or does not fit"
     return fault if record_type is None else f"{fault} ({record_type[0]})"
 
 
