@@ -142,10 +142,10 @@ class _Translator:
         return translated
 
     def _take(self, syntax: str) -> re.Match[str] | None:
-        found = re.compile(syntax, re.DOTALL).match(self._text, self._at)
-        if found is not None:
-            self._at = found.end()
-        return found
+        match = re.compile(syntax, re.DOTALL).match(self._text, self._at)
+        if match is not None:
+            self._at = match.end()
+        return match
 
     def _skip_comments(self) -> None:
         if "x" in self._flags:
@@ -157,57 +157,57 @@ class _Translator:
             self._skip_comments()
             if self._text[self._at : self._at + 1] in ("", ")"):
                 return "".join(parts)
-            if parts and (found := self._take(rf"({_QUANTIFIER})\+")):
+            if parts and (match := self._take(rf"({_QUANTIFIER})\+")):
                 # Python before 3.11.5 gets a possessive quantifier wrong after a lookahead.
-                parts[-1] = f"(?>{parts[-1]}{found[1]})"
+                parts[-1] = f"(?>{parts[-1]}{match[1]})"
             else:
                 parts.append(self._item(depth))
 
     def _item(self, depth: int) -> str:
-        if found := self._take(rf"\||{_QUANTIFIER}"):
-            self._has_branches |= depth == 0 and found[0] == "|"
-            return found[0]
-        if found := self._take(r"\(\?([idmsuxU]*)(?:-([idmsuxU]*))?\)"):
-            self._set_flags(found)
+        if match := self._take(rf"\||{_QUANTIFIER}"):
+            self._has_branches |= depth == 0 and match[0] == "|"
+            return match[0]
+        if match := self._take(r"\(\?([idmsuxU]*)(?:-([idmsuxU]*))?\)"):
+            self._set_flags(match)
             return ""
         if self._take(r"\("):
             return self._group(depth + 1)
         if self._take(r"\["):
             return self._class(depth + 1)
-        if found := self._take(r"[.^$]"):
-            return self._by_lines(found[0])
+        if match := self._take(r"[.^$]"):
+            return self._by_lines(match[0])
         if self._take(r"\\Z"):
             return self._end()
-        if found := self._take(r"\\([AzR])"):
-            return _ANCHORS[found[1]]
-        if found := self._take(r"\\[bB]"):
-            return self._boundary(is_negated=found[0][1] == "B")
-        if found := self._take(r"\\k<(\w+)>|\\([1-9])"):
-            return self._cased(f"(?P={found[1]})" if found[1] else f"(?:{found[0]})")
+        if match := self._take(r"\\([AzR])"):
+            return _ANCHORS[match[1]]
+        if match := self._take(r"\\[bB]"):
+            return self._boundary(is_negated=match[0][1] == "B")
+        if match := self._take(r"\\k<(\w+)>|\\([1-9])"):
+            return self._cased(f"(?P={match[1]})" if match[1] else f"(?:{match[0]})")
         return self._named_class() or self._cased(re.escape(self._character()))
 
-    def _set_flags(self, found: re.Match[str]) -> None:
-        on, off = ((letters or "").replace("U", "Uu") for letters in found.groups())
+    def _set_flags(self, match: re.Match[str]) -> None:
+        on, off = ((letters or "").replace("U", "Uu") for letters in match.groups())
         self._flags = self._flags.union(on).difference(off)
 
     def _boundary(self, *, is_negated: bool) -> str:
         """Letters and digits of all scripts make a word, also without `(?U)`."""
         self.unsure_characters |= {_is_mark, _has_other_case}
-        word = f"[{self._shorthand('w')}]" if "U" in self._flags else f"[_{_in_categories('L Nd')}]"
+        letter = f"[{self._shorthand('w')}]" if "U" in self._flags else f"[_{_in_categories('L Nd')}]"
         after_word, elsewhere = ("=", "!") if is_negated else ("!", "=")
-        return f"(?:(?<={word})(?{after_word}{word})|(?<!{word})(?{elsewhere}{word}))"
+        return f"(?:(?<={letter})(?{after_word}{letter})|(?<!{letter})(?{elsewhere}{letter}))"
 
     def _group(self, depth: int) -> str:
         if depth > _MAX_DEPTH:
             raise ValueError("its groups are nested too deeply")
         outer, opening = self._flags, ""
-        if found := self._take(r"\?([idmsuxU]*)(?:-([idmsuxU]*))?:"):
-            self._set_flags(found)
+        if match := self._take(r"\?([idmsuxU]*)(?:-([idmsuxU]*))?:"):
+            self._set_flags(match)
             opening = "?:"
-        elif found := self._take(r"\?<([a-zA-Z][a-zA-Z0-9]*)>"):
-            opening = f"?P<{found[1]}>"
-        elif found := self._take(r"\?(?:<?[=!]|>)"):
-            opening = found[0]
+        elif match := self._take(r"\?<([a-zA-Z][a-zA-Z0-9]*)>"):
+            opening = f"?P<{match[1]}>"
+        elif match := self._take(r"\?(?:<?[=!]|>)"):
+            opening = match[0]
         elif self._take(r"\?"):
             raise ValueError("(? begins no group that Java has")
         self._groups += opening == "" or opening.startswith("?P")
@@ -264,7 +264,7 @@ class _Translator:
             else:
                 unions[-1].append(self._named_class() or self._cased(self._range()))
         *required, last = (f"(?>{'|'.join(members)})" for members in unions if members)
-        translated = "".join(f"(?={one})" for one in required) + last
+        translated = "".join(f"(?={union})" for union in required) + last
         return f"(?:(?!{translated}){_ANY})" if negated else f"(?:{translated})"
 
     def _range(self) -> str:
@@ -272,13 +272,13 @@ class _Translator:
         return f"[{first}-{re.escape(self._character())}]" if self._take(r"-(?=[^\[\]])") else first
 
     def _named_class(self) -> str | None:
-        if found := self._take(r"\\([dDwWsShHvV])"):
-            members = self._shorthand(found[1].lower())
-        elif found := self._take(r"\\([pP])(?:\{([^}]*)\}|(\w))"):
-            members = self._property(found[2] or found[3] or "")
+        if match := self._take(r"\\([dDwWsShHvV])"):
+            members = self._shorthand(match[1].lower())
+        elif match := self._take(r"\\([pP])(?:\{([^}]*)\}|(\w))"):
+            members = self._property(match[2] or match[3] or "")
         else:
             return None
-        return f"[^{members}]" if found[1].isupper() else f"[{members}]"
+        return f"[^{members}]" if match[1].isupper() else f"[{members}]"
 
     def _shorthand(self, letter: str) -> str:
         if "U" not in self._flags or letter not in _UNICODE_SHORTHANDS:
@@ -308,27 +308,27 @@ class _Translator:
         return _in_categories("Lu Ll Lt" if "i" in self._flags and categories in _CASED else categories)
 
     def _character(self) -> str:
-        if found := self._take(r"\\(?:x([0-9a-fA-F]{2})|x\{([0-9a-fA-F]{1,6})\}|u([0-9a-fA-F]{4}))"):
-            return chr(int(found[1] or found[2] or found[3], 16))
-        if found := self._take(r"\\0([0-3][0-7]{2}|[0-7]{1,2})"):
-            return chr(int(found[1], 8))
-        if found := self._take(r"\\c(.)"):
-            return chr(ord(found[1]) ^ 64)
-        if found := self._take(r"\\([tnrfae])"):
-            return _CONTROLS[found[1]]
-        if found := self._take(r"\\([^a-zA-Z0-9])|([^\\])"):
-            return found[1] or found[2]
+        if match := self._take(r"\\(?:x([0-9a-fA-F]{2})|x\{([0-9a-fA-F]{1,6})\}|u([0-9a-fA-F]{4}))"):
+            return chr(int(match[1] or match[2] or match[3], 16))
+        if match := self._take(r"\\0([0-3][0-7]{2}|[0-7]{1,2})"):
+            return chr(int(match[1], 8))
+        if match := self._take(r"\\c(.)"):
+            return chr(ord(match[1]) ^ 64)
+        if match := self._take(r"\\([tnrfae])"):
+            return _CONTROLS[match[1]]
+        if match := self._take(r"\\([^a-zA-Z0-9])|([^\\])"):
+            return match[1] or match[2]
         raise ValueError(f"{self._text[self._at : self._at + 2]} is not supported")
 
 
-def _unquoted(found: re.Match[str]) -> str:
-    return found[0] if found[1] is None else "".join(rf"\x{{{ord(char):x}}}" for char in found[1])
+def _unquoted(match: re.Match[str]) -> str:
+    return match[0] if match[1] is None else "".join(rf"\x{{{ord(char):x}}}" for char in match[1])
 
 
 @cache
 def _in_categories(names: str) -> str:
-    wanted = tuple(names.split())
-    return "".join(text for category, text in _category_ranges() if category.startswith(wanted))
+    prefixes = tuple(names.split())
+    return "".join(text for category, text in _category_ranges() if category.startswith(prefixes))
 
 
 @cache

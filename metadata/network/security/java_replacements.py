@@ -31,15 +31,15 @@ def parse_replacement(text: str, java: JavaPattern, pattern: str) -> Replacement
 
 def _escaped(text: str, groups: int) -> str:
     """Kafka makes text of a reference to no group. It does not shift later positions by what it has inserted."""
-    for found in _NUMBER.finditer(text):
-        if int(found[1][0]) > groups:
-            text = f"{text[: found.start()]}\\{text[found.start() :]}"
+    for match in _NUMBER.finditer(text):
+        if int(match[1][0]) > groups:
+            text = f"{text[: match.start()]}\\{text[match.start() :]}"
     return text
 
 
 def _parts(text: str, compiled: re.Pattern[str], pattern: str) -> Iterator[str | int]:
-    for found in _PART.finditer(text):
-        escaped, plain, digits, name = found.groups()
+    for match in _PART.finditer(text):
+        escaped, plain, digits, name = match.groups()
         if escaped or plain:
             yield escaped or plain
         elif name in compiled.groupindex:
@@ -48,8 +48,8 @@ def _parts(text: str, compiled: re.Pattern[str], pattern: str) -> Iterator[str |
             length = max(at for at in range(1, len(digits) + 1) if int(digits[:at]) <= compiled.groups)
             yield from (int(digits[:length]), digits[length:])
         elif name or digits:
-            raise ValueError(f"The replacement uses {found[0]}, and {pattern!r} has no such group")
+            raise ValueError(f"The replacement uses {match[0]}, and {pattern!r} has no such group")
         else:
             raise ValueError(
-                rf"The replacement has a {found[0]} without a meaning; write \{found[0]} for that sign"
+                rf"The replacement has a {match[0]} without a meaning; write \{match[0]} for that sign"
             )

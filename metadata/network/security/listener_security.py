@@ -142,28 +142,28 @@ class ListenerSecurity:
     async def _log_in(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service, settings: SaslServerSettings
     ) -> AuthenticatedStream:
-        login = self._login(settings, None)
+        exchange = self._login(settings, None)
         frames = FrameBuffer(settings.max_token_bytes)
         frames.feed(buffer.rest())
-        while login.session is None:
+        while exchange.session is None:
             frame = await _next_frame(stream, frames)
-            if login.takes_bare_tokens:
-                response = await self._check(partial(login.bare_token, frame))
+            if exchange.takes_bare_tokens:
+                response = await self._check(partial(exchange.bare_token, frame))
                 data = b"" if response is None else framed(response)
             else:
-                data = await self._respond(frame, login, service)
-            if login.failure is not None:
+                data = await self._respond(frame, exchange, service)
+            if exchange.failure is not None:
                 await trio.sleep(self._settings.failure_delay_ms / 1000)
             if data:
                 await stream.send_all(data)
-            if login.failure is not None:
-                raise RemoteProtocolError(f"the client was refused: {login.failure}")
+            if exchange.failure is not None:
+                raise RemoteProtocolError(f"the client was refused: {exchange.failure}")
         buffer.feed(frames.rest())
         return AuthenticatedStream(
             stream,
-            login.session.identity.principal,
-            _Renewals(partial(self._login, settings), login.session),
-            by_token=login.session.identity.by_token,
+            exchange.session.identity.principal,
+            _Renewals(partial(self._login, settings), exchange.session),
+            by_token=exchange.session.identity.by_token,
         )
 
     def _login(self, settings: SaslServerSettings, before: SaslSession | None) -> SaslServer:
@@ -187,7 +187,7 @@ class ListenerSecurity:
             return step()
         return await self._thread.run(step)
 
-    async def _respond(self, frame: bytes, login: SaslServer, service: Service) -> bytes:
+    async def _respond(self, frame: bytes, exchange: SaslServer, service: Service) -> bytes:
         """The response to a request before authentication: only those for authentication are allowed."""
         try:
             request = decode_request(frame, _MAX_ELEMENTS)
@@ -201,7 +201,7 @@ class ListenerSecurity:
                 advertised(service, self._settings.name, request.body, authenticated=False)
             )
         elif request.api_key in SASL_KEYS:
-            response = await self._check(partial(_step, login, request))
+            response = await self._check(partial(_step, exchange, request))
         else:
             raise NotLoggedIn(f"the client sent {APIS[request.api_key].name} before it authenticated")
         return encode_response(
@@ -245,18 +245,18 @@ class _Renewals:
         return failure
 
 
-def _step(login: SaslServer, request: RequestFrame | Call) -> Any:
+def _step(exchange: SaslServer, request: RequestFrame | Call) -> Any:
     body = request.request if isinstance(request, Call) else request.body
     if isinstance(body, sasl.SaslHandshakeRequest):
-        return login.handshake(body, request.api_version)
-    return login.authenticate(body)
+        return exchange.handshake(body, request.api_version)
+    return exchange.authenticate(body)
 
 
 def offering_sasl(response: ApiVersionsResponse) -> ApiVersionsResponse:
     """The advertised APIs of a listener with authentication; an error response lists none."""
     if response.error_code is not ErrorCode.none:
         return response
-    keys = {one.api_key: one for one in (*response.api_keys, *offered(SASL_KEYS))}
+    keys = {api.api_key: api for api in (*response.api_keys, *offered(SASL_KEYS))}
     return attrs.evolve(response, api_keys=tuple(keys[key] for key in sorted(keys)))
 
 

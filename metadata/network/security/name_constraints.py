@@ -21,7 +21,9 @@ def allows_common_name(constraints: bytes, subject: bytes, alternatives: bytes |
     Raises:
         ValueError: one is not in DER.
     """
-    kinds = {one.tag for names in elements(alternatives or b"") for one in elements(names.content)}
+    kinds = {
+        alternative.tag for names in elements(alternatives or b"") for alternative in elements(names.content)
+    }
     subtrees = [
         (listed.tag, base.tag, base.content)
         for whole in elements(constraints)
@@ -30,9 +32,9 @@ def allows_common_name(constraints: bytes, subject: bytes, alternatives: bytes |
         for base in list(elements(subtree.content))[:1]
     ]
     for kind, name in filter(None, map(_as_alternative, _common_names(subject))):
-        found = [(tag, _contains(kind, base, name)) for tag, of_kind, base in subtrees if of_kind == kind]
-        is_outside = (_PERMITTED, False) in found and (_PERMITTED, True) not in found
-        if kind not in kinds and (is_outside or (_EXCLUDED, True) in found):
+        matches = [(tag, _contains(kind, base, name)) for tag, of_kind, base in subtrees if of_kind == kind]
+        is_outside = (_PERMITTED, False) in matches and (_PERMITTED, True) not in matches
+        if kind not in kinds and (is_outside or (_EXCLUDED, True) in matches):
             return False
     return True
 
@@ -40,9 +42,9 @@ def allows_common_name(constraints: bytes, subject: bytes, alternatives: bytes |
 def _common_names(subject: bytes) -> list[bytes]:
     """Those of the most specific part that has one."""
     for part in reversed(list(elements(subject))):
-        pairs = (list(elements(one.content)) for one in elements(part.content))
-        if found := [value for kind, value in pairs if dotted(kind.content) == _COMMON_NAME]:
-            return [one.content.replace(b"\0", b"").lower() for one in found]  # a BMPString has zeros
+        pairs = (list(elements(attribute.content)) for attribute in elements(part.content))
+        if names := [value for kind, value in pairs if dotted(kind.content) == _COMMON_NAME]:
+            return [name.content.replace(b"\0", b"").lower() for name in names]  # a BMPString has zeros
     return []
 
 

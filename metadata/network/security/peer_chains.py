@@ -52,16 +52,24 @@ class _Fields:
     def of(cls, certificate: bytes) -> "_Fields":
         _serial, algorithm, issuer, _validity, subject, key, *rest = certificate_fields(certificate)
         kind, *parameters = elements(next(elements(key.content)).content)
-        lists = [found for one in rest if one.tag == _EXTENSIONS_TAG for found in elements(one.content)]
-        extensions = [list(elements(one.content)) for found in lists for one in elements(found.content)]
+        lists = [
+            sequence for field in rest if field.tag == _EXTENSIONS_TAG for sequence in elements(field.content)
+        ]
+        extensions = [
+            list(elements(extension.content))
+            for sequence in lists
+            for extension in elements(sequence.content)
+        ]
         return cls(
             has_issuer=bool(issuer.content),
             subject=subject.content,
             signature=dotted(next(elements(algorithm.content)).content),
             key=dotted((parameters[0] if dotted(kind.content) == _ELLIPTIC else kind).content),
-            extensions={dotted(one[0].content): one[-1].content for one in extensions},
+            extensions={dotted(extension[0].content): extension[-1].content for extension in extensions},
             critical=frozenset(
-                dotted(one[0].content) for one in extensions if len(one) == 3 and any(one[1].content)
+                dotted(extension[0].content)
+                for extension in extensions
+                if len(extension) == 3 and any(extension[1].content)
             ),
         )
 
@@ -81,29 +89,33 @@ def chain_refusal(presented: Sequence[bytes], verified: Sequence[bytes]) -> str 
     if len(presented) > MAX_PRESENTED or len(verified) > MAX_INTERMEDIATES + 2:
         return f"its chain has more than {MAX_PRESENTED} certificates or {MAX_INTERMEDIATES} intermediates"
     try:
-        fields = {one: _Fields.of(one) for one in dict.fromkeys((*presented, *verified))}
-        if any(fields[one].signature not in _SIGNATURES for one in presented):
+        fields = {der: _Fields.of(der) for der in dict.fromkeys((*presented, *verified))}
+        if any(fields[der].signature not in _SIGNATURES for der in presented):
             return "its chain has a signature that TLS 1.3 does not have, such as DSA, MD5 or SHA-224"
-        return next(_refusals(list(fields.values()), [fields[one] for one in verified]), None)
+        return next(_refusals(list(fields.values()), [fields[der] for der in verified]), None)
     except (ValueError, LookupError, StopIteration):
         return "a certificate of its chain is not in DER"
 
 
-def _refusals(every: Sequence[_Fields], path: Sequence[_Fields]) -> Iterator[str]:
-    for one in every:
-        if not one.has_issuer or not (one.subject or _ALTERNATIVE_NAMES in one.critical):
+def _refusals(certificates: Sequence[_Fields], path: Sequence[_Fields]) -> Iterator[str]:
+    for certificate in certificates:
+        if not certificate.has_issuer or not (
+            certificate.subject or _ALTERNATIVE_NAMES in certificate.critical
+        ):
             yield "a certificate of its chain has an empty subject or issuer"
-        if one.key not in _KEYS:
+        if certificate.key not in _KEYS:
             yield "a key of its chain is not RSA, P-256, P-384, P-521, Ed25519 or Ed448"
     if not path[0].may_sign:
         yield "its key usage lacks digitalSignature"
-    for one in path[:-1]:
-        for unknown in sorted(one.critical - _MAY_BE_CRITICAL):
+    for certificate in path[:-1]:
+        for unknown in sorted(certificate.critical - _MAY_BE_CRITICAL):
             yield f"its chain has the critical extension {unknown:.60}, which is not checked"
-    for at, issuer in enumerate(path[:-1]):
+    for depth, issuer in enumerate(path[:-1]):
         constraints = issuer.extensions.get(_NAME_CONSTRAINTS, b"")
-        for one in path[:at] if constraints else ():
-            if not allows_common_name(constraints, one.subject, one.extensions.get(_ALTERNATIVE_NAMES)):
+        for certificate in path[:depth] if constraints else ():
+            if not allows_common_name(
+                constraints, certificate.subject, certificate.extensions.get(_ALTERNATIVE_NAMES)
+            ):
                 yield "a common name of its chain violates the name constraints of an issuer"
     if len(path) > 1 and path[-1].extensions and _BASIC_CONSTRAINTS not in path[-1].extensions:
         yield "its authority lacks the basic constraint CA:TRUE"

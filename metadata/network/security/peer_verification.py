@@ -34,15 +34,15 @@ class VerifyingContext(ssl.SSLContext):
 
     def verify(self, tls: ssl.SSLObject | ssl.SSLSocket) -> None:
         """Raises SSLCertVerificationError."""
-        own = tls.getpeercert(binary_form=True)
-        if own is not None and self.verify_mode != ssl.CERT_NONE:
-            _refuse(self._chain_refusal(tls, own), _REJECTED)
+        leaf = tls.getpeercert(binary_form=True)
+        if leaf is not None and self.verify_mode != ssl.CERT_NONE:
+            _refuse(self._chain_refusal(tls, leaf), _REJECTED)
         if not tls.server_side and self._settings.check_host:
             fields, host = tls.getpeercert() or {}, tls.server_hostname or ""
             _refuse(host_mismatch(fields, host, as_zookeeper=self._settings.as_zookeeper), WRONG_HOST)
 
-    def _chain_refusal(self, tls: Any, own: bytes) -> str | None:
-        digest = hashlib.sha256(own).digest()
+    def _chain_refusal(self, tls: Any, leaf: bytes) -> str | None:
+        digest = hashlib.sha256(leaf).digest()
         if tls.session_reused:
             why = (
                 None if digest in self._accepted else "it resumes a session that is not known; connect again"
@@ -64,7 +64,9 @@ class VerifyingContext(ssl.SSLContext):
 def _chains(tls: Any) -> list[list[bytes]]:
     """The presented and the verified one, in DER. The methods are public only from Python 3.13."""
     chains = tls._sslobj.get_unverified_chain(), tls._sslobj.get_verified_chain()
-    return [[ssl.PEM_cert_to_DER_cert(one.public_bytes()) for one in chain] for chain in chains]
+    return [
+        [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain] for chain in chains
+    ]
 
 
 def _refuse(why: str | None, code: int) -> None:

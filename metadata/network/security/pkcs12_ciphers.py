@@ -66,7 +66,7 @@ def derived_key(password: str, salt: bytes, iterations: int, purpose: int, lengt
         sums = (
             int.from_bytes(source[at : at + _SHA1_BLOCK]) + step for at in range(0, len(source), _SHA1_BLOCK)
         )
-        source = b"".join(one.to_bytes(_SHA1_BLOCK + 1)[1:] for one in sums)
+        source = b"".join(total.to_bytes(_SHA1_BLOCK + 1)[1:] for total in sums)
     return key[:length]
 
 
@@ -101,7 +101,7 @@ def _rc2_cbc(key: bytes, iv: bytes, encrypted: bytes) -> bytes:
             for at in (3, 2, 1, 0) if turn in (11, 5) else ():
                 words[at] = (words[at] - keys[words[at - 1] & 63]) & 0xFFFF
         plain += _RC2_BLOCK.pack(*words)
-    return bytes(one ^ before for one, before in zip(plain, iv + encrypted, strict=False))
+    return bytes(byte ^ before for byte, before in zip(plain, iv + encrypted, strict=False))
 
 
 def _rc2_keys(key: bytes) -> tuple[int, ...]:

@@ -40,7 +40,9 @@ def trusted_certificates(content: bytes, password: str | None, *, with_keys: boo
     keys = unnamed = 0
     for position, bag in _bags(content, password):
         kind = bag["bag_id"].native
-        attributes = {one["type"].native: one["values"] for one in bag["bag_attributes"] or ()}
+        attributes = {
+            attribute["type"].native: attribute["values"] for attribute in bag["bag_attributes"] or ()
+        }
         alias, key_id = (
             attributes[name][0].native if name in attributes else None
             for name in ("friendly_name", "local_key_id")
@@ -57,19 +59,19 @@ def trusted_certificates(content: bytes, password: str | None, *, with_keys: boo
             entries[alias] = _Bag(
                 alias=alias, key_id=key_id, certificate=certificate, is_private_key=kind == _KEY
             )
-    found = (
-        _certificate_of(one, others) if one.is_private_key else one.certificate
-        for one in entries.values()
-        if with_keys or not one.is_private_key
+    trusted = (
+        _certificate_of(entry, others) if entry.is_private_key else entry.certificate
+        for entry in entries.values()
+        if with_keys or not entry.is_private_key
     )
-    return [one for one in found if one is not None]
+    return [der for der in trusted if der is not None]
 
 
 def _certificate_of(key: _Bag, certificates: Sequence[_Bag]) -> bytes | None:
-    by_id = [one for one in certificates if one.key_id == key.key_id]
-    by_alias = [one for one in certificates if one.alias == key.alias]
-    by_both = [one for one in by_id if one.alias == key.alias]
-    return next((one.certificate for one in (*by_both, *by_id[-1:], *by_alias[-1:])), None)
+    by_id = [bag for bag in certificates if bag.key_id == key.key_id]
+    by_alias = [bag for bag in certificates if bag.alias == key.alias]
+    by_both = [bag for bag in by_id if bag.alias == key.alias]
+    return next((bag.certificate for bag in (*by_both, *by_id[-1:], *by_alias[-1:])), None)
 
 
 def _bags(content: bytes, password: str | None) -> Iterator[tuple[int, Any]]:

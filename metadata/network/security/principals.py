@@ -152,11 +152,11 @@ def _replace_all(java: JavaPattern, replacement: Replacement, name: str) -> str 
         raise _Undecided
     if java.compiled.fullmatch(name) is None:
         return None
-    result, copied, at = "", 0, 0
-    while at <= len(name) and (match := java.compiled.search(name, at)):
+    replaced, copied, position = "", 0, 0
+    while position <= len(name) and (match := java.compiled.search(name, position)):
         if not match[0] and name[match.end() : match.end() + 1] > "\uffff":
             raise _Undecided  # Java goes on between the two halves of that character
-        result += name[copied : match.start()]
-        result += "".join(part if isinstance(part, str) else match[part] or "" for part in replacement)
-        copied, at = match.end(), max(match.end(), match.start() + 1)
-    return result + name[copied:]
+        replaced += name[copied : match.start()]
+        replaced += "".join(part if isinstance(part, str) else match[part] or "" for part in replacement)
+        copied, position = match.end(), max(match.end(), match.start() + 1)
+    return replaced + name[copied:]

@@ -37,21 +37,21 @@ class _Substitution:
     def apply(self, text: str) -> str:
         """Replaces as Java does, which unlike `re.sub` moves on by a character after an empty match."""
         compiled = _as_in_java(self.pattern, text)
-        result = ""
+        replaced = ""
         copied = 0
         position = 0
         while position <= len(text):
             match = compiled.search(text, position)
             if match is None:
                 break
-            result += text[copied : match.start()]
+            replaced += text[copied : match.start()]
             for part in self.replacement:
-                result += part if isinstance(part, str) else match[part] or ""
+                replaced += part if isinstance(part, str) else match[part] or ""
             copied = match.end()
             position = max(match.end(), match.start() + 1)
             if not self.is_everywhere:
                 break
-        return result + text[copied:]
+        return replaced + text[copied:]
 
 
 @attrs.frozen

@@ -104,8 +104,8 @@ def kerberos_account(
 
 def client_account(settings: SaslClientSettings) -> Account:
     """Returns the account of a command whose `--command-config` has `sasl.mechanism=GSSAPI`."""
-    login = settings.login
+    jaas_entry = settings.login
     key = ClientKey(
-        keytab=login.keytab, principal=login.principal, server_principal=settings.server_principal
+        keytab=jaas_entry.keytab, principal=jaas_entry.principal, server_principal=settings.server_principal
     )
     return kerberos_account(key, _CLIENT_ADVICE, _COMMAND_WAIT_S)

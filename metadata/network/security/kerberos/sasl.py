@@ -132,7 +132,7 @@ def log_in(context: SecurityContext, exchange: Callable[[bytes], bytes | None]) 
     Raises:
         KerberosError: there is no ticket, or the server has not proved who it is.
     """
-    login = ClientLogin(context)
-    challenge = exchange(login.ticket())
-    while not login.has_chosen:
-        challenge = exchange(login.respond(challenge))
+    client = ClientLogin(context)
+    challenge = exchange(client.ticket())
+    while not client.has_chosen:
+        challenge = exchange(client.respond(challenge))
