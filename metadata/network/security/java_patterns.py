@@ -72,12 +72,14 @@ _ANCHORS: Final = {"A": r"\A", "z": r"\Z", "R": rf"(?:\r\n|[{_SHORTHANDS['v']}])
 
 
 def _is_mark(char: str) -> bool:
-    """Some of them are alphabetic, and for a word boundary they follow their base."""
+    """Whether the character is a combining mark. Some are alphabetic, and at a word boundary they follow their
+    base.
+    """
     return unicodedata.category(char).startswith("M")
 
 
 def _has_other_case(char: str) -> bool:
-    """Lower or upper case without being such a letter, as ª and Ⓐ."""
+    """Whether the character has a case without being a cased letter, such as ª and Ⓐ."""
     return (char.islower() or char.isupper()) and unicodedata.category(char) not in _CASED
 
 
@@ -86,18 +88,18 @@ def _is_beyond_ascii(char: str) -> bool:
 
 
 def _folds_irregularly(char: str) -> bool:
-    """As ß, the dotless i and the Kelvin sign."""
+    """Whether the character's case folding is irregular, as for ß, the dotless i and the Kelvin sign."""
     return char not in (char.upper().lower(), char.lower().upper()) or len(char.lower() + char.upper()) > 2
 
 
 @attrs.frozen
 class JavaPattern:
-    """A translated pattern."""
+    """A Java regular expression, translated for `re`, with the cases in which its result may differ from Java's."""
 
     compiled: re.Pattern[str]
     unsure_characters: frozenset[Callable[[str], bool]]
     unsure_groups: frozenset[int]
-    """Those in which Java keeps the text of an attempt that failed."""
+    """The groups in which Java keeps the text of a failed attempt."""
 
     def decides(self, text: str) -> bool:
         """Whether `compiled` gives Java's result for this text."""
@@ -105,10 +107,7 @@ class JavaPattern:
 
 
 def compile_java(pattern: str) -> JavaPattern:
-    """
-    Raises:
-        ValueError: the pattern is invalid, or has a construct that is not supported.
-    """
+    """Compiles a Java regular expression. Raises ValueError if it is invalid or has an unsupported construct."""
     translator = _Translator(pattern)
     try:
         compiled = re.compile(translator.whole())
@@ -120,7 +119,7 @@ def compile_java(pattern: str) -> JavaPattern:
 
 
 class _Translator:
-    """A recursive descent over one pattern."""
+    """Translates one Java pattern by recursive descent."""
 
     def __init__(self, pattern: str) -> None:
         self._text = re.sub(r"\\Q(.*?)(?:\\E|\Z)|\\.", _unquoted, pattern, flags=re.DOTALL)
@@ -191,7 +190,7 @@ class _Translator:
         self._flags = self._flags.union(on).difference(off)
 
     def _boundary(self, *, is_negated: bool) -> str:
-        """Letters and digits of all scripts make a word, also without `(?U)`."""
+        """Translates a word boundary. Letters and digits of all scripts are word characters, even without `(?U)`."""
         self.unsure_characters |= {_is_mark, _has_other_case}
         letter = f"[{self._shorthand('w')}]" if "U" in self._flags else f"[_{_in_categories('L Nd')}]"
         after_word, elsewhere = ("=", "!") if is_negated else ("!", "=")
@@ -246,7 +245,7 @@ class _Translator:
         return f"(?i:{translated})"
 
     def _class(self, depth: int) -> str:
-        """After `[`. A union is an atomic group, so members that overlap cause no backtracking."""
+        """Translates a character class after its `[`. Unions are atomic, so overlapping members do not backtrack."""
         if depth > _MAX_DEPTH:
             raise ValueError("its classes are nested too deeply")
         negated = self._take(r"\^")

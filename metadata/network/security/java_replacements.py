@@ -1,4 +1,4 @@
-"""The replacement of a mapping rule, as Kafka and Java's Matcher read it (pure)."""
+"""Parses the replacement text of a principal mapping rule, as Kafka and Java's Matcher do (pure)."""
 
 import re
 from collections.abc import Iterator
@@ -14,7 +14,7 @@ _PART: Final = re.compile(r"\\(.)|([^\\$]+)|\$([0-9]{1,9})(?![0-9])|\$\{(\w+)\}|
 
 
 def parse_replacement(text: str, java: JavaPattern, pattern: str) -> Replacement:
-    """`pattern`: the text of `java`, for errors.
+    """Splits a replacement into literal texts and group numbers. `pattern` is the source of `java`, for errors.
 
     Raises:
         ValueError: Java would fail on every name that matches, or a group has another value there.
@@ -30,7 +30,7 @@ def parse_replacement(text: str, java: JavaPattern, pattern: str) -> Replacement
 
 
 def _escaped(text: str, groups: int) -> str:
-    """Kafka makes text of a reference to no group. It does not shift later positions by what it has inserted."""
+    """Escapes references to missing groups as Kafka does, which does not adjust later positions for its insertions."""
     for match in _NUMBER.finditer(text):
         if int(match[1][0]) > groups:
             text = f"{text[: match.start()]}\\{text[match.start() :]}"

@@ -42,7 +42,7 @@ from quorate.metadata.protocol.table import (
 
 _READ_BYTES: Final = 16 * 1024
 _MAX_ELEMENTS: Final = 100
-"""Of a request before authentication. Those of authentication have no lists."""
+"""The element limit for a request before authentication. SASL requests have no lists."""
 _MAX_WARNINGS: Final = 1_000
 
 _Response = TypeVar("_Response")
@@ -51,11 +51,11 @@ _log = structlog.get_logger("tls")
 
 
 class NotLoggedIn(RemoteProtocolError):
-    """The client has sent an ordinary request to a listener that requires a login."""
+    """The client has sent an ordinary request before authenticating, on a listener that requires SASL."""
 
 
 class ListenerSecurity:
-    """The security of one listener."""
+    """Authenticates the clients of one listener with TLS, SASL or both."""
 
     def __init__(
         self,
@@ -182,7 +182,7 @@ class ListenerSecurity:
         return min((end for end in ends if end > 0), default=0)
 
     async def _check(self, step: Callable[[], _Response]) -> _Response:
-        """Runs one step of a login. A step in the thread is abandoned when the time for the login is over."""
+        """Runs one SASL step, in the thread if there is one. That step is abandoned if authentication times out."""
         if self._thread is None:
             return step()
         return await self._thread.run(step)

@@ -16,7 +16,9 @@ _HOST: Final = re.compile(rb"[a-z0-9][a-z0-9-]*+(?:\.[a-z0-9][a-z0-9-]*+)*")
 
 
 def allows_common_name(constraints: bytes, subject: bytes, alternatives: bytes | None) -> bool:
-    """`constraints`, `alternatives`: the values of those extensions. `subject`: the content of that field.
+    """Whether an issuer's name constraints allow a certificate's common name.
+
+    `constraints` and `alternatives` are the values of those extensions, and `subject` is the content of that field.
 
     Raises:
         ValueError: one is not in DER.
@@ -40,7 +42,7 @@ def allows_common_name(constraints: bytes, subject: bytes, alternatives: bytes |
 
 
 def _common_names(subject: bytes) -> list[bytes]:
-    """Those of the most specific part that has one."""
+    """Returns the common names in the most specific part of the subject that has any."""
     for part in reversed(list(elements(subject))):
         pairs = (list(elements(attribute.content)) for attribute in elements(part.content))
         if names := [value for kind, value in pairs if dotted(kind.content) == _COMMON_NAME]:

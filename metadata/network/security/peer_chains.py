@@ -1,4 +1,4 @@
-"""What Java asks of a peer's certificates beyond OpenSSL's verification (pure; RFC 5280).
+"""Applies the checks that Java makes of a peer's certificates beyond OpenSSL's verification (pure; RFC 5280).
 
 The rules are those of JDK 17 with its default providers. `tests/e2e/java/security` runs both.
 """
@@ -14,7 +14,7 @@ from quorate.metadata.network.security.name_constraints import allows_common_nam
 MAX_PRESENTED: Final = 10
 """Java's `jdk.tls.maxCertificateChainLength`."""
 MAX_INTERMEDIATES: Final = 5
-"""Of a path that Java builds."""
+"""The most intermediate certificates in a path that Java builds."""
 
 _KEY_USAGE, _ALTERNATIVE_NAMES, _BASIC_CONSTRAINTS = "2.5.29.15", "2.5.29.17", "2.5.29.19"
 _MAY_BE_CRITICAL: Final = frozenset(f"2.5.29.{number}" for number in (15, 17, 19, 30, 32, 33, 36, 37, 54))
@@ -30,7 +30,7 @@ _SIGNATURES: Final = frozenset({
     "1.2.840.10045.4.1", *(f"1.2.840.10045.4.3.{number}" for number in (2, 3, 4)),  # ECDSA
     "1.3.101.112", "1.3.101.113",
 })  # fmt: skip
-"""Those of TLS 1.3. OpenSSL accepts SHA-1 only in a trust anchor."""
+"""The signature algorithms of TLS 1.3. OpenSSL accepts SHA-1 only in a trust anchor."""
 _NAME_CONSTRAINTS: Final = "2.5.29.30"
 _EXTENSIONS_TAG: Final = 0xA3
 _DIGITAL_SIGNATURE: Final = 0x80
@@ -38,7 +38,7 @@ _DIGITAL_SIGNATURE: Final = 0x80
 
 @attrs.frozen(kw_only=True)
 class _Fields:
-    """Of one certificate."""
+    """The fields of a certificate that the chain checks need."""
 
     has_issuer: bool
     subject: bytes

@@ -20,10 +20,10 @@ _POLICY_CHECK: Final = 0x80
 
 
 class VerifyingContext(ssl.SSLContext):
-    """Its handshakes fail where Java's do."""
+    """An SSL context whose handshakes also fail wherever Java's would."""
 
     def verify_as(self, settings: TlsSettings) -> None:
-        """Must be called before the first handshake."""
+        """Configures the verification. Call it before the first handshake."""
         self._settings = settings
         self._accepted: dict[bytes, None] = {}
         """Digests of the latest certificates whose chain passed. A resumed session has no chain to check."""
@@ -33,7 +33,7 @@ class VerifyingContext(ssl.SSLContext):
         self.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN | _POLICY_CHECK
 
     def verify(self, tls: ssl.SSLObject | ssl.SSLSocket) -> None:
-        """Raises SSLCertVerificationError."""
+        """Checks the peer's chain and a server's host after the handshake. Raises SSLCertVerificationError."""
         leaf = tls.getpeercert(binary_form=True)
         if leaf is not None and self.verify_mode != ssl.CERT_NONE:
             _refuse(self._chain_refusal(tls, leaf), _REJECTED)
@@ -62,7 +62,7 @@ class VerifyingContext(ssl.SSLContext):
 
 
 def _chains(tls: Any) -> list[list[bytes]]:
-    """The presented and the verified one, in DER. The methods are public only from Python 3.13."""
+    """Returns the peer's presented and verified chains, in DER. The methods are public only from Python 3.13."""
     chains = tls._sslobj.get_unverified_chain(), tls._sslobj.get_verified_chain()
     return [
         [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in chain] for chain in chains

@@ -31,10 +31,7 @@ _RC2_ROTATIONS: Final = (1, 2, 3, 5)
 
 
 def decrypt(algorithm: EncryptionAlgorithm, encrypted: bytes, password: str) -> bytes:
-    """
-    Raises:
-        ValueError: the cipher is not supported, or the password is wrong.
-    """
+    """Decrypts one section. Raises ValueError if the cipher is not supported or the password is wrong."""
     salt, iterations, length = algorithm.kdf_salt, algorithm.kdf_iterations, algorithm.key_length
     if not 0 < iterations <= MAX_ITERATIONS:
         raise ValueError(f"its key needs {iterations} iterations, and the limit is {MAX_ITERATIONS}")
@@ -54,7 +51,7 @@ def decrypt(algorithm: EncryptionAlgorithm, encrypted: bytes, password: str) -> 
 
 
 def derived_key(password: str, salt: bytes, iterations: int, purpose: int, length: int) -> bytes:
-    """RFC 7292, appendix B.2, with SHA-1."""
+    """Derives a key or an IV from a password with SHA-1 (RFC 7292, appendix B.2)."""
     source = _whole_blocks(salt) + _whole_blocks(f"{password}\0".encode("utf-16-be", "replace"))
     key = b""
     while len(key) < length:
@@ -85,7 +82,7 @@ def _unpadded(data: bytes, block_bytes: int) -> bytes:
 
 
 def _rc2_cbc(key: bytes, iv: bytes, encrypted: bytes) -> bytes:
-    """RFC 2268, section 4. All bits of the key are effective."""
+    """Decrypts RC2 in CBC mode (RFC 2268, section 4). All bits of the key are effective."""
     if len(encrypted) % _RC2_BLOCK.size:
         raise ValueError("its last block is cut off")
     keys, plain = _rc2_keys(key), bytearray()
@@ -105,7 +102,7 @@ def _rc2_cbc(key: bytes, iv: bytes, encrypted: bytes) -> bytes:
 
 
 def _rc2_keys(key: bytes) -> tuple[int, ...]:
-    """RFC 2268, section 2."""
+    """Expands an RC2 key (RFC 2268, section 2)."""
     size, expanded = len(key), bytearray(key)
     while len(expanded) < 128:
         expanded.append(_RC2_PERMUTATION[(expanded[-1] + expanded[-size]) & 0xFF])

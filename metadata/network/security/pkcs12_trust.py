@@ -28,7 +28,9 @@ class _Bag:
 
 
 def trusted_certificates(content: bytes, password: str | None, *, with_keys: bool) -> list[bytes]:
-    """In DER. Without a password, encrypted sections are skipped. The store's MAC is not checked.
+    """Returns the trusted certificates of a PKCS12 store, in DER.
+
+    Without a password, encrypted sections are skipped. The store's MAC is not checked.
 
     `with_keys`: whether the certificates of keys count.
 

@@ -32,7 +32,7 @@ class ClientName:
 
     @classmethod
     def of(cls, certificate: bytes, subject: Subject) -> "ClientName":
-        """From both forms that `getpeercert` gives.
+        """Builds both spellings of a subject, from the binary and the parsed result of `getpeercert`.
 
         Raises:
             ValueError: the certificate is not in DER.
@@ -42,7 +42,9 @@ class ClientName:
 
 @attrs.frozen
 class _Rule:
-    """By default, the rule DEFAULT."""
+    """One principal mapping rule, in Java's dialect and in that of release 0.1.0. Its defaults make the rule
+    DEFAULT.
+    """
 
     text: str = "DEFAULT"
     in_java: _Rewriting = attrs.field(default=str, eq=False, repr=False)
@@ -59,7 +61,7 @@ class PrincipalRules:
     """Whether the former spelling counts where Kafka gives no principal, or another one."""
 
     def principal(self, name: ClientName) -> str | None:
-        """`User:...`; None: no rule matches, so the client has no principal and authentication fails."""
+        """Returns the client's principal, `User:...`. None means that no rule matches, so authentication fails."""
         principal, former = self.in_kafka(name), self.formerly(name)
         if principal is None:
             return former if self.former_grants else None
@@ -92,7 +94,7 @@ _CASES: Final[Mapping[str, Callable[[str], str]]] = {"": str, "L": str.lower, "U
 
 
 def parse_rules(text: str, *, former_grants: bool = False) -> PrincipalRules:
-    """`RULE:pattern/replacement/[LU],...,DEFAULT`, where `$1` is the pattern's first group. Empty rules are skipped.
+    """Parses `RULE:pattern/replacement/[LU],...,DEFAULT`, where `$1` is the first group. Empty rules are skipped.
 
     Without any rule no name has a principal, as in Kafka.
 
@@ -115,7 +117,7 @@ def parse_rules(text: str, *, former_grants: bool = False) -> PrincipalRules:
 
 
 def _rule(parts: re.Match[str], former_grants: bool) -> _Rule:
-    """A rule that is valid in only one dialect is used for both spellings."""
+    """Compiles a rule in both dialects. One that is valid in only one dialect is used for both spellings."""
     text, pattern, replacement, case = parts.groups()
     formerly = former_rewriting(pattern, replacement)
     try:

@@ -1,4 +1,4 @@
-"""Logins to a ZooKeeper server by Kerberos, for a member and for a client.
+"""Kerberos authentication to a ZooKeeper server, for ensemble members and clients.
 
 sasl.py          the messages of a login, on both sides; read it first
 names.py         the identity that a principal gets, by the rules of `auth_to_local`

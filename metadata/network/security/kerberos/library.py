@@ -1,7 +1,7 @@
-"""Tickets and keytabs, through the optional package gssapi and the system's Kerberos library (shell).
+"""Kerberos tickets and keytabs, through the optional package gssapi and the system's Kerberos library (shell).
 
 That library reads /etc/krb5.conf, or the file that KRB5_CONFIG names. A client may wait for the KDC. A server never
-contacts it: for each login it reads its keytab, and notes the ticket in a replay cache.
+contacts it: for each authentication it reads its keytab, and records the ticket in a replay cache.
 """
 
 import contextlib
@@ -26,7 +26,7 @@ from quorate.metadata.network.security.kerberos.renewal import RenewedTicket, Ti
 from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, KerberosError, SecurityContext
 
 LONG_WAIT_S: Final = 120.0
-"""How long a login that is not tried again waits for the KDC. The library usually gives up sooner."""
+"""How long an authentication that is not retried waits for the KDC. The library usually gives up sooner."""
 _ROUNDING_S: Final = 1
 """The library counts a ticket's life in whole seconds."""
 _MAX_KEYTAB_BYTES: Final = 16 * 1024 * 1024
@@ -94,7 +94,7 @@ def _with_host(principal: str, host: str | None = None) -> str:
 
 
 def _read_keytab(keytab: str) -> bytes:
-    """Raises KerberosError with the system's reason. The library would only say that it has found no key."""
+    """Reads a keytab. Raises KerberosError with the OS error, where the library would only report a missing key."""
     try:
         with pathlib.Path(_FILE_PREFIX.sub("", keytab)).open("rb") as file:
             return file.read(_MAX_KEYTAB_BYTES)
@@ -108,7 +108,7 @@ def _keytab_name(keytab: str) -> bytes:
 
 
 def _accepting_credentials(keytab: str, name: Any) -> Any:
-    """With None for a name, any key will do. It raises the library's error."""
+    """Acquires a server's credentials from a keytab; any key if `name` is None. Raises the library's error."""
     gssapi = _gssapi()
     store = {b"keytab": _keytab_name(keytab)}
     return gssapi.acquire_cred_from(store, name, mechs=[gssapi.MechType.kerberos], usage="accept").creds
@@ -141,7 +141,7 @@ def unwritable_replay_folder() -> str | None:
 
 
 class _Context:
-    """What the `SecurityContext` of both sides has in common."""
+    """The base of the client's and the server's `SecurityContext`, which signs and verifies messages."""
 
     def __init__(self) -> None:
         self.client_principal: str | None = None
@@ -199,7 +199,7 @@ class _ClientContext(_Context):
 
 
 class ServerKey:
-    """The key of a server's principal. The keytab is read at each login, so a new key needs no restart."""
+    """The key of a server's principal. The keytab is read at each authentication, so a new key needs no restart."""
 
     def __init__(self, keytab: str, principal: str, warn: Callable[[str], object] = _logger.warning) -> None:
         """Raises KerberosError if the package is missing, or the keytab has no key of the principal."""
@@ -221,7 +221,7 @@ class ServerKey:
 
     @contextlib.contextmanager
     def credentials(self) -> Iterator[Any]:
-        """Yields those for one ticket. As in Java, the former keys serve while the keytab is being written."""
+        """Yields credentials to accept one ticket. As in Java, the former keys serve while the keytab is rewritten."""
         content = _read_keytab(self._keytab)
         if content == self._content or _has_any_key(self._keytab):
             self._content = content
@@ -249,7 +249,7 @@ def _client_name(principal: str | None) -> Any:
 
 
 def _fetch_ticket(keytab: str, principal: str | None, server: Any) -> Ticket:
-    """Asks the KDC. Each ticket has a new cache in memory, so the one in use and those of `kinit` stay untouched."""
+    """Gets a ticket from the KDC, in a new memory cache, so the ticket in use and those of `kinit` stay untouched."""
     gssapi = _gssapi()
     if principal is not None:
         ServerKey(keytab, principal)  # If the keytab is at fault, this says how.
@@ -328,7 +328,7 @@ class ClientKey:
             ServerKey(self.keytab, self.principal)  # A login would only say that there is no ticket cache.
 
     def drop_server_tickets(self) -> None:
-        """Has the tickets from the keytab replaced, because a server has refused one. It does not wait.
+        """Starts replacing the tickets from the keytab, because a server has rejected one. It does not wait.
 
         A server with a new key would otherwise refuse every session of this process, until the next renewal.
         """
@@ -336,18 +336,18 @@ class ClientKey:
             ticket.replace()
 
     def prepare(self, hosts: Iterable[str]) -> None:
-        """Has tickets for these servers fetched with the keytab, so that a failover needs no KDC. It does not wait."""
+        """Prefetches tickets for these servers with the keytab, so that a failover needs no KDC. It does not wait."""
         if self.keytab is not None:
             for host in hosts:
                 _TICKETS.use(self, self.keytab, self._server_name(host))
 
     def stop_renewing(self) -> None:
-        """Ends the threads that only this key needs. A further login starts them again."""
+        """Stops the renewal threads that only this key needs. The next authentication starts them again."""
         for ticket in _TICKETS.of(self):
             ticket.remove_user(self)
 
     def new_context(self, host: str, patience_s: float = LONG_WAIT_S) -> SecurityContext:
-        """Begins a login at the server on `host`. With a keytab, `patience_s` is that of `RenewedTicket.get`."""
+        """Begins authenticating to the server on `host`. With a keytab, `patience_s` goes to `RenewedTicket.get`."""
         gssapi = _gssapi()
         server = self._server_name(host)
         if self.keytab is not None:

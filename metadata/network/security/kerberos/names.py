@@ -84,7 +84,7 @@ DEFAULT_RULES: Final[Rules] = (_DefaultRule(),)
 
 @attrs.frozen(kw_only=True)
 class NameMapping:
-    """All that decides which identity a principal gets."""
+    """The settings and rules that map a Kerberos principal to its ZooKeeper identity."""
 
     default_realm: str
     rules: Rules = DEFAULT_RULES

@@ -20,7 +20,7 @@ from quorate.metadata.network.security.settings import SaslClientSettings
 from quorate.metadata.network.workers import run_blocking
 
 THREADS: Final = 20
-"""How many logins may wait for the KDC at once, by default."""
+"""How many authentications may wait for the KDC at once, by default."""
 _COMMAND_WAIT_S: Final = 10.0
 """After this time a command names a silent KDC. Its own timeout would blame the member."""
 _WHOLE_NAMES: Final = NameMapping(default_realm="", rules=())
@@ -54,7 +54,7 @@ class KerberosServer:
         return response or b""
 
     def _check_host(self, principal: str) -> None:
-        """Without this check, every user of the realm could act as a member: the KDC gives anyone a ticket."""
+        """Requires the principal's host to be a member's. The KDC gives a ticket to any user of the realm."""
         name, _, _realm = principal.partition("@")
         _service, _, host = name.partition("/")
         if host.lower() not in self._hosts:
@@ -64,7 +64,7 @@ class KerberosServer:
 
 
 class _KerberosClient:
-    """The `ClientMechanism` for one login. Creating it may wait for the KDC, and raises KerberosError."""
+    """The `ClientMechanism` of one Kerberos exchange. Creating it may wait for the KDC, and raises KerberosError."""
 
     def __init__(self, key: ClientKey, host: str, patience_s: float) -> None:
         self._login = sasl.ClientLogin(key.new_context(host, patience_s))
@@ -85,7 +85,7 @@ class _KerberosClient:
 def kerberos_account(
     key: ClientKey, advice: LoginAdvice, patience_s: float, threads: int = THREADS
 ) -> Account:
-    """Returns the account that logs in with this key. A ticket that arrives too late serves the next attempt."""
+    """Returns the account that authenticates with this key. A ticket that arrives too late serves the next attempt."""
     limiter = trio.CapacityLimiter(threads)
 
     async def begin(address: Address) -> _KerberosClient:

@@ -1,7 +1,8 @@
-"""Keeps a client's ticket for one server fresh, in a thread of its own (shell).
+"""Renews a client's Kerberos ticket for one server, in a dedicated thread (shell).
 
-A login never asks the KDC itself, which takes half a minute if that is silent. It uses the ticket at hand, and waits
-only if there is no valid one. A ticket is replaced at half of its life, and only once its successor has arrived.
+Authentication never contacts the KDC itself, which takes half a minute if that does not respond. It uses the
+current ticket, and waits only if there is no valid one. A ticket is replaced at half of its lifetime, and only once
+its successor has arrived.
 """
 
 import math
@@ -16,7 +17,7 @@ import attrs
 from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, KerberosError
 
 SHORT_WAIT_S: Final = 1.0
-"""How long a login waits for the KDC if it will be tried again. A member gives up a connection after 2 s."""
+"""How long an authentication that will be retried waits for the KDC. A member gives up a connection after 2 s."""
 _MIN_PAUSE_S: Final = 1.0
 _MAX_RETRY_S: Final = 60.0
 _BETWEEN_REFUSALS_S: Final = 2.0
@@ -25,11 +26,11 @@ _BETWEEN_REFUSALS_S: Final = 2.0
 
 @attrs.frozen(eq=False)
 class Ticket:
-    """Credentials with which a login at one server needs no KDC."""
+    """Credentials with which a client authenticates to one server without contacting the KDC."""
 
     credentials: Any
     expires_s: float
-    """By the wall clock, like all times of Kerberos."""
+    """The expiry time, by the wall clock like all Kerberos times."""
 
     @property
     def remaining_s(self) -> float:
@@ -37,7 +38,7 @@ class Ticket:
 
 
 class User(Protocol):
-    """Someone who may need the ticket again. Without any, it is not renewed."""
+    """A client that may need the ticket again. A ticket without users is not renewed."""
 
     def warn(self, text: str, /) -> object: ...
 

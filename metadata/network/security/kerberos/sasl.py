@@ -23,7 +23,7 @@ _WITHOUT_LAYER: Final = bytes([_NO_LAYER, 0, 0, 0])
 
 
 class KerberosError(Exception):
-    """A login has failed, or cannot be set up. The text says why, and has no secret."""
+    """Kerberos authentication has failed, or cannot be set up. The text says why, and has no secret."""
 
 
 class KdcUnreachable(KerberosError):
@@ -31,11 +31,11 @@ class KdcUnreachable(KerberosError):
 
 
 class SecurityContext(Protocol):
-    """One side of one login. Each method raises KerberosError."""
+    """One side of a GSSAPI exchange. Each method raises KerberosError."""
 
     @property
     def client_principal(self) -> str | None:
-        """It is known once the context is established."""
+        """The client's principal, or None until the context is established."""
         ...
 
     def step(self, token: bytes) -> bytes:
@@ -52,7 +52,7 @@ class SecurityContext(Protocol):
 
 
 class ServerLogin:
-    """One attempt of a client to log in. The server calls `respond` with each token, until `user` is known."""
+    """The server's side of one GSSAPI authentication. Call `respond` with each token, until `user` is known."""
 
     def __init__(self, context: SecurityContext, names: NameMapping) -> None:
         self.user: str | None = None
@@ -95,7 +95,7 @@ class ServerLogin:
 
 
 class ClientLogin:
-    """The client's side of one attempt. Its last token is the one after which `has_chosen` is true."""
+    """The client's side of one GSSAPI authentication. It has made its last token when `has_chosen` is true."""
 
     def __init__(self, context: SecurityContext) -> None:
         self.has_chosen = False
