@@ -157,7 +157,7 @@ class ScramServer:
         message = _CLIENT_FIRST.fullmatch(text)
         if message is None:
             raise self._invalid()
-        extensions = dict(one.split("=", 1) for one in message["extensions"].split(",")[1:])
+        extensions = dict(extension.split("=", 1) for extension in message["extensions"].split(",")[1:])
         by_token = extensions.get("tokenauth", "").lower() == "true"
         identity, credential = self._look_up(_unescaped(message["name"]), by_token=by_token)
         salt = base64.b64encode(credential.salt).decode()
@@ -174,10 +174,10 @@ class ScramServer:
     def _look_up(self, name: str, *, by_token: bool) -> tuple[Identity, ScramCredential]:
         mechanism = SCRAM[self._name]
         if by_token:
-            if (login := self._credentials.token(name, mechanism)) is not None:
+            if (token := self._credentials.token(name, mechanism)) is not None:
                 return Identity(
-                    principal=login.owner, by_token=True, expires_ms=login.expires_ms
-                ), login.credential
+                    principal=token.owner, by_token=True, expires_ms=token.expires_ms
+                ), token.credential
         elif (credential := self._credentials.credential_of(name, mechanism)) is not None:
             return Identity(principal=f"User:{name}"), credential
         raise self._invalid()
@@ -206,7 +206,7 @@ class ScramServer:
     def _is_proven(self, credential: ScramCredential, signed: bytes, proof: bytes) -> bool:
         """RFC 5802, section 3. Raises ValueError for a proof of the wrong length."""
         signature = hmac.digest(credential.stored_key, signed, self._hash)
-        client_key = bytes(one ^ other for one, other in zip(proof, signature, strict=True))
+        client_key = bytes(proof_byte ^ mask for proof_byte, mask in zip(proof, signature, strict=True))
         return hmac.compare_digest(hashlib.new(self._hash, client_key).digest(), credential.stored_key)
 
     def _invalid(self) -> SaslAuthenticationError | RemoteProtocolError:
@@ -238,8 +238,10 @@ def _unescaped(name: str) -> str:
 
 def scram_credential(mechanism: int, password: str, salt: bytes, iterations: int) -> ScramCredential:
     """The server's credential for a password."""
-    made = ScramMechanism(SCRAM_MECHANISMS[mechanism]).make_auth_info(password, iterations, salt)
-    return ScramCredential(salt=made[0], stored_key=made[1], server_key=made[2], iterations=made[3])
+    auth_info = ScramMechanism(SCRAM_MECHANISMS[mechanism]).make_auth_info(password, iterations, salt)
+    return ScramCredential(
+        salt=auth_info[0], stored_key=auth_info[1], server_key=auth_info[2], iterations=auth_info[3]
+    )
 
 
 # ---- the client's side
@@ -321,8 +323,8 @@ class ScramClientSide:
             raise SaslAuthenticationError(f"the server's SCRAM message is invalid: {error}") from None
 
     def _take_server_first(self, text: str) -> None:
-        found = _SALT.search(text)
-        salt = base64.b64decode(found[0], validate=True) if found else b""
+        salt_match = _SALT.search(text)
+        salt = base64.b64decode(salt_match[0], validate=True) if salt_match else b""
         if not salt:
             self._scram.set_server_first(text)  # which says what is wrong
             return

@@ -255,10 +255,10 @@ class SecurityValues:
 
     def value(self, key: str) -> ConfigValue:
         """With Kafka's type and default; None if it is invalid."""
-        found = self.key_of(key)
+        effective_key = self.key_of(key)
         definition = BROKER_KEYS.by_name[key]
         try:
-            return definition.parse(self._texts.get(found, definition.default))
+            return definition.parse(self._texts.get(effective_key, definition.default))
         except InvalidConfigValue:
             self.problem(key, f"It must be {definition.allowed}.")
             return None
@@ -271,30 +271,30 @@ class SecurityValues:
             self._warn(self.key_of(key), why)
 
 
-def listener_settings(given: SecurityValues, name: str, protocol: SecurityProtocol) -> ListenerSettings:
+def listener_settings(config: SecurityValues, name: str, protocol: SecurityProtocol) -> ListenerSettings:
     """The settings of one listener; adds errors to the problems. `given` is the node's, without listener prefix."""
-    node, given = given, given.within(listener_prefix(name))
+    node, config = config, config.within(listener_prefix(name))
     delay = node.value("connection.failed.authentication.delay.ms")
     return ListenerSettings(
         name=name,
         protocol=protocol,
-        tls=_tls(given, serves=True) if protocol in TLS_PROTOCOLS else None,
-        rules=_rules(given, node),
-        sasl=_sasl_server(given, node) if protocol in SASL_PROTOCOLS else None,
+        tls=_tls(config, serves=True) if protocol in TLS_PROTOCOLS else None,
+        rules=_rules(config, node),
+        sasl=_sasl_server(config, node) if protocol in SASL_PROTOCOLS else None,
         failure_delay_ms=delay if isinstance(delay, int) else 0,
     )
 
 
 def controller_client_settings(
-    given: SecurityValues, listener: str, protocol: SecurityProtocol
+    config: SecurityValues, listener: str, protocol: SecurityProtocol
 ) -> ClientSettings:
     """The settings for connections to the controllers, from the node's settings for their listener."""
     key = "sasl.mechanism.controller.protocol"
-    return _node_client_settings(given, listener, protocol, key, refuse_scram=None)
+    return _node_client_settings(config, listener, protocol, key, refuse_scram=None)
 
 
 def broker_client_settings(
-    given: SecurityValues, listener: str, protocol: SecurityProtocol
+    config: SecurityValues, listener: str, protocol: SecurityProtocol
 ) -> ClientSettings:
     """A broker's settings for connections to other brokers in ZooKeeper mode, by `inter.broker.listener.name`."""
     refuse_scram = (
@@ -302,27 +302,27 @@ def broker_client_settings(
         "PLAIN over TLS, or certificates, between brokers."
     )
     key = "sasl.mechanism.inter.broker.protocol"
-    return _node_client_settings(given, listener, protocol, key, refuse_scram)
+    return _node_client_settings(config, listener, protocol, key, refuse_scram)
 
 
 def _node_client_settings(
-    given: SecurityValues, listener: str, protocol: SecurityProtocol, key: str, refuse_scram: str | None
+    config: SecurityValues, listener: str, protocol: SecurityProtocol, key: str, refuse_scram: str | None
 ) -> ClientSettings:
-    given = given.within(listener_prefix(listener))
+    config = config.within(listener_prefix(listener))
     sasl = None
     if protocol in SASL_PROTOCOLS:
-        mechanism = given.text(key)
+        mechanism = config.text(key)
         if mechanism not in MECHANISMS:
-            given.problem(
+            config.problem(
                 key,
                 f"The listener {listener} requires SASL: set one of {', '.join(MECHANISMS)}; others are not supported.",
             )
         elif refuse_scram is not None and mechanism in SCRAM:
-            given.problem(key, refuse_scram)
+            config.problem(key, refuse_scram)
         else:
-            sasl = _sasl_client(given, mechanism)
+            sasl = _sasl_client(config, mechanism)
     return ClientSettings(
-        protocol=protocol, tls=_tls(given, serves=False) if protocol in TLS_PROTOCOLS else None, sasl=sasl
+        protocol=protocol, tls=_tls(config, serves=False) if protocol in TLS_PROTOCOLS else None, sasl=sasl
     )
 
 
@@ -330,54 +330,54 @@ def client_settings(
     texts: Mapping[str, str], problem: OnProblem, warn: OnProblem | None = None
 ) -> ClientSettings:
     """From a client's file: `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `ssl.*`."""
-    given = SecurityValues(texts, problem, warn=warn)
-    word = texts.get("security.protocol", "PLAINTEXT").strip()
-    protocol = SecurityProtocol.named(word)
+    config = SecurityValues(texts, problem, warn=warn)
+    protocol_name = texts.get("security.protocol", "PLAINTEXT").strip()
+    protocol = SecurityProtocol.named(protocol_name)
     if protocol is None:
         problem("security.protocol", f"It must be one of {', '.join(SecurityProtocol.__members__)}.")
         return ClientSettings()
     for key in (*STORE_KEYS, "sasl.jaas.config"):
-        if given.text(key) is not None and not uses(protocol, key):
-            given.warn(key, f"it has no effect: security.protocol is {protocol.name}")
+        if config.text(key) is not None and not uses(protocol, key):
+            config.warn(key, f"it has no effect: security.protocol is {protocol.name}")
     sasl = None
     if protocol in SASL_PROTOCOLS:
         mechanism = texts.get("sasl.mechanism", "").strip()
         if mechanism == GSSAPI:
-            sasl = _kerberos_client(given)
+            sasl = _kerberos_client(config)
         elif mechanism and mechanism not in MECHANISMS:
             problem("sasl.mechanism", f"This mechanism is not supported. Use one of {', '.join(MECHANISMS)}.")
         elif not mechanism:
-            problem("sasl.mechanism", f"{word} needs a mechanism: {', '.join(MECHANISMS)}.")
+            problem("sasl.mechanism", f"{protocol_name} needs a mechanism: {', '.join(MECHANISMS)}.")
         else:
-            sasl = _sasl_client(given, mechanism)
-    tls = _tls(given, serves=False) if protocol in TLS_PROTOCOLS else None
+            sasl = _sasl_client(config, mechanism)
+    tls = _tls(config, serves=False) if protocol in TLS_PROTOCOLS else None
     return ClientSettings(protocol=protocol, tls=tls, sasl=sasl)
 
 
 # ---- TLS
 
 
-def _tls(given: SecurityValues, *, serves: bool) -> TlsSettings:
-    identity = _identity(given)
+def _tls(config: SecurityValues, *, serves: bool) -> TlsSettings:
+    identity = _identity(config)
     if serves and identity is None:
-        given.problem(
+        config.problem(
             "ssl.keystore.location",
             "It is missing: a TLS listener needs a certificate with its key. Set it to a PKCS12 or PEM file.",
         )
-    client_auth = given.value("ssl.client.auth")
-    trusted = _trusted(given)
+    client_auth = config.value("ssl.client.auth")
+    trusted = _trusted(config)
     if serves and client_auth != "none" and trusted is None:
-        given.problem(
+        config.problem(
             "ssl.truststore.location",
             "It is missing: client certificates are verified against the authorities in a truststore. Set it to a "
             "PKCS12 or PEM file.",
         )
     for key in ("ssl.truststore.location", "ssl.truststore.certificates"):
-        if not serves and trusted is None and given.has(key):
-            given.problem(key, "It is empty. Set it, or remove it to trust the system's authorities.")
-    algorithm = str(given.value("ssl.endpoint.identification.algorithm") or "").lower()
+        if not serves and trusted is None and config.has(key):
+            config.problem(key, "It is empty. Set it, or remove it to trust the system's authorities.")
+    algorithm = str(config.value("ssl.endpoint.identification.algorithm") or "").lower()
     if algorithm not in ("https", ""):
-        given.problem(
+        config.problem(
             "ssl.endpoint.identification.algorithm",
             "It must be https, or empty to disable the check of host names.",
         )
@@ -385,147 +385,149 @@ def _tls(given: SecurityValues, *, serves: bool) -> TlsSettings:
         identity=identity,
         trusted=trusted,
         client_auth=str(client_auth or "none"),
-        versions=_versions(given, serves=serves),
+        versions=_versions(config, serves=serves),
         check_host=algorithm != "",
     )
 
 
-def with_stores(settings: TlsSettings, given: SecurityValues) -> TlsSettings:
+def with_stores(settings: TlsSettings, config: SecurityValues) -> TlsSettings:
     """The settings with other values of `STORE_KEYS`. A store that has become empty is a problem."""
-    identity, trusted = _identity(given), _trusted(given)
+    identity, trusted = _identity(config), _trusted(config)
     if identity is None and settings.identity is not None:
-        given.problem("ssl.keystore.key", "It is empty.")
+        config.problem("ssl.keystore.key", "It is empty.")
     if trusted is None and settings.trusted is not None:
-        given.problem("ssl.truststore.certificates", "It is empty.")
+        config.problem("ssl.truststore.certificates", "It is empty.")
     return attrs.evolve(settings, identity=identity, trusted=trusted)
 
 
-def _identity(given: SecurityValues) -> StoreSource | None:
-    chain, key = given.text("ssl.keystore.certificate.chain"), given.text("ssl.keystore.key")
-    _check_store(given, "ssl.keystore", "certificate.chain", "key")
-    if (location := given.path("ssl.keystore.location")) is not None:
-        return _source(given, "ssl.keystore", "location", path=location)
+def _identity(config: SecurityValues) -> StoreSource | None:
+    chain, key = config.text("ssl.keystore.certificate.chain"), config.text("ssl.keystore.key")
+    _check_store(config, "ssl.keystore", "certificate.chain", "key")
+    if (location := config.path("ssl.keystore.location")) is not None:
+        return _source(config, "ssl.keystore", "location", path=location)
     if chain is None and key is None:
         return None
     if chain is None or key is None:
-        given.problem(
+        config.problem(
             "ssl.keystore.key" if key is None else "ssl.keystore.certificate.chain",
             "It is missing: a certificate and its key must both be set.",
         )
         return None
-    return _source(given, "ssl.keystore", "certificate.chain", "key", text=f"{chain}\n{key}")
+    return _source(config, "ssl.keystore", "certificate.chain", "key", text=f"{chain}\n{key}")
 
 
-def _trusted(given: SecurityValues) -> StoreSource | None:
-    _check_store(given, "ssl.truststore", "certificates")
-    if (location := given.path("ssl.truststore.location")) is not None:
-        return _source(given, "ssl.truststore", "location", path=location)
-    text = given.text("ssl.truststore.certificates")
-    return None if text is None else _source(given, "ssl.truststore", "certificates", text=text)
+def _trusted(config: SecurityValues) -> StoreSource | None:
+    _check_store(config, "ssl.truststore", "certificates")
+    if (location := config.path("ssl.truststore.location")) is not None:
+        return _source(config, "ssl.truststore", "location", path=location)
+    text = config.text("ssl.truststore.certificates")
+    return None if text is None else _source(config, "ssl.truststore", "certificates", text=text)
 
 
 def _source(
-    given: SecurityValues, store: str, *names: str, path: pathlib.Path | None = None, text: str | None = None
+    config: SecurityValues, store: str, *names: str, path: pathlib.Path | None = None, text: str | None = None
 ) -> StoreSource:
     """`names`: the last words of the keys that give the path or the text."""
     return StoreSource(
         path=path,
         text=text,
-        store_password=given.text(f"{store}.password") or ("" if given.has(f"{store}.password") else None),
-        key_password=given.text("ssl.key.password") if store == "ssl.keystore" else None,
+        store_password=config.text(f"{store}.password") or ("" if config.has(f"{store}.password") else None),
+        key_password=config.text("ssl.key.password") if store == "ssl.keystore" else None,
         keys=StoreKeys(
-            location=" and ".join(given.key_of(f"{store}.{name}") for name in names),
-            store_password=given.key_of(f"{store}.password"),
-            key_password=given.key_of("ssl.key.password"),
+            location=" and ".join(config.key_of(f"{store}.{name}") for name in names),
+            store_password=config.key_of(f"{store}.password"),
+            key_password=config.key_of("ssl.key.password"),
         ),
     )
 
 
-def _check_store(given: SecurityValues, store: str, *inline_names: str) -> None:
+def _check_store(config: SecurityValues, store: str, *inline_names: str) -> None:
     """Reports the keys of a store that contradict each other. Kafka starts with none of these pairs."""
     location, password, type_key = (f"{store}.{name}" for name in ("location", "password", "type"))
-    inline = [given.key_of(key) for name in inline_names if given.text(key := f"{store}.{name}")]
-    kind = (given.text(type_key) or "").upper()
-    if not inline and not given.text(location):
-        if given.text(password):
-            given.problem(
+    inline = [config.key_of(key) for name in inline_names if config.text(key := f"{store}.{name}")]
+    kind = (config.text(type_key) or "").upper()
+    if not inline and not config.text(location):
+        if config.text(password):
+            config.problem(
                 password, f"There is no store for this password. Set {location}, or remove this key."
             )
         return
-    if inline and given.text(location):
-        given.problem(
+    if inline and config.text(location):
+        config.problem(
             location,
             f"{inline[0]} is set too, and a store is either a file or inline. Remove one of them, or give it an "
             "empty value with the listener's prefix.",
         )
     if kind not in ("", *_STORE_TYPES):
-        given.problem(type_key, "It must be PKCS12 or PEM. Java's security providers cannot be loaded.")
+        config.problem(type_key, "It must be PKCS12 or PEM. Java's security providers cannot be loaded.")
     elif inline and kind not in ("", "PEM"):
-        given.warn(type_key, f"it has no effect: {inline[0]} is PEM")
-    if given.text(password) and (inline or kind == "PEM"):
-        given.warn(password, "it has no effect on a store in PEM")
+        config.warn(type_key, f"it has no effect: {inline[0]} is PEM")
+    if config.text(password) and (inline or kind == "PEM"):
+        config.warn(password, "it has no effect on a store in PEM")
 
 
-def _versions(given: SecurityValues, *, serves: bool) -> tuple[str, ...]:
+def _versions(config: SecurityValues, *, serves: bool) -> tuple[str, ...]:
     """An empty list gives the default, as in Kafka."""
     key = "ssl.enabled.protocols"
-    words = [word.strip() for word in (given.text(key) or "").split(",") if word.strip()]
-    versions = tuple(version for version in _VERSIONS if version in words)
-    unknown = [word for word in words if word not in _VERSIONS + _OLD_VERSIONS]
+    listed = [name.strip() for name in (config.text(key) or "").split(",") if name.strip()]
+    versions = tuple(version for version in _VERSIONS if version in listed)
+    unknown = [name for name in listed if name not in _VERSIONS + _OLD_VERSIONS]
     if unknown:
-        given.problem(
+        config.problem(
             key, f"{unknown[0]!r} is not a version of TLS. Use one or both of {', '.join(_VERSIONS)}."
         )
-    elif words and not versions:
-        given.problem(key, f"Older versions are not supported. Add one or both of {', '.join(_VERSIONS)}.")
-    elif not serves and versions == _VERSIONS[1:] and given.text("ssl.protocol") == _VERSIONS[0]:
-        given.problem("ssl.protocol", f"{given.key_of(key)} does not have this version. Remove one of them.")
+    elif listed and not versions:
+        config.problem(key, f"Older versions are not supported. Add one or both of {', '.join(_VERSIONS)}.")
+    elif not serves and versions == _VERSIONS[1:] and config.text("ssl.protocol") == _VERSIONS[0]:
+        config.problem(
+            "ssl.protocol", f"{config.key_of(key)} does not have this version. Remove one of them."
+        )
     return versions or _VERSIONS
 
 
-def _rules(given: SecurityValues, node: SecurityValues) -> PrincipalRules:
+def _rules(config: SecurityValues, node: SecurityValues) -> PrincipalRules:
     key = "ssl.principal.mapping.rules"
     former_grants = (node.text(FORMER_SPELLING_KEY) or "").lower() == "true"
     try:
         return parse_rules(
-            (given.text(key) or "") if given.has(key) else "DEFAULT", former_grants=former_grants
+            (config.text(key) or "") if config.has(key) else "DEFAULT", former_grants=former_grants
         )
     except ValueError as error:
-        given.problem(key, f"{error}.")
+        config.problem(key, f"{error}.")
         return PrincipalRules()
 
 
 # ---- SASL
 
 
-def _sasl_server(given: SecurityValues, node: SecurityValues) -> SaslServerSettings:
-    words = given.value("sasl.enabled.mechanisms")
-    names: Iterable[str] = words if isinstance(words, tuple | list) else ()
+def _sasl_server(config: SecurityValues, node: SecurityValues) -> SaslServerSettings:
+    enabled = config.value("sasl.enabled.mechanisms")
+    names: Iterable[str] = enabled if isinstance(enabled, tuple | list) else ()
     mechanisms = tuple(dict.fromkeys(names))
-    strange = [name for name in mechanisms if name not in MECHANISMS]
-    if strange or not mechanisms:
-        given.problem(
+    unsupported = [name for name in mechanisms if name not in MECHANISMS]
+    if unsupported or not mechanisms:
+        config.problem(
             "sasl.enabled.mechanisms",
             f"It must be one or more of {', '.join(MECHANISMS)}"
-            + (f"; {', '.join(strange)} is not supported." if strange else "."),
+            + (f"; {', '.join(unsupported)} is not supported." if unsupported else "."),
         )
-    sessions = {name: _max_session(given, name) for name in mechanisms}
+    sessions = {name: _max_session(config, name) for name in mechanisms}
     size = node.value("sasl.server.max.receive.size")
     return SaslServerSettings(
         mechanisms=tuple(name for name in mechanisms if name in MECHANISMS),
-        plain_users=_plain_users(given) if PLAIN in mechanisms else {},
+        plain_users=_plain_users(config) if PLAIN in mechanisms else {},
         max_session_ms=sessions,
         max_token_bytes=size if isinstance(size, int) else 524_288,
     )
 
 
-def _max_session(given: SecurityValues, mechanism: str) -> int:
-    value = given.within(f"{mechanism.lower()}.").value("connections.max.reauth.ms")
+def _max_session(config: SecurityValues, mechanism: str) -> int:
+    value = config.within(f"{mechanism.lower()}.").value("connections.max.reauth.ms")
     return value if isinstance(value, int) and value > 0 else 0
 
 
-def _plain_users(given: SecurityValues) -> Mapping[str, str]:
-    within = given.within("plain.")
+def _plain_users(config: SecurityValues) -> Mapping[str, str]:
+    within = config.within("plain.")
     entry = _login(within, PLAIN_MODULE)
     if entry is not None and not entry.users:
         within.problem(
@@ -535,8 +537,8 @@ def _plain_users(given: SecurityValues) -> Mapping[str, str]:
     return {} if entry is None else entry.users
 
 
-def _sasl_client(given: SecurityValues, mechanism: str) -> SaslClientSettings | None:
-    within = given.within(f"{mechanism.lower()}.")
+def _sasl_client(config: SecurityValues, mechanism: str) -> SaslClientSettings | None:
+    within = config.within(f"{mechanism.lower()}.")
     entry = _login(within, PLAIN_MODULE if mechanism == PLAIN else SCRAM_MODULE)
     if entry is None:
         return None
@@ -546,28 +548,28 @@ def _sasl_client(given: SecurityValues, mechanism: str) -> SaslClientSettings | 
     return SaslClientSettings(mechanism=mechanism, login=entry)
 
 
-def _kerberos_client(given: SecurityValues) -> SaslClientSettings | None:
+def _kerberos_client(config: SecurityValues) -> SaslClientSettings | None:
     key = "sasl.kerberos.service.name"
-    entry = _login(given, KERBEROS_MODULE)
-    service = given.text(key)
+    entry = _login(config, KERBEROS_MODULE)
+    service = config.text(key)
     if service is None:
-        given.problem(
+        config.problem(
             key, "It is missing. GSSAPI needs the first part of the server's principal, such as zkquorum."
         )
     if entry is None or service is None:
         return None
     if entry.keytab is not None and entry.principal is None:
-        given.problem("sasl.jaas.config", 'With a keytab, it must contain principal="...".')
+        config.problem("sasl.jaas.config", 'With a keytab, it must contain principal="...".')
         return None
     server_principal = service if "/" in service else f"{service}/_HOST"
     return SaslClientSettings(mechanism=GSSAPI, login=entry, server_principal=server_principal)
 
 
-def _login(given: SecurityValues, module: str) -> LoginEntry | None:
+def _login(config: SecurityValues, module: str) -> LoginEntry | None:
     key = "sasl.jaas.config"
-    text = given.text(key)
+    text = config.text(key)
     if text is None:
-        given.problem(
+        config.problem(
             key,
             f'It is missing. It must be: {module} required option="value" ...; '
             "A JAAS file of the JVM (java.security.auth.login.config) is not read: copy its entry into this key.",
@@ -576,9 +578,9 @@ def _login(given: SecurityValues, module: str) -> LoginEntry | None:
     try:
         entry = parse_login(text, MODULES if module in MODULES else (module,))
     except ValueError as error:
-        given.problem(key, f"{error}.")
+        config.problem(key, f"{error}.")
         return None
     if entry.module != module:
-        given.problem(key, f"This mechanism needs the login module {module}, not {entry.module}.")
+        config.problem(key, f"This mechanism needs the login module {module}, not {entry.module}.")
         return None
     return entry

@@ -38,10 +38,16 @@ def keystore_as_pem(content: bytes, source: StoreSource) -> bytes:
             "this PKCS12 store has no certificate for its key", "import it with keytool -importcert"
         )
     own = _pem([store.cert])
-    others = [one for one in parse_certificates(_pem(store.additional_certs)) if one is not None]
-    others.sort(key=lambda one: -one.not_after_s)  # of two issuers with one key, the renewed one
-    leaf = [one for one in parse_certificates(own) if one is not None]
-    issuers = "".join(one.pem for one in certification_path(leaf, others, math.inf)[1:])
+    others = [
+        certificate
+        for certificate in parse_certificates(_pem(store.additional_certs))
+        if certificate is not None
+    ]
+    others.sort(
+        key=lambda certificate: -certificate.not_after_s
+    )  # of two issuers with one key, the renewed one
+    leaf = [certificate for certificate in parse_certificates(own) if certificate is not None]
+    issuers = "".join(certificate.pem for certificate in certification_path(leaf, others, math.inf)[1:])
     encryption = serialization.NoEncryption()
     return own + issuers.encode() + store.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption)
 
@@ -72,17 +78,17 @@ def truststore_as_pem(content: bytes, source: StoreSource) -> bytes:
                 else ""
             ),
         )
-    return b"".join(Block("CERTIFICATE", one).pem for one in trusted)
+    return b"".join(Block("CERTIFICATE", der).pem for der in trusted)
 
 
 def _pem(entries: Sequence[pkcs12.PKCS12Certificate]) -> bytes:
-    return b"".join(one.certificate.public_bytes(Encoding.PEM) for one in entries)
+    return b"".join(entry.certificate.public_bytes(Encoding.PEM) for entry in entries)
 
 
 def _open(content: bytes, source: StoreSource) -> tuple[pkcs12.PKCS12KeyAndCertificates, str]:
     """The store, and the password that opened it. It has one, or none: Java's own `cacerts` opens with any."""
-    given = [one for one in (source.store_password, source.key_password) if one]
-    for password in dict.fromkeys([*given, ""]):
+    passwords = [candidate for candidate in (source.store_password, source.key_password) if candidate]
+    for password in dict.fromkeys([*passwords, ""]):
         with warnings.catch_warnings(), contextlib.suppress(*_UNREADABLE):
             warnings.simplefilter("ignore")  # of BER, and of negative serial numbers
             return pkcs12.load_pkcs12(content, password.encode(errors="replace") or None), password
@@ -107,7 +113,7 @@ def _declared_length(der: bytes) -> int:
 
 def keystore_fault(blocks: Sequence[Block], source: StoreSource) -> UnusableStore | None:
     """What is wrong with the key and the certificates of a PEM keystore; None: nothing that shows here."""
-    block = next(one for one in blocks if one.is_key)
+    block = next(entry for entry in blocks if entry.is_key)
     password = (source.key_password or "").encode(errors="replace") if block.is_encrypted else None
     try:
         key = serialization.load_pem_private_key(block.pem, password).public_key()
@@ -120,9 +126,11 @@ def keystore_fault(blocks: Sequence[Block], source: StoreSource) -> UnusableStor
         )
     if fault := certificate_fault(blocks):
         return fault
-    certificates = [one for one in blocks if not one.is_key]
+    certificates = [entry for entry in blocks if not entry.is_key]
     with contextlib.suppress(*_UNREADABLE):
-        keys: list[object] = [x509.load_der_x509_certificate(one.data).public_key() for one in certificates]
+        keys: list[object] = [
+            x509.load_der_x509_certificate(entry.data).public_key() for entry in certificates
+        ]
         if key not in keys:
             return UnusableStore(
                 "the key does not belong to the certificate",
@@ -138,7 +146,7 @@ def keystore_fault(blocks: Sequence[Block], source: StoreSource) -> UnusableStor
 
 def certificate_fault(blocks: Sequence[Block]) -> UnusableStore | None:
     """The first certificate that cannot be decoded."""
-    for number, block in enumerate((one for one in blocks if not one.is_key), 1):
+    for number, block in enumerate((entry for entry in blocks if not entry.is_key), 1):
         if parse_certificates(block.pem) == [None]:
             return UnusableStore(f"certificate {number} is damaged", "copy it again from its source")
     return None

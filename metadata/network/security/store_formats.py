@@ -95,10 +95,10 @@ def read_pem(content: bytes, file: str, *, with_key: bool) -> list[Block]:
             f"convert it to PKCS12, and use the new file: keytool -importkeystore -srckeystore {shlex.quote(file)} "
             f"-destkeystore {shlex.quote(file.removesuffix('.jks') + '.p12')} -deststoretype PKCS12",
         )
-    found = list(_bodies(_text(content)))
-    if not found:
+    bodies = list(_bodies(_text(content)))
+    if not bodies:
         raise _not_pem(content, shlex.quote(file))
-    labels = list(dict.fromkeys(label for label, _ in found))
+    labels = list(dict.fromkeys(label for label, _ in bodies))
     only = f"only {', '.join(labels[:5])}"
     if not any(label in _CERTIFICATES for label in labels):
         remedy = "add the -----BEGIN CERTIFICATE----- blocks"
@@ -109,8 +109,12 @@ def read_pem(content: bytes, file: str, *, with_key: bool) -> list[Block]:
         raise UnusableStore(
             f"it has no private key, {only}", "add the certificate's -----BEGIN PRIVATE KEY----- block"
         )
-    wanted = _CERTIFICATES + _KEYS if with_key else _CERTIFICATES
-    return [_block(label, body, at) for at, (label, body) in enumerate(found, 1) if label in wanted]
+    accepted_labels = _CERTIFICATES + _KEYS if with_key else _CERTIFICATES
+    return [
+        _block(label, body, number)
+        for number, (label, body) in enumerate(bodies, 1)
+        if label in accepted_labels
+    ]
 
 
 def check_layout(content: bytes, blocks: Sequence[Block], *, as_zookeeper: bool) -> None:
@@ -121,8 +125,8 @@ def check_layout(content: bytes, blocks: Sequence[Block], *, as_zookeeper: bool)
     """
     pattern = _READ_BY_ZOOKEEPER if as_zookeeper else _READ_BY_KAFKA
     read = {b"".join(body.split()) for body in pattern.findall(content)}
-    ours = {base64.b64encode(block.data) for block in blocks}
-    if read and (not ours <= read or (len(ours) > 1 and _SHARED_LINE.search(content))):
+    parsed = {base64.b64encode(block.data) for block in blocks}
+    if read and (not parsed <= read or (len(parsed) > 1 and _SHARED_LINE.search(content))):
         raise UnusableStore(
             "Java would skip some of its certificates, because of their layout",
             "write each in plain lines between -----BEGIN CERTIFICATE----- and -----END CERTIFICATE-----, and "

@@ -57,8 +57,8 @@ class Inspection:
         authorities = [] if truststore is None else parse_certificates(truststore.pem)
         return cls(
             stores=stores,
-            chain=[one for one in chain if one is not None] if chain and chain[0] is not None else [],
-            authorities=[one for one in authorities if one is not None],
+            chain=[cert for cert in chain if cert is not None] if chain and chain[0] is not None else [],
+            authorities=[cert for cert in authorities if cert is not None],
         )
 
     def path(self, now_s: float) -> list[Certificate]:
@@ -71,26 +71,26 @@ class Inspection:
         expires last: bundles have authorities that nobody uses.
         """
         path = self.path(now_s)
-        own = [one for one in path if one is path[0] or one not in self.authorities]
-        trusted = [one for one in path if one in self.authorities]
-        trusted = trusted or sorted(self.authorities, key=lambda one: one.not_after_s)[-1:]
+        own = [cert for cert in path if cert is path[0] or cert not in self.authorities]
+        trusted = [cert for cert in path if cert in self.authorities]
+        trusted = trusted or sorted(self.authorities, key=lambda cert: cert.not_after_s)[-1:]
         return {
-            store: min(some, key=lambda one: one.not_after_s)
-            for store, some in (("keystore", own), ("truststore", trusted))
-            if some
+            store: min(certificates, key=lambda cert: cert.not_after_s)
+            for store, certificates in (("keystore", own), ("truststore", trusted))
+            if certificates
         }
 
 
-def faults_of(found: Inspection, settings: TlsSettings, use: TlsUse, now_s: float) -> list[Fault]:
+def faults_of(inspection: Inspection, settings: TlsSettings, use: TlsUse, now_s: float) -> list[Fault]:
     """What can be found without a peer.
 
     Raises:
         TlsConfigError: the stores cannot be loaded.
     """
-    path = found.path(now_s)
+    path = inspection.path(now_s)
     faults = list(date_faults(path, now_s))
-    if found.authorities and not any(one.is_valid(now_s) for one in found.authorities):
-        last = max(found.authorities, key=lambda one: one.not_after_s)
+    if inspection.authorities and not any(cert.is_valid(now_s) for cert in inspection.authorities):
+        last = max(inspection.authorities, key=lambda cert: cert.not_after_s)
         faults += [
             attrs.evolve(fault, why=f"the truststore has no valid authority: {fault.why}")
             for fault in date_faults([last], now_s)
@@ -99,12 +99,12 @@ def faults_of(found: Inspection, settings: TlsSettings, use: TlsUse, now_s: floa
         presents = use.connects and settings.client_auth != "none"
         usage = list(usage_faults(path[0], as_server=use.serves, as_client=presents))
         faults += usage
-        if len(found.chain) > 1 and len(path) == 1 and not path[0].issued(path[0]):
+        if len(inspection.chain) > 1 and len(path) == 1 and not path[0].issued(path[0]):
             faults.append(_lacks_issuer(path[0]))
         kinds = {fault.kind for fault in usage}
         if kinds.isdisjoint((FaultKind.SERVER_USAGE, FaultKind.KEY_USAGE)):
             presents = presents and FaultKind.CLIENT_USAGE not in kinds
-            faults += _handshake_faults(found, path, settings, use, presents=presents)
+            faults += _handshake_faults(inspection, path, settings, use, presents=presents)
     return list(dict.fromkeys(faults))
 
 
@@ -125,7 +125,7 @@ def new_faults(
     if fatal_faults(present):
         return fatal_faults(faults)
     last = renewal.path(now_s)[-1:]
-    if last and any(one.issued(last[0]) and not one.issued(one) for one in in_use.chain):
+    if last and any(cert.issued(last[0]) and not cert.issued(cert) for cert in in_use.chain):
         faults.append(_lacks_issuer(last[0]))
     return list(dict.fromkeys(faults))
 
@@ -160,22 +160,22 @@ def _lacks_issuer(certificate: Certificate) -> Fault:
 
 
 def _handshake_faults(
-    found: Inspection, path: Sequence[Certificate], settings: TlsSettings, use: TlsUse, *, presents: bool
+    inspection: Inspection, path: Sequence[Certificate], settings: TlsSettings, use: TlsUse, *, presents: bool
 ) -> Iterator[Fault]:
     if not use.serves and not presents:
         return
-    own, keystore = path[0], found.stores.keystore
+    leaf, keystore = path[0], inspection.stores.keystore
     # A peer that trusts the top of the path shows the faults that do not depend on any truststore.
-    anchors = "".join(one.pem for one in path if one is path[-1] or one in found.authorities)
+    anchors = "".join(cert.pem for cert in path if cert is path[-1] or cert in inspection.authorities)
     anchored = Stores(keystore=keystore, truststore=Truststore(StoreSource(), anchors.encode()))
     trial = _Trial(settings, anchored, as_server=use.serves, as_client=presents)
     if (why := trial.failure()) is not None:
-        yield Fault(FaultKind.HANDSHAKE, f"a handshake with {own} fails: {why}")
+        yield Fault(FaultKind.HANDSHAKE, f"a handshake with {leaf} fails: {why}")
         return
     if use.super_users and trial.client_name is not None:
         principal = use.rules.principal(trial.client_name)
         if principal is None or use.super_users.isdisjoint(spellings(principal)):
-            why = f"{own} gives the principal {principal or '(none)'}, which is not in super.users"
+            why = f"{leaf} gives the principal {principal or '(none)'}, which is not in super.users"
             if (former := use.rules.formerly(trial.client_name)) in use.super_users:
                 why += f"; its former spelling {former} counts only with {FORMER_SPELLING_KEY}"
             yield Fault(FaultKind.PRINCIPAL, why)
@@ -185,11 +185,11 @@ def _handshake_faults(
         and settings.check_host
         and host_mismatch(trial.server_certificate, use.host, as_zookeeper=settings.as_zookeeper)
     ):
-        yield Fault(FaultKind.HOST, f"{own} is not valid for the advertised host {use.host}")
+        yield Fault(FaultKind.HOST, f"{leaf} is not valid for the advertised host {use.host}")
     if use.connects:
-        trial = _Trial(settings, found.stores, as_server=use.serves, as_client=presents)
+        trial = _Trial(settings, inspection.stores, as_server=use.serves, as_client=presents)
         if (why := trial.failure()) is not None:
-            yield Fault(FaultKind.TRUST, f"the node's own truststore does not trust {own}: {why}")
+            yield Fault(FaultKind.TRUST, f"the node's own truststore does not trust {leaf}: {why}")
 
 
 class _Trial:
