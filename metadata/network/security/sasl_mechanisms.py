@@ -28,7 +28,7 @@ _TOKEN_EXTENSION: Final = "tokenauth=true"
 _OTHER_SALT: Final = bytes(12)
 """scramp's client rejects salts under 12 bytes, and Kafka accepts any: scramp parses this one instead."""
 _SALT: Final = re.compile(r"(?<=,s=)[^,]*")
-"""In the server's first message."""
+"""Finds the salt in the server's first message."""
 _NAME: Final = r"(?![^\0,]*=(?!2C|3D))[^\0,]++"
 _NONCE: Final = r"[\x21-\x2b\x2d-\x7e]++"
 _EXTENSION: Final = r",[A-Za-z]++=[^\0,]++"
@@ -74,17 +74,17 @@ class Credentials(Protocol):
     """The credentials of a listener."""
 
     def password_of(self, user: str) -> str | None:
-        """For PLAIN."""
+        """Returns a user's PLAIN password, or None if the user is unknown."""
         ...
 
     def credential_of(self, user: str, mechanism: int) -> ScramCredential | None: ...
 
     def token(self, token_id: str, mechanism: int) -> TokenLogin | None:
-        """None also for an expired one."""
+        """Returns a delegation token's owner and credential, or None if the token is unknown or expired."""
         ...
 
     def is_loaded(self) -> bool:
-        """False: SCRAM credentials and tokens may be missing or outdated, because the node has not caught up."""
+        """Whether the node has caught up. Until then, SCRAM credentials and tokens may be missing or outdated."""
         ...
 
 
@@ -93,7 +93,7 @@ class ServerMechanism(Protocol):
 
     @property
     def identity(self) -> Identity | None:
-        """None: the exchange is not complete."""
+        """The authenticated client, or None until the exchange is complete."""
         ...
 
     def respond(self, token: bytes) -> bytes:
@@ -107,12 +107,12 @@ class ServerMechanism(Protocol):
 
 
 def server_mechanism(name: str, credentials: Credentials, nonce: Callable[[], str]) -> ServerMechanism:
-    """One of `MECHANISMS`."""
+    """Starts the server's side of the named mechanism, which must be in `MECHANISMS`."""
     return PlainServer(credentials) if name == PLAIN else ScramServer(name, credentials, nonce())
 
 
 class PlainServer:
-    """Name and password in one message."""
+    """The server's side of SASL/PLAIN, in which the client sends its name and password in one message."""
 
     def __init__(self, credentials: Credentials) -> None:
         self._credentials = credentials
@@ -135,7 +135,7 @@ class PlainServer:
 
 
 class ScramServer:
-    """Two messages from the client, two responses. Unknown extensions are ignored, but the proof covers them."""
+    """The server's side of SCRAM, in two round trips. Unknown extensions are ignored, but the proof covers them."""
 
     def __init__(self, name: str, credentials: Credentials, nonce: str) -> None:
         self._name = name
@@ -204,7 +204,7 @@ class ScramServer:
         )
 
     def _is_proven(self, credential: ScramCredential, signed: bytes, proof: bytes) -> bool:
-        """RFC 5802, section 3. Raises ValueError for a proof of the wrong length."""
+        """Verifies the client's proof (RFC 5802, section 3). Raises ValueError if it has the wrong length."""
         signature = hmac.digest(credential.stored_key, signed, self._hash)
         client_key = bytes(proof_byte ^ mask for proof_byte, mask in zip(proof, signature, strict=True))
         return hmac.compare_digest(hashlib.new(self._hash, client_key).digest(), credential.stored_key)
@@ -223,7 +223,7 @@ class _Challenge:
     """What a SCRAM server knows after the client's first message."""
 
     identity: Identity
-    """Not yet proven."""
+    """The identity that the client claims, and has not proven yet."""
     credential: ScramCredential
     authorization_id: str | None
     client_nonce: str
@@ -232,7 +232,7 @@ class _Challenge:
 
 
 def _unescaped(name: str) -> str:
-    """Raises ScramException for characters that SASLprep forbids."""
+    """Unescapes and normalizes a SCRAM name. Raises ScramException for characters that SASLprep forbids."""
     return str(saslprep(name.replace("=2C", ",").replace("=3D", "=")))
 
 
@@ -266,7 +266,7 @@ class ClientMechanism(Protocol):
 def client_mechanism(
     name: str, user: str, password: str, nonce: Callable[[], str], *, by_token: bool = False
 ) -> ClientMechanism:
-    """One of `MECHANISMS`.
+    """Starts the client's side of the named mechanism, which must be in `MECHANISMS`.
 
     Raises:
         ValueError: the name or password cannot be encoded.
@@ -279,7 +279,7 @@ def client_mechanism(
 
 
 class PlainClient:
-    """See `PlainServer`."""
+    """The client's side of SASL/PLAIN, which sends the name and the password in one message."""
 
     def __init__(self, user: str, password: str) -> None:
         if "\0" in user + password:
@@ -294,7 +294,7 @@ class PlainClient:
 
 
 class ScramClientSide:
-    """See `ScramServer`. The server must prove that it knows the password too."""
+    """The client's side of SCRAM. The server must prove that it knows the password too."""
 
     def __init__(self, name: str, user: str, password: str, nonce: str, by_token: bool) -> None:
         try:

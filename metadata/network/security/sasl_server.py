@@ -37,7 +37,7 @@ class _State(Enum):
 
 
 class SaslServer:
-    """One authentication of one connection; a reauthentication is another one."""
+    """The server's state machine for one SASL authentication. A reauthentication uses a new instance."""
 
     def __init__(
         self,

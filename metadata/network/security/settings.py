@@ -91,7 +91,7 @@ class TlsUse:
     """What a process does with one keystore and truststore. It decides what they are checked for."""
 
     name: str
-    """Of the listener."""
+    """The listener's name."""
     serves: bool = False
     connects: bool = False
     """With `serves`: the process connects to peers that have the same listener."""
@@ -115,7 +115,7 @@ class SaslServerSettings:
 
 @attrs.frozen(kw_only=True)
 class ListenerSettings:
-    """One listener."""
+    """The security settings of one listener."""
 
     name: str
     protocol: SecurityProtocol = SecurityProtocol.PLAINTEXT
@@ -145,7 +145,7 @@ class ClientSettings:
     sasl: SaslClientSettings | None = None
 
     def password_warning(self) -> str | None:
-        """For a SCRAM password that SASLprep changes."""
+        """Returns a warning if SASLprep changes the client's SCRAM password."""
         password = self.sasl.login.password if self.sasl and self.sasl.mechanism in SCRAM else None
         if password is None or password.isascii():
             return None
@@ -216,7 +216,7 @@ def listener_prefix(name: str) -> str:
 
 
 class SecurityValues:
-    """The values of a configuration, for one listener."""
+    """Looks up security settings, preferring keys with a listener's prefix, and reports their problems."""
 
     def __init__(
         self, texts: Mapping[str, str], problem: OnProblem, *prefixes: str, warn: OnProblem | None = None
@@ -228,7 +228,7 @@ class SecurityValues:
         self._prefixes = (*prefixes, "")
 
     def within(self, prefix: str) -> "SecurityValues":
-        """The same, with overriding values under a further prefix."""
+        """Returns a view in which the keys under a further prefix take precedence."""
         prefixes = (self._prefixes[0] + prefix, *self._prefixes[:-1])
         return SecurityValues(self._texts, self._problem, *prefixes, warn=self._warn)
 
@@ -237,15 +237,15 @@ class SecurityValues:
         return next((prefix + key for prefix in self._prefixes if prefix + key in self._texts), key)
 
     def has(self, key: str) -> bool:
-        """Also if it is empty."""
+        """Whether the key is set, even to an empty value."""
         return self.key_of(key) in self._texts
 
     def text(self, key: str) -> str | None:
-        """None: missing or empty."""
+        """Returns the key's value without surrounding blanks, or None if it is missing or empty."""
         return self._texts.get(self.key_of(key), "").strip() or None
 
     def path(self, key: str) -> pathlib.Path | None:
-        """None: missing or invalid."""
+        """Returns the key's value as an absolute path, or None if it is missing or invalid."""
         text = self.text(key)
         try:
             return None if text is None else parse_path(text).absolute()
@@ -254,7 +254,9 @@ class SecurityValues:
             return None
 
     def value(self, key: str) -> ConfigValue:
-        """With Kafka's type and default; None if it is invalid."""
+        """Parses the key's value with Kafka's type and default. Reports a problem and returns None if it is
+        invalid.
+        """
         effective_key = self.key_of(key)
         definition = BROKER_KEYS.by_name[key]
         try:
@@ -272,7 +274,7 @@ class SecurityValues:
 
 
 def listener_settings(config: SecurityValues, name: str, protocol: SecurityProtocol) -> ListenerSettings:
-    """The settings of one listener; adds errors to the problems. `given` is the node's, without listener prefix."""
+    """Reads one listener's settings, and reports their problems. `config` is the node's, without a listener prefix."""
     node, config = config, config.within(listener_prefix(name))
     delay = node.value("connection.failed.authentication.delay.ms")
     return ListenerSettings(
@@ -329,7 +331,7 @@ def _node_client_settings(
 def client_settings(
     texts: Mapping[str, str], problem: OnProblem, warn: OnProblem | None = None
 ) -> ClientSettings:
-    """From a client's file: `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `ssl.*`."""
+    """Reads a client's security settings: `security.protocol`, `sasl.mechanism`, `sasl.jaas.config` and `ssl.*`."""
     config = SecurityValues(texts, problem, warn=warn)
     protocol_name = texts.get("security.protocol", "PLAINTEXT").strip()
     protocol = SecurityProtocol.named(protocol_name)
@@ -427,7 +429,7 @@ def _trusted(config: SecurityValues) -> StoreSource | None:
 def _source(
     config: SecurityValues, store: str, *names: str, path: pathlib.Path | None = None, text: str | None = None
 ) -> StoreSource:
-    """`names`: the last words of the keys that give the path or the text."""
+    """Describes a store. `names` are the suffixes of the keys that give its path or its text."""
     return StoreSource(
         path=path,
         text=text,
@@ -467,7 +469,7 @@ def _check_store(config: SecurityValues, store: str, *inline_names: str) -> None
 
 
 def _versions(config: SecurityValues, *, serves: bool) -> tuple[str, ...]:
-    """An empty list gives the default, as in Kafka."""
+    """Returns the enabled TLS versions. An empty list gives the default, as in Kafka."""
     key = "ssl.enabled.protocols"
     listed = [name.strip() for name in (config.text(key) or "").split(",") if name.strip()]
     versions = tuple(version for version in _VERSIONS if version in listed)

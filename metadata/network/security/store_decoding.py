@@ -86,7 +86,7 @@ def _pem(entries: Sequence[pkcs12.PKCS12Certificate]) -> bytes:
 
 
 def _open(content: bytes, source: StoreSource) -> tuple[pkcs12.PKCS12KeyAndCertificates, str]:
-    """The store, and the password that opened it. It has one, or none: Java's own `cacerts` opens with any."""
+    """Opens a PKCS12 store, and returns it with the password that worked. Java's own `cacerts` opens with any."""
     passwords = [candidate for candidate in (source.store_password, source.key_password) if candidate]
     for password in dict.fromkeys([*passwords, ""]):
         with warnings.catch_warnings(), contextlib.suppress(*_UNREADABLE):
@@ -145,7 +145,7 @@ def keystore_fault(blocks: Sequence[Block], source: StoreSource) -> UnusableStor
 
 
 def certificate_fault(blocks: Sequence[Block]) -> UnusableStore | None:
-    """The first certificate that cannot be decoded."""
+    """Returns an error for the first certificate that cannot be decoded, if there is one."""
     for number, block in enumerate((entry for entry in blocks if not entry.is_key), 1):
         if parse_certificates(block.pem) == [None]:
             return UnusableStore(f"certificate {number} is damaged", "copy it again from its source")

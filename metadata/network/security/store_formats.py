@@ -118,7 +118,7 @@ def read_pem(content: bytes, file: str, *, with_key: bool) -> list[Block]:
 
 
 def check_layout(content: bytes, blocks: Sequence[Block], *, as_zookeeper: bool) -> None:
-    """Java skips a certificate in a layout that it does not know, and trusts only the others.
+    """Rejects a PEM truststore in which Java would skip some certificates, because it does not know their layout.
 
     Raises:
         UnusableStore: Java would read some certificates of this truststore, but not all.
@@ -135,14 +135,17 @@ def check_layout(content: bytes, blocks: Sequence[Block], *, as_zookeeper: bool)
 
 
 def _text(content: bytes) -> str:
-    """Without comments. `\\n` stays unresolved in values from the environment, and base64 has no backslash."""
+    """Decodes a PEM store, drops its comments, and resolves escaped line breaks.
+
+    Values from the environment still have those escapes, and base64 has no backslash.
+    """
     is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     text = content.decode("utf-16" if is_utf16 else "utf-8-sig", "replace")
     return _COMMENT.sub("", re.sub(r"\\[nr]|\r", "\n", text))
 
 
 def _bodies(text: str) -> Iterator[tuple[str, str]]:
-    """(label, the text between its markers)."""
+    """Yields the label of each PEM block, and the text between its markers."""
     markers = _MARKER.finditer(text)
     for begin in markers:
         if begin[1] == "END":

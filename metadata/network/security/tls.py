@@ -59,7 +59,7 @@ class Store:
 
     @cached_property
     def pem(self) -> bytes:
-        """In the form that OpenSSL reads. Raises TlsConfigError."""
+        """The store as PEM that OpenSSL can read. Raises TlsConfigError."""
         try:
             if is_pkcs12(self.content):
                 return self._from_pkcs12()
@@ -71,7 +71,7 @@ class Store:
             raise self.error(fault) from None
 
     def blocks(self) -> list[Block]:
-        """Of a store in PEM. Raises UnusableStore."""
+        """Returns the blocks of a PEM store. Raises UnusableStore."""
         return read_pem(self.content, str(self.source.path or "FILE"), with_key=isinstance(self, Keystore))
 
     def error(self, fault: UnusableStore) -> TlsConfigError:
@@ -90,7 +90,7 @@ class Keystore(Store):
     """A certificate with its chain and its key."""
 
     def password(self) -> str:
-        """Of the key in `pem`. OpenSSL asks for it only if that is encrypted."""
+        """Returns the password of the key in `pem`. OpenSSL asks for it only if that key is encrypted."""
         if self.source.key_password is None:
             why = "its key is encrypted, and there is no password for it"
             raise self.error(UnusableStore(why, f"set {self.source.keys.key_password}"))
@@ -113,7 +113,7 @@ _Store = TypeVar("_Store", bound=Store)
 
 
 def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
-    """`in_use`: what was read before. A pipe can be read only once, so its store stays.
+    """Reads the keystore and the truststore. A pipe can be read only once, so its store is taken from `in_use`.
 
     Raises:
         TlsConfigError: a file cannot be read.
@@ -181,7 +181,7 @@ def _unreadable(source: StoreSource, why: str) -> TlsConfigError:
 
 
 def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.SSLContext:
-    """One side's context.
+    """Builds the SSL context of a server or a client.
 
     Raises:
         TlsConfigError: a store is malformed, or the key does not belong to the certificate.
@@ -219,7 +219,7 @@ def _as_file(store: Store) -> Iterator[str]:
 
 
 def _cause(store: Store, error: Exception) -> UnusableStore:
-    """OpenSSL reports most faults as "PEM lib", so the store is examined."""
+    """Finds out why OpenSSL rejected a store, by examining it. OpenSSL reports most problems as "PEM lib"."""
     from quorate.metadata.network.security.store_decoding import certificate_fault, keystore_fault
 
     reason: str = getattr(error, "reason", None) or str(error)

@@ -46,9 +46,9 @@ class Inspection:
 
     stores: Stores
     chain: Sequence[Certificate]
-    """Of the keystore; empty if there is none, or if its first certificate is malformed."""
+    """The keystore's certificates; empty if there is no keystore, or if its first certificate is malformed."""
     authorities: Sequence[Certificate]
-    """Of the truststore; empty if nothing is verified with it."""
+    """The truststore's certificates; empty if nothing is verified with it."""
 
     @classmethod
     def of(cls, stores: Stores, settings: TlsSettings, use: TlsUse) -> "Inspection":
@@ -82,7 +82,7 @@ class Inspection:
 
 
 def faults_of(inspection: Inspection, settings: TlsSettings, use: TlsUse, now_s: float) -> list[Fault]:
-    """What can be found without a peer.
+    """Returns the problems of a pair of stores that can be found without contacting a peer.
 
     Raises:
         TlsConfigError: the stores cannot be loaded.
@@ -193,7 +193,10 @@ def _handshake_faults(
 
 
 class _Trial:
-    """A client and a server with the same stores. `as_server`, `as_client`: whose certificate is verified."""
+    """A trial handshake in memory, between a client and a server with the same stores.
+
+    `as_server` and `as_client` say whose certificate is verified.
+    """
 
     def __init__(self, settings: TlsSettings, stores: Stores, *, as_server: bool, as_client: bool) -> None:
         settings = attrs.evolve(settings, client_auth="required" if as_client else "none", check_host=False)

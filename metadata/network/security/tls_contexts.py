@@ -50,7 +50,7 @@ class _Loaded:
 
 @attrs.frozen(kw_only=True)
 class _Refusal:
-    """A renewal that is not in use. `stores` None: it cannot be read."""
+    """A renewal that was rejected, and when to try it again. `stores` is None if they could not be read."""
 
     stores: Stores | None
     why: str
@@ -68,7 +68,7 @@ class _Refused(Exception):
 
 
 class TlsContexts:
-    """The contexts for the next connection."""
+    """Provides the current SSL contexts for new connections, and replaces them when the stores are renewed."""
 
     def __init__(
         self,
@@ -113,11 +113,11 @@ class TlsContexts:
         return _present(self._current().client)
 
     def client_in_use(self) -> ssl.SSLContext:
-        """As `client`, for other threads than the event loop's."""
+        """Returns the client context without checking for a renewal. Any thread may call it."""
         return _present(self._loaded.client)
 
     def client_after_renewal(self) -> ssl.SSLContext:
-        """As `client`, for an owner that connects from one thread without an event loop."""
+        """Checks for a renewal and returns the client context, for an owner with one thread and no event loop."""
         self._renew_aside(wall_ms() / 1000)
         return self.client_in_use()
 
@@ -131,7 +131,7 @@ class TlsContexts:
         return self._refusal is not None
 
     def faults(self, now_s: float) -> "list[Fault]":
-        """Of the stores in use."""
+        """Returns the problems of the stores in use."""
         from quorate.metadata.network.security.tls_checks import faults_of
 
         return faults_of(self._in_use(), self.settings, self.use, now_s)
@@ -206,7 +206,7 @@ class TlsContexts:
         return refusal is not None and refusal.stores == stores and refusal.at_s <= now_s < refusal.retry_at_s
 
     def _candidates(self, stores: Stores) -> Iterator[Stores]:
-        """Both stores, then each alone: a bad file does not hold up the renewal of the other."""
+        """Yields both new stores, then each alone, so that a bad file does not block the renewal of the other."""
         yield stores
         if self._replaces_both(stores):
             yield attrs.evolve(self._loaded.stores, truststore=stores.truststore)
@@ -217,7 +217,7 @@ class TlsContexts:
         return stores.keystore != in_use.keystore and stores.truststore != in_use.truststore
 
     def _adopt(self, stores: Stores, now_s: float) -> None:
-        """Raises TlsConfigError or _Refused, and then changes nothing."""
+        """Checks new stores and starts using them. Raises TlsConfigError or _Refused, and then changes nothing."""
         from quorate.metadata.network.security.tls_checks import (
             Inspection,
             fatal_faults,
