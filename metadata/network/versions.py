@@ -51,8 +51,8 @@ async def learn_versions(stream: trio.abc.Stream, buffer: FrameBuffer, client_id
             return response
         if not is_unsupported or version == 0:
             raise RemoteProtocolError(f"ApiVersions failed with {response.error_code.name.upper()}")
-        theirs = [api.max_version for api in response.api_keys if api.api_key == API_VERSIONS]
-        version = min(version - 1, max(0, *theirs, 0))
+        peer_versions = [api.max_version for api in response.api_keys if api.api_key == API_VERSIONS]
+        version = min(version - 1, max(0, *peer_versions, 0))
 
 
 async def _next_frame(stream: trio.abc.Stream, buffer: FrameBuffer) -> bytes:
