@@ -1,4 +1,4 @@
-"""Decides which errors end a running node (shell).
+"""Decides which errors stop a running node (shell).
 
 Only a `FatalError` does, and any error in a turn of the Raft node, whose state is then unknown. Everything else costs
 one request, one connection, or one attempt of a task:
@@ -35,7 +35,7 @@ def survive(operation: str, error: Exception, **fields: Any) -> None:
 
 @contextlib.contextmanager
 def surviving(operation: str) -> Iterator[None]:
-    """An error that is not fatal ends only the block."""
+    """Logs and suppresses any error in the block, unless it is fatal."""
     try:
         yield
     except Exception as error:  # noqa: BLE001  `survive` decides

@@ -44,7 +44,7 @@ async def run_blocking(
 
 
 class Worker(enum.Enum):
-    """A thread. Its work waits in the order of arrival; the callers bound how much."""
+    """The worker threads, one for each kind of work. Work queues in arrival order; the callers bound how much."""
 
     DECODER = enum.auto()
     ENCODER = enum.auto()
@@ -52,7 +52,7 @@ class Worker(enum.Enum):
     WRITES = enum.auto()
 
     async def run(self, work: Callable[[], T]) -> T:
-        """The result of `work`, or its exception. If this is cancelled, `work` goes on unobserved."""
+        """Runs `work` in this thread and returns its result. If this is cancelled, `work` goes on unobserved."""
         try:
             limiters = _LIMITERS.get()
         except LookupError:

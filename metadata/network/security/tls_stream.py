@@ -77,17 +77,17 @@ class TlsStream(trio.abc.Stream):
                 return
 
     def client_name(self) -> ClientName | None:
-        """See `client_name`."""
+        """Returns the subject of the peer's certificate, or None if it has none."""
         return client_name(self._tls)
 
     def peer_certificate(self) -> dict[str, Any]:
-        """In the form of `getpeercert`; empty if the other side has none."""
+        """Returns the peer's certificate as `getpeercert` does; empty if it has none."""
         return self._tls.getpeercert() or {}
 
     # ---- writing
 
     def write(self, data: bytes | memoryview) -> int:
-        """How many bytes were accepted now: all or none, as `DirectSocket.write`."""
+        """Encrypts and writes without waiting. Returns the number of bytes accepted, which is all or none."""
         if self._socket is None or self._left or self._flushing.locked() or len(data) > _RECORD_BYTES:
             return 0
         descriptor = self._socket.fileno()
@@ -143,7 +143,7 @@ class TlsStream(trio.abc.Stream):
         return data
 
     async def feed(self, take: Callable[[bytes], bool]) -> bool:
-        """As `DirectSocket.feed`.
+        """Passes decrypted data to `take` as it arrives, like `DirectSocket.feed`.
 
         Raises:
             trio.BrokenResourceError, trio.ClosedResourceError: as `receive_some`.
