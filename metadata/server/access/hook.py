@@ -80,11 +80,7 @@ class _Job:
         )
         allowed: object = self.authorizer.authorize(context, actions)
         # Not by truth value: "DENIED" and {"allow": False} are true.
-        if (
-            isinstance(allowed, Sequence)
-            and len(allowed) == len(actions)
-            and {*map(type, allowed)} == {bool}
-        ):
+        if isinstance(allowed, Sequence) and len(allowed) == len(actions) and {*map(type, allowed)} == {bool}:
             return allowed
         raise TypeError(
             f"authorize returned {reprlib.repr(allowed)}; return a list with one bool for each action ({len(actions)})"
