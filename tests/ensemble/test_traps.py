@@ -185,7 +185,7 @@ BUGS = {
     ),
     test_size_of_a_record_is_checked_after_expanding_acls: (
         PendingWrite._expanded,
-        "acl_bytes(found)",
+        "acl_bytes(stored)",
         "acl_bytes(acl)",
     ),
     test_ephemerals_end_through_the_ordinary_delete: (
@@ -220,7 +220,7 @@ BUGS = {
     ),
     test_recursive_watch_gets_no_child_events: (
         WatchTable.watchers_of,
-        " and what is not EventType.CHILDREN_CHANGED",
+        " and event_type is not EventType.CHILDREN_CHANGED",
         "",
     ),
     test_add_watch_is_answered_with_four_bytes: (

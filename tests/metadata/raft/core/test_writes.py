@@ -22,7 +22,7 @@ PART_OF = {
     "search": "duplicate",
 }
 """The field that a local variable is a part of."""
-LOCAL = {"by_name", "deadlines", "ends", "found", "taken"}
+LOCAL = {"by_name", "deadlines", "ends", "peers", "taken"}
 """Neither the state nor a part of it."""
 
 
