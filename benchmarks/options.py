@@ -26,7 +26,7 @@ def add_times(parser: argparse.ArgumentParser, *, default: int, what: str) -> No
     parser.add_argument("--times", type=count, default=default, metavar="N", help=f"{what} (%(default)s)")
 
 
-def add_kafkas_controllers(parser: argparse.ArgumentParser) -> None:
+def add_kafka_controllers(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--kafka", default="4.4.0", metavar="RELEASE", help="Kafka's release (%(default)s)")
     parser.add_argument(
         "--kafka-heap",

@@ -56,7 +56,7 @@ class Forwarder:
         await_commit: Callable[[], None] = lambda: None,
         max_frame_bytes: int = Limits().frame_bytes,
     ) -> None:
-        """`senders`: one for each lane (`forwarding_lanes`).
+        """`senders`: one for each channel (`forwarding_lanes`).
         `forwarded_by`: what the controller needs to serve reads for this broker, if this broker has no image.
         `await_commit` is called for each write: its response will wait for this broker's image.
         `max_frame_bytes`: the controllers' limit, taken to be this broker's."""

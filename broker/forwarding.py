@@ -21,7 +21,7 @@ from typing import Final, NewType, assert_never
 
 import attrs
 
-from quorate.broker.forwarding_lanes import Lanes, Principal, Ticket
+from quorate.broker.forwarding_lanes import Channels, Principal, Ticket
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
@@ -198,7 +198,7 @@ class Forwarding:
     def __init__(self, lanes: int = 1) -> None:
         self._controller: Controller | None = None
         self._requests: dict[Ticket, _Request] = {}
-        self._lanes = Lanes(lanes)
+        self._channels = Channels(lanes)
         self._in_flight: dict[Attempt, Ticket] = {}
         self._deadlines: list[tuple[int, Ticket]] = []  # a heap; entries of finished requests are skipped
         self._unsent_deadlines: list[tuple[int, Ticket]] = []  # a heap; so are those of requests in flight
@@ -261,8 +261,8 @@ class Forwarding:
 
     def _on_submitted(self, event: Submitted) -> None:
         request = _Request(event)
-        if not self._lanes.has_room_for(request.principal, request.size_bytes):
-            waiting = self._lanes.waiting
+        if not self._channels.has_room_for(request.principal, request.size_bytes):
+            waiting = self._channels.waiting
             why = "its metadata is behind" if self._holds > self.waiting else self._describe_controller()
             self._effects.append(
                 Reject(
@@ -274,7 +274,7 @@ class Forwarding:
             )
             return
         self._requests[event.ticket] = request
-        self._lanes.admit(request.principal)
+        self._channels.admit(request.principal)
         heapq.heappush(self._deadlines, (event.deadline_ms, event.ticket))
         self._enqueue(event.ticket)
 
@@ -312,7 +312,7 @@ class Forwarding:
             request.submitted.deadline_ms, max(unsent_deadline_ms, now_ms + FORMER_CONTROLLER_GRACE_MS)
         )
         self._holds += 1
-        self._lanes.begin_wait(request.principal, request.size_bytes)
+        self._channels.begin_wait(request.principal, request.size_bytes)
         heapq.heappush(self._held, (response.required_offset, ticket))
         heapq.heappush(self._deadlines, (request.held_until_ms, ticket))
 
@@ -371,7 +371,7 @@ class Forwarding:
         if self._controller is None or (self._retry_at_ms is not None and now_ms < self._retry_at_ms):
             return
         self._retry_at_ms = None
-        while (ticket := self._lanes.take_next()) is not None:
+        while (ticket := self._channels.take_next()) is not None:
             request = self._requests[ticket]
             self._unqueue(request)
             self._attempts += 1
@@ -382,7 +382,7 @@ class Forwarding:
                 Send(
                     attempt=attempt,
                     controller=self._controller,
-                    lane=self._lanes.lane_of(request.principal),
+                    lane=self._channels.channel_of(request.principal),
                     envelope=request.submitted.envelope,
                     timeout_ms=request.submitted.deadline_ms - now_ms,
                 )
@@ -395,7 +395,7 @@ class Forwarding:
             return None
         request = self._requests[ticket]
         request.attempt = None
-        self._lanes.end_flight(request.principal)
+        self._channels.end_flight(request.principal)
         if request.abandoned:
             self._finish(ticket)
             return None
@@ -403,14 +403,14 @@ class Forwarding:
 
     def _enqueue(self, ticket: Ticket) -> None:
         request = self._requests[ticket]
-        self._lanes.enqueue(request.principal, ticket)
+        self._channels.enqueue(request.principal, ticket)
         heapq.heappush(self._unsent_deadlines, (request.submitted.unsent_deadline_ms, ticket))
         request.queued = True
-        self._lanes.begin_wait(request.principal, request.size_bytes)
+        self._channels.begin_wait(request.principal, request.size_bytes)
 
     def _unqueue(self, request: _Request) -> None:
         request.queued = False
-        self._lanes.end_wait(request.principal, request.size_bytes)
+        self._channels.end_wait(request.principal, request.size_bytes)
 
     def _retry(self, request: _Request, now_ms: int) -> None:
         """Queues a retry, with a backoff if the controller that did not take it is still the known one."""
@@ -484,14 +484,14 @@ class Forwarding:
             return
         if request.attempt is not None:
             del self._in_flight[request.attempt]
-            self._lanes.end_flight(request.principal)
+            self._channels.end_flight(request.principal)
         if request.queued:
-            self._lanes.withdraw(request.principal, ticket)
+            self._channels.withdraw(request.principal, ticket)
             self._unqueue(request)
         if request.held is not None:
             self._holds -= 1
-            self._lanes.end_wait(request.principal, request.size_bytes)
-        self._lanes.release(request.principal)
+            self._channels.end_wait(request.principal, request.size_bytes)
+        self._channels.release(request.principal)
 
     def _compact_if_due(self) -> None:
         """Removes the entries of finished requests from the heaps. They reach the top only after the entries of older

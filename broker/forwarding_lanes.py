@@ -1,8 +1,9 @@
 """Shares a broker's forwarding among the principals of its clients (pure).
 
 A controller responds to the envelopes of one connection in order, so a slow one delays all that follow it. A broker
-therefore has several connections, called lanes. A principal keeps its lane while it has requests, which keeps them in
-order. The principals of one lane take turns. No principal gets more of the waiting room than it leaves free.
+therefore has several connections, called channels. A principal keeps its channel while it has requests, which keeps
+them in order. The principals of one channel take turns. No principal gets more of the waiting room than it leaves
+free.
 """
 
 import heapq
@@ -10,10 +11,10 @@ from typing import Final, NewType
 
 import attrs
 
-LANES: Final = 4
-"""A lane connects at its first request, so a broker with one busy principal has one connection."""
+CHANNELS: Final = 4
+"""A channel connects at its first request, so a broker with one busy principal has one connection."""
 MAX_IN_FLIGHT: Final = 64
-"""Envelopes in flight in one lane. Below the limit of a listener per connection, so the listener never throttles."""
+"""Envelopes in flight per channel. Below a listener's limit per connection, so the listener never throttles."""
 MAX_WAITING: Final = 10_000
 MAX_WAITING_BYTES: Final = 64 * 1024 * 1024
 """Both limit the requests that wait for a controller together with those whose responses wait for the image."""
@@ -35,7 +36,7 @@ class Waiting:
 
 
 @attrs.define
-class _Lane:
+class _Channel:
     number: int
     requests: int = 0
     in_flight: int = 0
@@ -47,7 +48,7 @@ class _Lane:
 class _Share:
     """The requests of one principal."""
 
-    lane: _Lane
+    lane: _Channel
     requests: int = 0
     waiting: Waiting = attrs.field(factory=Waiting)
     queued: set[Ticket] = attrs.field(factory=set)
@@ -55,11 +56,11 @@ class _Share:
     """A heap, so that a retry goes before later requests. Tickets that are no longer queued are skipped."""
 
 
-class Lanes:
-    """Decides which request is admitted, which is sent next, and in which lane."""
+class Channels:
+    """Decides which request is admitted, which is sent next, and in which channel."""
 
     def __init__(self, count: int) -> None:
-        self._lanes = [_Lane(number) for number in range(count)]
+        self._channels = [_Channel(number) for number in range(count)]
         self._shares: dict[Principal, _Share] = {}
         self.waiting: Final = Waiting()
 
@@ -74,9 +75,9 @@ class Lanes:
         return share.waiting.count + 1 <= free_slots and share.waiting.size_bytes + size_bytes <= bytes_left
 
     def admit(self, principal: Principal) -> None:
-        """Counts a request until `release`. A principal without requests gets the lane that has the fewest."""
+        """Counts a request until `release`. A principal without requests gets the channel that has the fewest."""
         if principal not in self._shares:
-            self._shares[principal] = _Share(min(self._lanes, key=lambda lane: lane.requests))
+            self._shares[principal] = _Share(min(self._channels, key=lambda channel: channel.requests))
         share = self._shares[principal]
         share.requests += 1
         share.lane.requests += 1
@@ -115,23 +116,26 @@ class Lanes:
 
     def take_next(self) -> Ticket | None:
         """Returns the request to send now, if there is one. It is in flight until `end_flight`."""
-        lane = next((lane for lane in self._lanes if lane.turns and lane.in_flight < MAX_IN_FLIGHT), None)
-        if lane is None:
+        channel = next(
+            (channel for channel in self._channels if channel.turns and channel.in_flight < MAX_IN_FLIGHT),
+            None,
+        )
+        if channel is None:
             return None
-        principal = next(iter(lane.turns))
+        principal = next(iter(channel.turns))
         share = self._shares[principal]
         ticket = heapq.heappop(share.order)
         while ticket not in share.queued:
             ticket = heapq.heappop(share.order)
         share.queued.remove(ticket)
-        del lane.turns[principal]
+        del channel.turns[principal]
         if share.queued:
-            lane.turns[principal] = None
-        lane.in_flight += 1
+            channel.turns[principal] = None
+        channel.in_flight += 1
         return ticket
 
     def end_flight(self, principal: Principal) -> None:
         self._shares[principal].lane.in_flight -= 1
 
-    def lane_of(self, principal: Principal) -> int:
+    def channel_of(self, principal: Principal) -> int:
         return self._shares[principal].lane.number

@@ -12,7 +12,7 @@ from quorate.broker.auto_format import format_if_empty
 from quorate.broker.config import BrokerConfig
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Forwarder
-from quorate.broker.forwarding_lanes import LANES
+from quorate.broker.forwarding_lanes import CHANNELS
 from quorate.broker.health import broker_checks
 from quorate.broker.lifecycle import LifecycleSettings
 from quorate.broker.lifecycle_manager import LifecycleManager
@@ -130,7 +130,7 @@ class _Broker:
         security = certificates.login()
         self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", security))
         self._forwarding = [
-            ControllerLinks(opener(f"{client_id}-forwarding", security)) for _ in range(LANES)
+            ControllerLinks(opener(f"{client_id}-forwarding", security)) for _ in range(CHANNELS)
         ]
         self._forwarder = Forwarder(
             self._forwarding,

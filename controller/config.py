@@ -196,7 +196,7 @@ class ControllerConfig(NodeConfig):
     """The settings of the connection to ZooKeeper: timeouts, TLS, authentication."""
 
     @property
-    def logs_in_by_scram(self) -> bool:
+    def authenticates_with_scram(self) -> bool:
         sasl = self.controller_security.sasl
         return sasl is not None and sasl.mechanism in SCRAM
 

@@ -37,7 +37,7 @@ class FoundedTwice(FatalError):
     """The cluster has another quorum. The text is the evidence."""
 
 
-class FounderCheck:
+class SecondQuorumCheck:
     """Asks the other bootstrap servers whether the cluster has another quorum, while this node is the only voter."""
 
     def __init__(self, config: ControllerConfig, parts: NodeParts, own: Collection[Endpoint]) -> None:
@@ -130,7 +130,7 @@ async def is_own_address(address: Address, own: Collection[Address], patience_ms
 
 
 @contextlib.contextmanager
-def explaining_second_founding(directory: Path) -> Iterator[None]:
+def explaining_second_bootstrap(directory: Path) -> Iterator[None]:
     """Converts `FoundedTwice` into a `StorageRefused` that explains what to do."""
     try:
         yield

@@ -19,11 +19,11 @@ from quorate.controller.engine.events import BootstrapRead, ConnectionClosed
 from quorate.controller.findings import Finding, unserved_partitions
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.fitness.watch import FitnessWatch
-from quorate.controller.founder_check import FounderCheck, explaining_second_founding
+from quorate.controller.founder_check import SecondQuorumCheck, explaining_second_bootstrap
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.metrics import controller_samples
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
-from quorate.controller.mixed.scram_login import check_voters_login
+from quorate.controller.mixed.scram_login import check_voter_authentication
 from quorate.controller.mixed.standby import StandbyIdentity
 from quorate.controller.mixed.voter_metrics import VoterMetrics, follows_kafka
 from quorate.controller.partition_health import IsrCounter, health_samples
@@ -125,7 +125,10 @@ async def run_controller(
                 await _serve(config, services, certificates, bound, metrics, stop, report_started)
 
     prepare_codecs(*[kind.api_key for kind in _FAILOVER_REQUESTS])
-    with explaining_second_founding(config.metadata_log_dir), explaining_replacement(config.metadata_log_dir):
+    with (
+        explaining_second_bootstrap(config.metadata_log_dir),
+        explaining_replacement(config.metadata_log_dir),
+    ):
         await restart_after_recovery(config, run_once, task_status)
     _log.info("stopped", node=config.node_id)
 
@@ -258,11 +261,11 @@ async def _start_node(
     keep running in the nursery.
     """
     if parts.node.is_voter or config.auto_join:
-        check_voters_login(config)
+        check_voter_authentication(config)
     await nursery.start(parts.links.run, parts.node.submit)
     await nursery.start(parts.node.run)
     supervise(nursery, "looking for a successor", succession.run)
-    founder = FounderCheck(config, parts, [listener.advertised for listener in bound])
+    founder = SecondQuorumCheck(config, parts, [listener.advertised for listener in bound])
     await founder.check_once()
     supervise(nursery, "looking for an earlier quorum", founder.run)
     supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
@@ -369,7 +372,7 @@ def _kafka_broker_service(
         if not succession.has_asked and not parts.node.voters.last.contains(request.replica):
             return "This controller is still asking whether its quorum has been replaced."
         why = guard.judge(machine.image, request, parts.node.now_ms()) or refused.judge(request)
-        return machine.on_fetch_in_kafkas_form(request.replica) if why is None else why
+        return machine.on_kafka_format_fetch(request.replica) if why is None else why
 
     snapshots = KafkaSnapshots(parts.directory.log, config.metadata_log_dir, parts.node.space)
     service = KafkaBrokerService(

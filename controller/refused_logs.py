@@ -63,7 +63,7 @@ class RefusedLogs:
             self._forget(broker_id)
         if node.leads and end.epoch == node.election.epoch and end.offset > node.log_state.end.offset:
             self._refuse(broker_id, end)
-            if not self._has_kafkas_voter():  # as a leader, that one would have the broker cut its log
+            if not self._has_kafka_voter():  # as a leader, that one would have the broker cut its log
                 node.resign(end.epoch, f"broker {broker_id} has more records of this epoch than its leader")
         elif broker_id in self._ends:
             self._refuse(broker_id, end)
@@ -104,11 +104,11 @@ class RefusedLogs:
         is_controller = (
             request.replica.id in cluster.controllers and cluster.broker(request.replica.id) is None
         )
-        if is_controller or self._has_kafkas_voter():
+        if is_controller or self._has_kafka_voter():
             return False
         return set_back.has_kept_its_voters(log, end)
 
-    def _has_kafkas_voter(self) -> bool:
+    def _has_kafka_voter(self) -> bool:
         node, machine = self._node, self._machine
         kinds = voter_kinds(node.id, node.voters.last, machine.image.cluster, machine.fetchers())
         return VoterKind.KAFKA in kinds.values()

@@ -24,7 +24,7 @@ from quorate.metadata.network.connection import CallFailed, ClientSecurity, Conn
 from quorate.metadata.protocol.brokers import ControllerRegistrationRequest
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records import features
-from quorate.metadata.server.voter_kinds import registered_as_kafkas
+from quorate.metadata.server.voter_kinds import registered_as_kafka
 
 _TIMEOUT_MS: Final = 2_000
 _FIRST_PAUSE_S: Final = 0.05
@@ -52,7 +52,7 @@ async def keep_registered(
             await trio.sleep(_POLL_INTERVAL_S)
         elif not machine.node.is_voter and machine.caught_up_image is None:
             await trio.sleep(_FIRST_PAUSE_S)  # only the replayed log shows whether a voter is Kafka's
-        elif not machine.node.is_voter and registered_as_kafkas(
+        elif not machine.node.is_voter and registered_as_kafka(
             machine.image.cluster, machine.node.voters.last
         ):
             await trio.sleep(_POLL_INTERVAL_S)
@@ -119,7 +119,7 @@ async def _register(
         )
     except ConnectFailed:
         return False
-    if connection.is_to_kafkas_controller and not is_voter:
+    if connection.is_to_kafka_controller and not is_voter:
         await connection.discard()
         return False
     async with trio.open_nursery() as nursery:

@@ -139,7 +139,7 @@ class ControllerServer:
         self._kafka = kafka
         self._older_readers = older_readers
         self._cluster_id = cluster_id
-        self._logs_in_by_scram = config.logs_in_by_scram
+        self._authenticates_with_scram = config.authenticates_with_scram
         self._request_timeout_ms = config.request_timeout_ms
         self._authorizer = RequestAuthorizer(
             config.authorizer,
@@ -197,7 +197,7 @@ class ControllerServer:
             (*self.serves, cluster.ApiVersionsRequest.api_key),
             kraft_version=self._node.voters.kraft_version,
         )
-        if self._node.replay_problem is not None or self._logs_in_by_scram:
+        if self._node.replay_problem is not None or self._authenticates_with_scram:
             # A leader of either kind adds no voter that lacks this feature. As a voter this node could not run.
             supported = tuple(
                 feature for feature in response.supported_features if feature.name != KRAFT_VERSION
@@ -208,7 +208,7 @@ class ControllerServer:
         return self._raft.with_identity(response)
 
     def handle(self, call: Call) -> None:
-        if self._sends_away(call) or not self._authorizer.authorize(call, self.handle):
+        if self._reject_unless_active(call) or not self._authorizer.authorize(call, self.handle):
             return
         if self._fitness is not None:
             self._fitness.on_authorized(call)
@@ -243,7 +243,7 @@ class ControllerServer:
         else:
             self._read(call)
 
-    def _sends_away(self, call: Call) -> bool:
+    def _reject_unless_active(self, call: Call) -> bool:
         """Rejects a node's request unless this controller is active, and tells whether it has."""
         if type(call.request) not in _ONLY_FOR_ACTIVE or self._node.active_epoch is not None:
             return False

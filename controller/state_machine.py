@@ -162,11 +162,11 @@ class ControllerMachine(ImageMachine):
             return None
         return self._admission.on_request(voter, timeout_ms, self.kafkas_replicas(), self.node.now_ms())
 
-    def on_fetch_in_kafkas_form(self, replica: ReplicaKey) -> str | None:
+    def on_kafka_format_fetch(self, replica: ReplicaKey) -> str | None:
         """Returns why a replica that was to become a voter must not fetch now, or None."""
         if not self.node.leads or self.node.voters.last.contains(replica):
             return None
-        return self._admission.on_fetch_in_kafkas_form(replica, self.node.now_ms())
+        return self._admission.on_kafka_format_fetch(replica, self.node.now_ms())
 
     def submit(self, pending: PendingRequest) -> None:
         """Submits a request to the active controller; its token is the call that gets the response."""

@@ -1,7 +1,7 @@
 """Forwards the handshakes and writes of a member's clients to the leader (pure).
 
-Handshakes and writes travel in separate *lanes*, so a handshake never waits behind writes. Each lane has one Forward
-under way at a time.
+Handshakes and writes travel in separate *channels*, so a handshake never waits behind writes. Each channel has one
+Forward under way at a time.
 
 The writes of a connection are numbered, and the leader takes only the next number. So whatever is not applied yet can
 simply be sent again after a failure or an election: the client sees a pause, and keeps its connection. A handshake has
@@ -36,7 +36,7 @@ class _Sent(NamedTuple):
     """Its `sent_number` goes back to this one if the leader does not take the Forward."""
 
 
-class _Lane:
+class _Channel:
     def __init__(self) -> None:
         self.waiting: Final = Turns()
         self.refused: Final[deque[Connection]] = deque()
@@ -65,8 +65,8 @@ class Forwarder:
         self._close = close
         self._now_ms = now_ms
         self._leader: LeaderAndEpoch | None = None
-        self._handshakes: Final = _Lane()
-        self._writes: Final = _Lane()
+        self._handshakes: Final = _Channel()
+        self._writes: Final = _Channel()
 
     def add_handshake(self, connection: Connection) -> None:
         self._handshakes.waiting.add(connection, is_heavy=False)
@@ -112,7 +112,7 @@ class Forwarder:
         if self._leader is not None and self._is_due(self._writes):
             self._send_writes(self._leader)
 
-    def _is_due(self, channel: _Lane) -> bool:
+    def _is_due(self, channel: _Channel) -> bool:
         return channel.is_ready and channel.retry_ms <= self._now_ms()
 
     def _send_handshakes(self, leader: LeaderAndEpoch) -> None:

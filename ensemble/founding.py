@@ -169,13 +169,13 @@ def why_waiting(config: MemberConfig, answers: Answers) -> str | None:
         return "; ".join(conflicts)
     peers_with_log = _responses_with_log(answers)
     if not peers_with_log:
-        return _why_not_founding(config, answers)
+        return _why_not_bootstrapping(config, answers)
     if any(config.member_id in servers_of(response) for response in peers_with_log):
         return None
     return f"no running member has a line server.{config.member_id}: add it, and restart them in turn"
 
 
-def _why_not_founding(config: MemberConfig, answers: Answers) -> str | None:
+def _why_not_bootstrapping(config: MemberConfig, answers: Answers) -> str | None:
     """Says why this member must not bootstrap an ensemble, although no peer has reported a log."""
     return why_not_create(
         config.member_id,

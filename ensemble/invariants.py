@@ -20,7 +20,7 @@ def check_state(connections: Connections) -> None:
         InvariantViolated: an invariant is violated.
     """
     for connection in connections.all():
-        for invariant in LAWS_OF_A_CONNECTION:
+        for invariant in CONNECTION_INVARIANTS:
             invariant(connection)
         timer_rings_in_time(connection, connections.leases)
 
@@ -42,7 +42,7 @@ def has_a_handshake_or_a_session(connection: Connection) -> None:
 # ---- its lease ---------------------------------------------------------------------------------------
 
 
-def signs_of_life_pass_their_stages_in_order(connection: Connection) -> None:
+def heartbeats_pass_their_stages_in_order(connection: Connection) -> None:
     lease = connection.lease
     check(
         lease.caught_up_ms <= lease.confirmed_ms <= lease.heard_ms,
@@ -50,7 +50,7 @@ def signs_of_life_pass_their_stages_in_order(connection: Connection) -> None:
     )
 
 
-def lease_counts_from_the_confirmed_sign_of_life(connection: Connection) -> None:
+def lease_counts_from_the_confirmed_heartbeat(connection: Connection) -> None:
     """Checks that the lease counts from the confirmed heartbeat, as the session does, and so ends long before it."""
     lease = connection.lease
     ends_ms = lease.confirmed_ms + lease_duration_ms(connection.timeout_ms) if connection.session else 0
@@ -134,11 +134,11 @@ def full_connection_has_requests(connection: Connection) -> None:
     )
 
 
-LAWS_OF_A_CONNECTION: Final = (
+CONNECTION_INVARIANTS: Final = (
     is_open,
     has_a_handshake_or_a_session,
-    signs_of_life_pass_their_stages_in_order,
-    lease_counts_from_the_confirmed_sign_of_life,
+    heartbeats_pass_their_stages_in_order,
+    lease_counts_from_the_confirmed_heartbeat,
     wait_for_the_leader_is_limited,
     wait_for_records_is_limited,
     forwarded_writes_have_consecutive_numbers,

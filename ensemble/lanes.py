@@ -1,13 +1,13 @@
 """A member's connections to the leader, which it keeps open and tests (shell).
 
-Each kind of Forward has a connection of its own, its *lane*. Responses on one connection keep their order. The leader
-holds back its response to touches until a majority confirms it, and that to writes until it has room. Neither may delay
-the other.
+Each kind of Forward has a connection of its own, its *channel*. Responses on one connection keep their order. The
+leader holds back its response to touches until a majority confirms it, and that to writes until it has room. Neither
+may delay the other.
 
 A member can lose the means to open a connection while its open ones go on working: a ticket or a certificate expires,
-or a firewall changes. So it opens all lanes as soon as it knows a leader, and sends a probe on each idle one, which
-would otherwise be closed. The probe is a DescribeMember, which every release answers. A lane that keeps failing is
-*broken*, and `Member.on_lanes_checked` reacts to that.
+or a firewall changes. So it opens all channels as soon as it knows a leader, and sends a probe on each idle one, which
+would otherwise be closed. The probe is a DescribeMember, which every release answers. A channel that keeps failing is
+*broken*, and `Member.on_channels_checked` reacts to that.
 """
 
 import enum
@@ -68,7 +68,7 @@ class _Destination(NamedTuple):
 
 
 @attrs.define
-class _Lane:
+class _Channel:
     """What is known about one connection to one leader. The times are trio's."""
 
     destination: _Destination
@@ -86,13 +86,13 @@ class _Lane:
 
 
 class _Forwarding(NamedTuple):
-    lane: _Lane
+    lane: _Channel
     forward: Forward
     on_result: OnResult
 
 
 class _Probe(NamedTuple):
-    lane: _Lane
+    lane: _Channel
     leader: LeaderAndEpoch
 
 
@@ -113,46 +113,46 @@ class ForwardLinks:
         self._node = node
         self._timeout_ms = config.quorum.request_timeout_ms
         self._warnings = RateLimitedWarnings(LISTENER)
-        self._lanes: dict[_Kind, _Lane] = {}
-        self._lanes_lead_to: tuple[int, Endpoint] | None = None
-        """`_lanes` belong to the leader of this epoch, at this address."""
+        self._channels: dict[_Kind, _Channel] = {}
+        self._channels_lead_to: tuple[int, Endpoint] | None = None
+        """`_channels` belong to the leader of this epoch, at this address."""
         self.pool: Final = LinkPool(self._connect, self._send_on, _fail, timeout_ms=self._timeout_ms)
 
     def send(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
         """Sends a Forward to the leader. `on_result` is called once, and at once if the leader has no address."""
         if self._turn_to(leader):
-            self._submit(_Forwarding(self._lanes[_kind_of(forward)], forward, on_result))
+            self._submit(_Forwarding(self._channels[_kind_of(forward)], forward, on_result))
         else:
             on_result(NotTaken.REFUSED)
 
     def _turn_to(self, leader: LeaderAndEpoch) -> bool:
-        """Makes `_lanes` those of this leader. Returns False if it has no address."""
+        """Makes `_channels` those of this leader. Returns False if it has no address."""
         endpoint = leader.endpoint
         if endpoint is None and leader.leader_id is not None:
             endpoint = self._node().voters.last.endpoint(leader.leader_id)
         if endpoint is None:
             return False
-        if self._lanes_lead_to != (leader.epoch, endpoint):
-            self._lanes_lead_to = (leader.epoch, endpoint)
-            self._lanes = {kind: _Lane(_Destination(endpoint, kind)) for kind in _Kind}
+        if self._channels_lead_to != (leader.epoch, endpoint):
+            self._channels_lead_to = (leader.epoch, endpoint)
+            self._channels = {kind: _Channel(_Destination(endpoint, kind)) for kind in _Kind}
         return True
 
-    # ---- testing the lanes ---------------------------------------------------------------------------
+    # ---- testing the channels ---------------------------------------------------------------------------
 
     async def keep_open(self, member: Member) -> None:
         """Probes the connections to the leader, and reports their state to the member, until it is cancelled."""
         while True:
             leader = member.known_leader
             if leader is None or leader.leader_id == self._config.member_id:
-                self._lanes_lead_to = None
+                self._channels_lead_to = None
             elif self._turn_to(leader):
-                for channel in self._lanes.values():
+                for channel in self._channels.values():
                     if self._needs_probe(channel):
                         self._submit(_Probe(channel, leader))
                 self._report(member, leader)
             await trio.sleep(_CHECK_EVERY_S)
 
-    def _needs_probe(self, channel: _Lane) -> bool:
+    def _needs_probe(self, channel: _Channel) -> bool:
         if channel.unanswered:
             return False
         connection = self.pool.last_connection(channel.destination)
@@ -160,7 +160,7 @@ class ForwardLinks:
         idle_s = trio.current_time() - channel.last_result_at
         return idle_s >= (_PROBE_WORKING_S if works else _PROBE_FAILING_S)
 
-    def _is_broken(self, channel: _Lane) -> bool:
+    def _is_broken(self, channel: _Channel) -> bool:
         """Tells whether a connection has kept failing for too long.
 
         It measures from failure to failure, so one request that fails after a pause is not enough.
@@ -171,15 +171,15 @@ class ForwardLinks:
 
     def _report(self, member: Member, leader: LeaderAndEpoch) -> None:
         why_broken = None
-        for kind, channel in self._lanes.items():
+        for kind, channel in self._channels.items():
             if self._is_broken(channel):
                 why_broken = f"it cannot send {kind.value} to leader {leader.leader_id}: {channel.failure}"
                 self._warnings.warn(_BROKEN, why=why_broken)
                 break
         # If touches fail too, the leader may be dead. The leases then decide how long each client waits for the next.
-        renews_leases = self._lanes[_Kind.TOUCHES].failure is None
-        writes_hang = renews_leases and self._is_broken(self._lanes[_Kind.WRITES])
-        member.on_lanes_checked(why_broken, writes_hang=writes_hang)
+        renews_leases = self._channels[_Kind.TOUCHES].failure is None
+        writes_hang = renews_leases and self._is_broken(self._channels[_Kind.WRITES])
+        member.on_channels_checked(why_broken, writes_hang=writes_hang)
 
     # ---- requests ------------------------------------------------------------------------------------
 

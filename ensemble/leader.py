@@ -149,7 +149,7 @@ class Leader:
         self._handshakes: deque[Handshake] = deque()
         self._handshakes_since_write = 0
         self._published_voters: VoterSet | None = None
-        self._is_founded = state.is_founded
+        self._is_bootstrapped = state.is_founded
         self._lifetime_check_ms = self._now_ms + settings.lifetime_check_ms
         """The next check of containers and TTL nodes begins at this time."""
         self._unchecked_paths: Iterator[str] | None = None
@@ -501,7 +501,7 @@ class Leader:
         Its commit implies that of the voters.
         """
         changes: list[Change] = []
-        if not self._is_founded:
+        if not self._is_bootstrapped:
             missing = sorted(self._settings.voters - set(voters.ids))
             if missing:
                 self._host.note(
@@ -509,7 +509,7 @@ class Leader:
                     f"and {', '.join(map(str, missing))} did not join"
                 )
                 return
-            self._is_founded = True
+            self._is_bootstrapped = True
             changes.append(EnsembleFounded())
         lines = lines_to_publish(self._settings, voters, self._published_lines())
         pending = self._pending_write(_NO_SESSION)

@@ -137,7 +137,7 @@ def closes_ms(connection: Connection) -> int:
 # ---- renewing leases ---------------------------------------------------------------------------------
 
 
-class _SignOfLife(NamedTuple):
+class _Heartbeat(NamedTuple):
     connection: Connection
     sign_ms: int
     """When the member received the heartbeat. The client's lease may have later heartbeats by now."""
@@ -147,7 +147,7 @@ class _AwaitedRecords(NamedTuple):
     """Once the record with this zxid is applied, the tree has caught up with these heartbeats."""
 
     zxid: int
-    signs: list[_SignOfLife]
+    signs: list[_Heartbeat]
 
 
 class Leases:
@@ -170,7 +170,7 @@ class Leases:
         """This ordered set has the connections that were heard after their last touch was sent."""
         self._touch_due_ms: int | None = None
         """The next touches are sent at this time, or as soon as the leader has answered the last ones."""
-        self._in_flight: list[_SignOfLife] | None = None
+        self._in_flight: list[_Heartbeat] | None = None
         """The leader has not answered these touches yet. Only one Forward of touches is under way."""
         self._sent_ms = 0
         """The last touches were sent at this time."""
@@ -307,7 +307,7 @@ class Leases:
         for connection in connections:
             del self._unreported[connection]
         self._touch_due_ms = now_ms if self._unreported else None
-        signs = [_SignOfLife(connection, connection.lease.heard_ms) for connection in _newest(connections)]
+        signs = [_Heartbeat(connection, connection.lease.heard_ms) for connection in _newest(connections)]
         self._in_flight = signs
         self._sent_ms = now_ms
         # A touch has an age instead of a time, because the leader has another clock.
@@ -317,13 +317,13 @@ class Leases:
         ]
         self._send(leader, Forward(leader.epoch, touches=touches), partial(self._on_result, signs))
 
-    def _report_again(self, signs: list[_SignOfLife], due_ms: int) -> None:
+    def _report_again(self, signs: list[_Heartbeat], due_ms: int) -> None:
         self._in_flight = None
         self._touch_due_ms = due_ms
         for sign in signs:
             self._unreported[sign.connection] = None
 
-    def _on_result(self, signs: list[_SignOfLife], result: Result) -> None:
+    def _on_result(self, signs: list[_Heartbeat], result: Result) -> None:
         if signs is not self._in_flight:
             return  # They went to a former leader, and have been reported again.
         now_ms = self._now_ms()
@@ -413,7 +413,7 @@ class Leases:
             return
         if not connections:
             return
-        signs = [_SignOfLife(connection, connection.lease.confirmed_ms) for connection in connections]
+        signs = [_Heartbeat(connection, connection.lease.confirmed_ms) for connection in connections]
         self._awaited_records.append(_AwaitedRecords(self._committed_zxid, signs))
         for connection in connections:
             connection.lease.awaits_records_since_ms = now_ms

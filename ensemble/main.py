@@ -62,7 +62,7 @@ from quorate.metadata.raft.log.errors import (
     HalfFormatted,
     IdentityMismatch,
     NotFormatted,
-    in_members_words,
+    with_ensemble_remedies,
 )
 from quorate.metadata.raft.log.files import Files, RealFiles, failing_storage
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, DirectoryLock, read_meta
@@ -183,10 +183,10 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
         stack = await outer.enter_async_context(contextlib.AsyncExitStack())
         outer.enter_context(tcp_keepalive(enabled=config.tcp_keepalive))
         # These two reword the failures of the tasks, which speak of controllers.
-        outer.enter_context(in_members_words())
+        outer.enter_context(with_ensemble_remedies())
         outer.enter_context(explaining_set_back(config.directory, _REJOIN))
         nursery = await outer.enter_async_context(background_tasks())
-        with in_members_words():
+        with with_ensemble_remedies():
             notes = await _prepare(config, files, security)
             plan = None
             rng = random.Random()

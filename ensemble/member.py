@@ -287,7 +287,7 @@ class Member(StateMachine):
         on_result(result)
         self._settle()
 
-    def on_lanes_checked(self, why_broken: str | None, *, writes_hang: bool) -> None:
+    def on_channels_checked(self, why_broken: str | None, *, writes_hang: bool) -> None:
         """Takes the state of the connections to the leader. While one is broken, no new client is accepted.
 
         A client whose write hangs is disconnected. Its pings are answered, so it would never try another member.

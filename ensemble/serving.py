@@ -259,7 +259,7 @@ class Serving:
                 break
             write = queue.forward_first_waiting(request, now_ms)
             if not work:
-                self._forwarder.add_write(connection)  # The others share its place in the lane.
+                self._forwarder.add_write(connection)  # The others share its turn in the channel.
             work += write.work
         return work
 

@@ -43,7 +43,7 @@ class SnapshotEncoder:
     def __init__(self, state: ServerState[Any], block_bytes: int = BLOCK_BYTES) -> None:
         check(state.tree.before_change is None, "another snapshot is in progress")
         self._zxid = state.last_zxid
-        self._is_founded = state.is_founded
+        self._is_bootstrapped = state.is_founded
         self._block_bytes = block_bytes
         self._tree: Final = state.tree
         self._paths = list(state.tree.nodes)
@@ -58,7 +58,7 @@ class SnapshotEncoder:
 
     def records(self) -> Iterator[OpaqueRecord]:
         """Yields the blocks. The state may change between two of them."""
-        header = Writer().raw(_HEADER).byte(FORMAT).i64(self._zxid).flag(self._is_founded)
+        header = Writer().raw(_HEADER).byte(FORMAT).i64(self._zxid).flag(self._is_bootstrapped)
         yield OpaqueRecord(data=header.done())
         yield from self._session_blocks()
         yield from self._znode_blocks()

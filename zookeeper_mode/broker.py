@@ -12,7 +12,7 @@ import trio
 
 from quorate.broker.controller_links import ControllerLinks, opener
 from quorate.broker.forwarder import Forwarder
-from quorate.broker.forwarding_lanes import LANES
+from quorate.broker.forwarding_lanes import CHANNELS
 from quorate.controller.mixed.compared_settings import published_texts
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.image.image import MetadataImage
@@ -206,9 +206,9 @@ class _ZooKeeperBroker:
         own = by_name[config.inter_broker_listener]
         client_id = f"broker-{config.node_id}"
         between, to_controllers = certificates.login(config.inter_broker_listener), certificates.login()
-        self._links = [ControllerLinks(opener(f"{client_id}-forwarding", between)) for _ in range(LANES)]
+        self._links = [ControllerLinks(opener(f"{client_id}-forwarding", between)) for _ in range(CHANNELS)]
         self._quorum_links = [
-            ControllerLinks(opener(f"{client_id}-forwarding", to_controllers)) for _ in range(LANES)
+            ControllerLinks(opener(f"{client_id}-forwarding", to_controllers)) for _ in range(CHANNELS)
         ]
         senders = [
             LocalControllerFirst(to_brokers, to_quorum, self.controller, own)

@@ -36,7 +36,7 @@ class ZooKeeperControllerConfig(ControllerConfig):
 
     @classmethod
     def check_place(cls, reader: Reader, host_name: str | None) -> None:
-        zookeeper.check_zookeeper_place(reader, host_name)
+        zookeeper.check_zookeeper_mode_settings(reader, host_name)
 
     @classmethod
     def check_security(cls, reader: Reader) -> dict[str, Any]:

@@ -85,7 +85,7 @@ def split_connect(text: str) -> tuple[str, str]:
     return hosts, chroot
 
 
-def check_zookeeper_place(reader: Reader, host_name: str | None) -> None:
+def check_zookeeper_mode_settings(reader: Reader, host_name: str | None) -> None:
     """Validates the id, migration and listener settings, in place of a KRaft node's checks of role, quorum and
     directory.
     """

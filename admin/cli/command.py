@@ -102,7 +102,7 @@ async def command_session(
         )
 
 
-def login_from(command_config: pathlib.Path | None) -> ClientSecurity:
+def credentials_from(command_config: pathlib.Path | None) -> ClientSecurity:
     """Returns the credentials in a file of client settings, and prints its warnings."""
     return _client_settings(command_config).login(warn)
 

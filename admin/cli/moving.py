@@ -24,7 +24,7 @@ from quorate.admin.replicas.rights import read_rights_warnings
 from quorate.admin.replicas.run import Mover
 from quorate.admin.replicas.state import MoveState, StateFile, open_state, read_state
 from quorate.admin.text import parsing
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 
@@ -189,11 +189,11 @@ class MoveCommand:
             "throttle": state.throttle,
             "bytes": None,
             "partitions": partitions,
-            "left": place_documents(plan.leaderless),
+            "left": partition_documents(plan.leaderless),
         }
 
 
-def place_documents(partitions: Sequence[Place]) -> list[dict[str, Any]]:
+def partition_documents(partitions: Sequence[TopicPartition]) -> list[dict[str, Any]]:
     return [{"topic": topic, "partition": partition} for topic, partition in partitions]
 
 
@@ -211,7 +211,7 @@ def _refuse_leaderless(plan: Plan) -> None:
         )
 
 
-def _plan_text(state: MoveState, plan: Plan, sizes: Mapping[Place, int]) -> list[str | Table]:
+def _plan_text(state: MoveState, plan: Plan, sizes: Mapping[TopicPartition, int]) -> list[str | Table]:
     moves = plan.moves
     rows = [
         (

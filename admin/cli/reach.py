@@ -10,7 +10,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession
 from quorate.admin.cli.output import Printer
-from quorate.admin.client.reach import Reach
+from quorate.admin.client.reach import Impact
 from quorate.admin.client.results import check_items
 from quorate.admin.text.wording import printable
 from quorate.library.cluster.node_client import API_VERSIONS
@@ -21,9 +21,9 @@ DryRunOption = Annotated[
 ]
 
 
-async def show_reach(
-    session: CommandSession, read: Callable[[], Awaitable[Reach]], *, dry_run: bool = False
-) -> Reach | None:
+async def show_impact(
+    session: CommandSession, read: Callable[[], Awaitable[Impact]], *, dry_run: bool = False
+) -> Impact | None:
     """Prints the impact in a dry run, and otherwise only its warnings. Returns None if it cannot be read."""
     if dry_run:
         reach = await read()
@@ -40,7 +40,7 @@ async def show_reach(
     return reach
 
 
-def show_dry_run(printer: Printer, reach: Reach) -> None:
+def show_dry_run(printer: Printer, reach: Impact) -> None:
     """Prints the result of a dry run, and fails if an item is missing."""
     printer.warn(map(printable, reach.warnings))
     printer.show(

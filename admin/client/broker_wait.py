@@ -19,7 +19,7 @@ from quorate.admin.client.reach import hidden_topic_warnings, partition_names
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, TimedOut
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.explained import Kind
@@ -35,7 +35,7 @@ _POLL_S: Final = 1.0
 _ALL_TOPICS: Final = MetadataRequest(topics=None, allow_auto_topic_creation=False)
 _NO_TOPICS: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
 
-_Partitions = Mapping[Place, MetadataResponsePartition]
+_Partitions = Mapping[TopicPartition, MetadataResponsePartition]
 
 
 @attrs.frozen
@@ -133,12 +133,14 @@ async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Addres
     ]
 
 
-def replica_obstacles(partitions: _Partitions, adding: Mapping[Place, Collection[int]]) -> Iterator[str]:
+def replica_obstacles(
+    partitions: _Partitions, adding: Mapping[TopicPartition, Collection[int]]
+) -> Iterator[str]:
     """Yields a message for each broker with out-of-sync replicas, and one for partitions without a leader.
 
     All brokers count, because any may stop next. Replicas that a reassignment is adding are ignored.
     """
-    behind: defaultdict[int, list[Place]] = defaultdict(list)
+    behind: defaultdict[int, list[TopicPartition]] = defaultdict(list)
     for topic_partition, partition in partitions.items():
         for replica in {*partition.replica_nodes} - {*partition.isr_nodes, *adding.get(topic_partition, ())}:
             behind[replica].append(topic_partition)
@@ -194,7 +196,7 @@ def _min_isr_request(topics: Sequence[str]) -> DescribeConfigsRequest:
     )
 
 
-async def _adding_replicas(session: Session) -> dict[Place, tuple[int, ...]]:
+async def _adding_replicas(session: Session) -> dict[TopicPartition, tuple[int, ...]]:
     """Returns the replicas that reassignments are adding, by partition.
 
     The response also shows that there is an active controller, which the next broker needs for its shutdown.

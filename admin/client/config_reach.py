@@ -15,7 +15,7 @@ from quorate.admin.client.config_losses import KEYS, Layers, Values, altered, br
 from quorate.admin.client.partitions import read_partitions
 from quorate.admin.client.parts import in_parts
 from quorate.admin.client.quorum_view import call_nodes
-from quorate.admin.client.reach import Reach, hidden_topic_warnings
+from quorate.admin.client.reach import Impact, hidden_topic_warnings
 from quorate.admin.client.session import Session
 from quorate.admin.text.wording import first_names
 from quorate.metadata.configs.codes import AlterOperation, ConfigSource, ResourceType
@@ -49,10 +49,10 @@ class _Topic:
     """The effective configs, according to the node that responded."""
 
 
-async def of_topic_configs(session: Session, names: Sequence[str], changes: _Changes) -> Reach:
+async def of_topic_configs(session: Session, names: Sequence[str], changes: _Changes) -> Impact:
     changes = [change for change in changes if change.name in KEYS]
     if not names or not changes:
-        return Reach()
+        return Impact()
     topics, warnings = await _topics(session, names)
     brokers, is_complete = await _brokers(session)
     fallbacks = [inherited(layers) for layers in brokers.values()]
@@ -66,16 +66,16 @@ async def of_topic_configs(session: Session, names: Sequence[str], changes: _Cha
         for fallback in fallbacks or [assumed | described]:
             for loss in losses({**fallback, **topic.own}, fallback | altered(topic.own, changes)):
                 topics_by_loss[loss].add(name)
-    return Reach(
+    return Impact(
         warnings=[*warnings, *(f"{_named(losers)}: {loss}" for loss, losers in topics_by_loss.items())]
     )
 
 
-async def of_broker_configs(session: Session, names: Sequence[str], changes: _Changes) -> Reach:
+async def of_broker_configs(session: Session, names: Sequence[str], changes: _Changes) -> Impact:
     """Returns the impact of changing broker configs. `names` has broker ids, and "" for the cluster-wide default."""
     changes = [change for change in changes if change.name in broker_keys()]
     if not names or not changes:
-        return Reach()
+        return Impact()
     brokers, is_complete = await _brokers(session)
     warnings = [] if is_complete else [_UNKNOWN_FILES]
     topics_by_broker: defaultdict[str, set[str]] = defaultdict(set)
@@ -103,7 +103,7 @@ async def of_broker_configs(session: Session, names: Sequence[str], changes: _Ch
             own = topics[topic].own
             for loss in losses({**before, **own}, {**after, **own}):
                 topics_by_loss.setdefault(loss, set()).add(topic)
-    return Reach(
+    return Impact(
         warnings=[*warnings, *(f"{_named(losers)}: {loss}" for loss, losers in topics_by_loss.items())]
     )
 

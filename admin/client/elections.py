@@ -10,7 +10,7 @@ from typing import Final, TypeAlias
 from quorate.admin.client.partitions import by_topic, read_partitions
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.protocol.topics import ElectLeadersRequest, ElectLeadersResponse, TopicPartitions
@@ -20,7 +20,7 @@ UNCLEAN: Final = 1
 SUCCESSES: Final = (ErrorCode.none, ErrorCode.election_not_needed)
 _BATCH_SIZE: Final = 5_000
 
-Outcomes: TypeAlias = dict[Place, tuple[ErrorCode, str | None]]
+Outcomes: TypeAlias = dict[TopicPartition, tuple[ErrorCode, str | None]]
 
 
 async def elect_all(session: Session, election_type: int) -> Outcomes:
@@ -37,7 +37,7 @@ async def elect_all(session: Session, election_type: int) -> Outcomes:
     return await elect(session, election_type, in_need)
 
 
-async def elect(session: Session, election_type: int, topic_partitions: Sequence[Place]) -> Outcomes:
+async def elect(session: Session, election_type: int, topic_partitions: Sequence[TopicPartition]) -> Outcomes:
     """Returns an outcome for each of these partitions."""
     outcomes: Outcomes = {}
     batch_size = _BATCH_SIZE
@@ -55,7 +55,9 @@ async def elect(session: Session, election_type: int, topic_partitions: Sequence
     return outcomes
 
 
-async def elect_preferred(session: Session, topic_partitions: Sequence[Place]) -> dict[Place, ItemError]:
+async def elect_preferred(
+    session: Session, topic_partitions: Sequence[TopicPartition]
+) -> dict[TopicPartition, ItemError]:
     """Elects the preferred leaders, and returns the errors. A topic that was deleted meanwhile is not an error."""
     return {
         (topic, index): ItemError(item=f"partition {topic}-{index}", code=code, message=message)
@@ -71,7 +73,7 @@ def _needs(election_type: int, partition: MetadataResponsePartition) -> bool:
 
 
 async def _request(
-    session: Session, election_type: int, topic_partitions: Sequence[Place] | None
+    session: Session, election_type: int, topic_partitions: Sequence[TopicPartition] | None
 ) -> ElectLeadersResponse:
     named = None
     if topic_partitions is not None:

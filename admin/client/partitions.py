@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import (
     MetadataRequest,
@@ -16,7 +16,7 @@ from quorate.metadata.protocol.cluster import (
 
 async def read_partitions(
     session: Session, topics: Iterable[str] | None = None
-) -> dict[Place, MetadataResponsePartition]:
+) -> dict[TopicPartition, MetadataResponsePartition]:
     """Returns the partitions of these topics, or of all. A topic that does not exist is left out."""
     return partitions_of(await read_topics(session, topics))
 
@@ -33,7 +33,9 @@ async def read_topics(
     return {topic.name: topic for topic in response.topics}
 
 
-def partitions_of(topics: Mapping[str, MetadataResponseTopic]) -> dict[Place, MetadataResponsePartition]:
+def partitions_of(
+    topics: Mapping[str, MetadataResponseTopic],
+) -> dict[TopicPartition, MetadataResponsePartition]:
     return {
         (name, partition.partition_index): partition
         for name, topic in topics.items()
@@ -58,7 +60,7 @@ async def require_topics(session: Session, topics: Iterable[str]) -> None:
         check_response(f"Could not describe topic {topic.name}.", topic.error_code, None)
 
 
-def by_topic(topic_partitions: Iterable[Place]) -> dict[str, list[int]]:
+def by_topic(topic_partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
     """Groups partitions as requests list them."""
     indexes_by_topic: dict[str, list[int]] = {}
     for topic, partition in topic_partitions:

@@ -21,7 +21,7 @@ from quorate.metadata.server.reported_quorums import (
 
 LAGGING_MS: Final = 5_000
 """A voter that has not caught up for this time is lagging, and would be a poor leader."""
-SHOWN_WORDS: Final = {
+DISPLAY_NAMES: Final = {
     "in step": "in sync",
     "answers": "reachable",
     "silent": "not fetching",

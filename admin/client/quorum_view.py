@@ -149,7 +149,7 @@ def kind_of(versions: ApiVersionsResponse | Failure | None) -> Kind | None:
     """Returns the kind of the replica that sent this response; None for a failure, and for Kafka's brokers."""
     if not isinstance(versions, ApiVersionsResponse):
         return None
-    if versions.is_from_kafkas_controller:
+    if versions.is_from_kafka_controller:
         return Kind.KAFKA
     return Kind.QUORATE if versions.quorum_name or versions.replica_id >= 0 else None
 

@@ -10,7 +10,7 @@ from quorate.admin.client.partitions import has_leader, read_partitions
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import first_names, plural
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import MetadataRequest, MetadataRequestTopic, MetadataResponseTopic
@@ -27,7 +27,7 @@ _INTERNAL_CONTENTS: Final = {
 
 
 @attrs.frozen(kw_only=True)
-class Reach:
+class Impact:
     """What a command would destroy."""
 
     targets: Sequence[str] = ()
@@ -38,7 +38,7 @@ class Reach:
     """The items that do not exist. They fail a dry run, as they would fail the command."""
 
 
-def partition_names(topic_partitions: Iterable[Place]) -> str:
+def partition_names(topic_partitions: Iterable[TopicPartition]) -> str:
     """Counts partitions, and names the first ones."""
     names = [f"{topic}-{index}" for topic, index in sorted(topic_partitions)]
     return f"{plural(len(names), 'partition')} ({first_names(names)})"
@@ -55,7 +55,7 @@ async def hidden_topic_warnings(session: Session) -> list[str]:
     return []
 
 
-async def of_topic_deletion(session: Session, names: Sequence[str], *, if_exists: bool) -> Reach:
+async def of_topic_deletion(session: Session, names: Sequence[str], *, if_exists: bool) -> Impact:
     targets, warnings, missing = [], [], []
     for topic in await _topics(session, names):
         item = f"topic {topic.name}"
@@ -72,23 +72,23 @@ async def of_topic_deletion(session: Session, names: Sequence[str], *, if_exists
             continue
         if topic.name in _INTERNAL_CONTENTS:
             warnings.append(f"{item} is internal: deleting it destroys {_INTERNAL_CONTENTS[topic.name]}")
-    return Reach(targets=targets, warnings=warnings, missing=missing)
+    return Impact(targets=targets, warnings=warnings, missing=missing)
 
 
-async def of_added_partitions(session: Session, names: Sequence[str], count: int) -> Reach:
+async def of_added_partitions(session: Session, names: Sequence[str], count: int) -> Impact:
     internal = [name for name in names if name in _INTERNAL_CONTENTS]
     if not internal:
-        return Reach()
+        return Impact()
     warnings = [
         f"topic {topic.name} is internal, and holds {_INTERNAL_CONTENTS[topic.name or '']}: brokers find an entry "
         f"by the number of partitions, so with {count} they lose track of existing entries. This cannot be undone"
         for topic in await _topics(session, internal)
         if topic.error_code is not ErrorCode.unknown_topic_or_partition and len(topic.partitions) < count
     ]
-    return Reach(warnings=warnings)
+    return Impact(warnings=warnings)
 
 
-async def of_unregistration(session: Session, broker: int) -> Reach:
+async def of_unregistration(session: Session, broker: int) -> Impact:
     listed, has_fenced = await session.brokers()
     is_complete = has_fenced and listed.error_code is ErrorCode.none
     missing = []
@@ -120,14 +120,14 @@ async def of_unregistration(session: Session, broker: int) -> Reach:
             f"broker {broker} holds a replica of {partition_names(others)}, which nothing replaces "
             f"until you run `quorate brokers drain --id {broker}`"
         )
-    return Reach(
+    return Impact(
         targets=[] if missing else [f"unregister broker {broker}"], warnings=warnings, missing=missing
     )
 
 
 async def of_election(
-    session: Session, topic_partitions: Sequence[Place] | None, *, is_unclean: bool
-) -> Reach:
+    session: Session, topic_partitions: Sequence[TopicPartition] | None, *, is_unclean: bool
+) -> Impact:
     """Returns the impact of a leader election in these partitions or, if None is given, in all partitions."""
     partitions = await read_partitions(
         session, None if topic_partitions is None else (topic for topic, _ in topic_partitions)
@@ -148,10 +148,10 @@ async def of_election(
             targets.append(f"ask for broker {partition.replica_nodes[0]} to lead {item}")
     if leaderless:
         warnings.append(unclean_election_warning(leaderless))
-    return Reach(targets=targets, warnings=warnings, missing=missing)
+    return Impact(targets=targets, warnings=warnings, missing=missing)
 
 
-def unclean_election_warning(topic_partitions: Iterable[Place]) -> str:
+def unclean_election_warning(topic_partitions: Iterable[TopicPartition]) -> str:
     return (
         f"an unclean election in {partition_names(topic_partitions)} destroys the messages that the new leader lacks, "
         "even if the former leader returns"
@@ -160,7 +160,7 @@ def unclean_election_warning(topic_partitions: Iterable[Place]) -> str:
 
 async def of_passwords(
     session: Session, users: Sequence[str], added: Collection[int], removed: Mapping[int, Sequence[str]]
-) -> Reach:
+) -> Impact:
     """Returns the impact of changing SCRAM credentials.
 
     `added` has the mechanisms that all users get, and `removed` the users who lose each mechanism.
@@ -187,17 +187,17 @@ async def of_passwords(
             warnings.append(
                 f"user {result.user} loses the last password, and can no longer log in with SCRAM"
             )
-    return Reach(targets=targets, warnings=warnings, missing=missing)
+    return Impact(targets=targets, warnings=warnings, missing=missing)
 
 
-async def of_token_expiry(session: Session, hmac: bytes) -> Reach:
+async def of_token_expiry(session: Session, hmac: bytes) -> Impact:
     response = await session.read(DescribeDelegationTokenRequest(owners=None))
     check_response("Could not describe the tokens.", response.error_code, None)
     for token in response.tokens:
         if token.hmac == hmac:
             # Its id is a secret too.
             item = f"a token of {token.principal_type}:{token.principal_name}"
-            return Reach(
+            return Impact(
                 targets=[f"expire {item}"], warnings=[f"clients cannot log in with {item} once it expires"]
             )
     raise Refused(

@@ -75,7 +75,7 @@ class _JavaServer(ServerProcess):
     stop_within_s = 120.0
 
 
-class MovingKafka:
+class MigratingKafkaCluster:
     """Configures, starts and stops the servers of a local Kafka cluster that migrates. Created by `moving_kafka`."""
 
     def __init__(self, directory: pathlib.Path, ports: HeldPorts, rng: random.Random) -> None:
@@ -184,9 +184,9 @@ async def _until_listening(server: ServerProcess, earlier_lines: int) -> None:
 @contextlib.asynccontextmanager
 async def moving_kafka(
     directory: pathlib.Path, ports: HeldPorts, rng: random.Random
-) -> AsyncIterator[MovingKafka]:
+) -> AsyncIterator[MigratingKafkaCluster]:
     """Yields a cluster with no server started yet, and kills those that still run at the end."""
-    cluster = MovingKafka(directory, ports, rng)
+    cluster = MigratingKafkaCluster(directory, ports, rng)
     try:
         yield cluster
     finally:

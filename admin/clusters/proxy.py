@@ -47,7 +47,7 @@ class Rule:
     """Each chunk is delayed by a time in this range; the order is kept."""
 
 
-WELL: Final = Rule()
+NO_FAULT: Final = Rule()
 
 
 class Network:
@@ -62,7 +62,7 @@ class Network:
         self._links: set[_Link] = set()
 
     def rule(self, sender: Party, receiver: Party) -> Rule:
-        return self._rules.get((sender, receiver), WELL)
+        return self._rules.get((sender, receiver), NO_FAULT)
 
     def set(self, senders: Iterable[Party], receivers: Iterable[Party], rule: Rule) -> None:
         """Sets the rule for each of these directions, except from a party to itself."""

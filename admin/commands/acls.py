@@ -9,8 +9,8 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup, check_can_confirm, confirm
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.reach import show_reach
-from quorate.admin.client.reach import Reach
+from quorate.admin.cli.reach import show_impact
+from quorate.admin.client.reach import Impact
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text import parsing, value_warnings
@@ -279,7 +279,7 @@ async def remove_acls(
     requests = [DescribeAclsRequest(**attrs.asdict(acl_filter)) for acl_filter in filters]
     if dry_run:
         acls = await _found(session, requests)
-        session.printer.warn(_reach(acls, targets).warnings)
+        session.printer.warn(_impact(acls, targets).warnings)
         session.printer.show(
             {"acls": [_document(acl) for acl in acls]},
             _table(acls),
@@ -287,12 +287,12 @@ async def remove_acls(
         )
         return
 
-    async def read() -> Reach:
-        return _reach(await _found(session, requests), targets)
+    async def read() -> Impact:
+        return _impact(await _found(session, requests), targets)
 
     if not yes:
         check_can_confirm()
-    reach = await show_reach(session, read)
+    reach = await show_impact(session, read)
     if not yes:
         named = ", ".join(f"{target.type.name.lower()} {target.name}" for target in targets)
         what = "the given ACLs" if grantees else "ALL ACLs"
@@ -302,14 +302,14 @@ async def remove_acls(
     await _remove(session, filters)
 
 
-def _reach(acls: Sequence[Acl], targets: Sequence[_Target]) -> Reach:
+def _impact(acls: Sequence[Acl], targets: Sequence[_Target]) -> Impact:
     named = {(int(target.type), target.name) for target in targets}
     warnings = []
     if wider := [_entry(acl) for acl in acls if (acl.resource_type, acl.resource_name) not in named]:
         warnings.append(f"this also removes ACLs of resources that you did not name: {first_names(wider)}")
     if denials := [_entry(acl) for acl in acls if acl.permission_type == Permission.DENY]:
         warnings.append(f"removing a DENY can grant access: {first_names(denials)}")
-    return Reach(targets=[f"remove {_entry(acl)}" for acl in acls], warnings=warnings)
+    return Impact(targets=[f"remove {_entry(acl)}" for acl in acls], warnings=warnings)
 
 
 def _entry(acl: Acl) -> str:

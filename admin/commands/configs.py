@@ -12,7 +12,7 @@ from quorate.admin.cli import completion
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
-from quorate.admin.cli.reach import show_reach
+from quorate.admin.cli.reach import show_impact
 from quorate.admin.client.config_reach import of_broker_configs, of_topic_configs
 from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
@@ -348,7 +348,7 @@ async def _show_losses(
         (ResourceType.BROKER, of_broker_configs),
     ):
         if names := [entity.name for entity in entities if entity.type is kind]:
-            await show_reach(session, partial(read_reach, session, names, changes))
+            await show_impact(session, partial(read_reach, session, names, changes))
 
 
 async def _altered(session: CommandSession, request: IncrementalAlterConfigsRequest) -> list[Any]:

@@ -13,7 +13,7 @@ from quorate.admin.cli.make_command import make_command, offline_command
 from quorate.admin.cli.options import command_group
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.reach import DryRunOption, show_dry_run
-from quorate.admin.client.reach import Reach
+from quorate.admin.client.reach import Impact
 from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import check_is_new, read_backup_file
 from quorate.admin.directories.identity import check_cluster_id
@@ -105,7 +105,7 @@ def rotate(
     rotation = Rotation(folder, name, wall_ms())
     if dry_run:
         removals = [f"remove {old}, if the new backup supersedes it" for old in rotation.beyond(keep)]
-        show_dry_run(printer, Reach(targets=[f"save {rotation.path}", *removals]))
+        show_dry_run(printer, Impact(targets=[f"save {rotation.path}", *removals]))
         return
     with printer.progress("Reading the log"), rotation.storing() as path:
         state = _read_with_fallback(printer, common, directory)

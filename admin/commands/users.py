@@ -10,7 +10,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.reach import DryRunOption, show_reach
+from quorate.admin.cli.reach import DryRunOption, show_impact
 from quorate.admin.client import reach
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import Refused, WrongUsage
@@ -211,7 +211,7 @@ async def _alter(
         session.printer.warn(warning for credential in added for warning in password_warnings(credential))
     if removed or dry_run:
         read = partial(reach.of_passwords, session, names, [text.mechanism for text in added], removed)
-        await show_reach(session, read, dry_run=dry_run)
+        await show_impact(session, read, dry_run=dry_run)
     if dry_run:
         return
     # Kafka's controllers accept one change per user in a request, so each mechanism has its own request.

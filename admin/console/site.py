@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import trio
 
-from quorate.admin.client.quorum_health import SHOWN_WORDS
+from quorate.admin.client.quorum_health import DISPLAY_NAMES
 from quorate.admin.console import history_views, state_views
 from quorate.admin.console.actions import Actions
 from quorate.admin.console.query import Document, Query
@@ -26,7 +26,7 @@ def console_site(sources: Sequence[Source], actions: Actions | None) -> Site:
     constants = {
         "sources": [source.name for source in sources],
         "allow_changes": actions is not None,
-        "words": SHOWN_WORDS,
+        "words": DISPLAY_NAMES,
     }
 
     def source_of(parameters: dict[str, Any]) -> Source:

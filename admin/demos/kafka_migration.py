@@ -19,7 +19,7 @@ import typer
 from quorate.admin.cli.output import announce
 from quorate.admin.clusters import kafka_distribution, moving_kafka
 from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.clusters.moving_kafka import MovingKafka, Release, initial_controllers, output_of
+from quorate.admin.clusters.moving_kafka import MigratingKafkaCluster, Release, initial_controllers, output_of
 from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.demos.runs import run_until_stopped
 from quorate.admin.errors import Refused
@@ -79,7 +79,7 @@ def check_orders(written: Sequence[Order], read: Sequence[Order]) -> None:
 
 @attrs.define
 class _Demo:
-    cluster: MovingKafka
+    cluster: MigratingKafkaCluster
     old: Release
     new: Release
     written: list[Order] = attrs.Factory(list)

@@ -24,7 +24,7 @@ from quorate.admin.client.quorum_view import describe_quorum
 from quorate.admin.client.session import open_session
 from quorate.admin.clusters import kafka_distribution, moving_kafka
 from quorate.admin.clusters.cluster import QUORATE
-from quorate.admin.clusters.moving_kafka import MovingKafka, Release, output_of
+from quorate.admin.clusters.moving_kafka import MigratingKafkaCluster, Release, output_of
 from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.demos.ledger import LedgerClient
@@ -85,7 +85,7 @@ def swap_demo(version: str) -> None:
 class _Demo:
     """The demo, step by step. It shows the commands for the first voter, and the results for all."""
 
-    def __init__(self, cluster: MovingKafka, release: Release, rng: random.Random) -> None:
+    def __init__(self, cluster: MigratingKafkaCluster, release: Release, rng: random.Random) -> None:
         self._cluster = cluster
         self._release = release
         self._rng = rng

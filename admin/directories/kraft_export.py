@@ -39,7 +39,7 @@ from quorate.metadata.records import NoOpRecord, VotersRecord, features
 from quorate.metadata.records.batch import RecordBatch, decode_batches
 from quorate.metadata.records.features import describe_level
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 
 _FILES: Final = RealFiles()
 
@@ -109,7 +109,7 @@ def export_dynamic(
     snapshot = None
     if source.snapshot_id is not None:
         reader = SnapshotReader(_FILES, directory)
-        snapshot = (source.snapshot_id, snapshot_in_kafkas_form(reader.batches(source.snapshot_id)))
+        snapshot = (source.snapshot_id, snapshot_in_kafka_format(reader.batches(source.snapshot_id)))
     make_kraft_directory(
         KraftPlan(
             directory=into,

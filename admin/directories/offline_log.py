@@ -24,7 +24,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
 from quorate.metadata.raft.core.log_interface import SnapshotNotFound, StorageFailed
 from quorate.metadata.raft.log.directory import DirectoryInfo, describe_directory
-from quorate.metadata.raft.log.errors import StorageRefused, in_members_words
+from quorate.metadata.raft.log.errors import StorageRefused, with_ensemble_remedies
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, read_meta
 from quorate.metadata.raft.log.layout import BOOTSTRAP, segment_base, snapshot_id_of
@@ -143,7 +143,7 @@ def described_member(directory: pathlib.Path) -> DirectoryInfo | None:
         read_meta(_FILES, directory, ENSEMBLE_FORMAT)
     except StorageRefused:
         return None
-    with in_members_words():
+    with with_ensemble_remedies():
         return read_consistently(directory, lambda: describe_directory(directory, form=ENSEMBLE_FORMAT))
 
 

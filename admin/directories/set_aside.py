@@ -18,7 +18,7 @@ from typing import Final
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.log_dirs import METADATA_LOG
 from quorate.admin.kafka_disks.segments import TOPIC_ID_FILE
-from quorate.ensemble.storage.conversion import is_of_conversion
+from quorate.ensemble.storage.conversion import is_conversion_file
 from quorate.ensemble.storage.log_trace import TRACE
 from quorate.metadata.ids import ZERO_UUID, uuid_to_text
 from quorate.metadata.raft.log import layout
@@ -80,7 +80,7 @@ def set_aside_for_kafka_broker(files: Files, directory: Path, epoch: int) -> Pat
         files.make_directory(log)
         kept = None
         if _has_records(log) or SETTING_ASIDE in files.names(log):
-            kept = _move_kafkas_log(files, log)
+            kept = _move_kafka_log(files, log)
         state = {
             "leaderId": -1,
             "leaderEpoch": epoch,
@@ -111,7 +111,7 @@ def kept_log(directory: Path) -> Path:
     return directory
 
 
-def _move_kafkas_log(files: Files, log: Path) -> Path:
+def _move_kafka_log(files: Files, log: Path) -> Path:
     folder = _begin(files, log)
     target = folder / METADATA_LOG
     files.make_directory(target)
@@ -133,7 +133,7 @@ def _was_used(files: Files, directory: Path) -> bool:
 
 def _is_of_a_node(name: str) -> bool:
     name = name.removesuffix(layout.TEMPORARY_SUFFIX)
-    return name in _OF_A_NODE or _OF_A_LOG.fullmatch(name) is not None or is_of_conversion(name)
+    return name in _OF_A_NODE or _OF_A_LOG.fullmatch(name) is not None or is_conversion_file(name)
 
 
 def _has_records(directory: Path) -> bool:

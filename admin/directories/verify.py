@@ -24,7 +24,7 @@ from quorate.metadata.image.chunks import CHUNKS_FORMAT
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
-from quorate.metadata.raft.log.errors import in_members_words
+from quorate.metadata.raft.log.errors import with_ensemble_remedies
 from quorate.metadata.raft.log.layout import META_PROPERTIES
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.snapshot_formats import stored_format
@@ -92,7 +92,7 @@ def _verify(directory: pathlib.Path) -> Verified:
     format, path = locate(directory)
     of_member = described_member(directory)
     if of_member is not None:
-        with in_members_words():
+        with with_ensemble_remedies():
             format.check_votes(path, of_member)
             return _verify_member(directory, of_member)
     info = format.describe(path)

@@ -17,7 +17,7 @@ from quorate.admin.client.quorum_voters import VoterReport, describe_voters, wor
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.directories import kraft_log
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
-from quorate.admin.mixed_quorum.nodes import AskedNode, ask_voters, place_findings, unasked
+from quorate.admin.mixed_quorum.nodes import DescribedNode, ask_voters, id_and_address_findings, unasked
 from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.admin.mixed_quorum.trial_fetch import fetched_image
@@ -39,7 +39,7 @@ from quorate.controller.mixed.findings import (
     unreadable_log,
     worst_first,
 )
-from quorate.controller.mixed.scram_login import SCRAM_LOGIN, check_voters_login
+from quorate.controller.mixed.scram_login import SCRAM_LOGIN, check_voter_authentication
 from quorate.controller.mixed.settings_check import Handover, settings_findings, unless_accepted
 from quorate.controller.policy_loading import load_policies
 from quorate.metadata.clock import wall_ms
@@ -106,7 +106,7 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
         load_hook(config)
         certificates = NodeCertificates(config)
         if config.auto_join:
-            check_voters_login(config)
+            check_voter_authentication(config)
     except InvalidSettings as error:
         # A problem's value is left out: a misspelt key may have a password.
         problems = [(f"{problem.key} in {problem.origin}", problem.why) for problem in error.problems]
@@ -184,7 +184,9 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
     )
 
 
-def _compare(settings: ComparedSettings, voters: Sequence[AskedNode], files: Sequence[KafkaFile]) -> Verdict:
+def _compare(
+    settings: ComparedSettings, voters: Sequence[DescribedNode], files: Sequence[KafkaFile]
+) -> Verdict:
     """Compares the settings with those of the Kafka controllers.
 
     A controller's keystore and truststore are read only if its configuration file is given. Otherwise their paths
@@ -219,9 +221,9 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[MixedFi
             why="the controller cannot take over its vote, so the quorum has a voter less if you stop it",
             remedy="keep that voter running. Write a standby's file with --node-id and --address",
         )
-    if file.config.logs_in_by_scram:
+    if file.config.authenticates_with_scram:
         yield SCRAM_LOGIN
-    yield from place_findings(file.settings, file.address, report, voting=False)
+    yield from id_and_address_findings(file.settings, file.address, report, voting=False)
     name = file.config.controller_listener_names[0]
     known_names = {endpoint.name for endpoint in report.listeners.get(report.leader_id, ())}
     if known_names and name not in known_names:
@@ -257,7 +259,7 @@ def _among_partitions(file: ControllerFile, kafka_files: Sequence[KafkaFile]) ->
 
 
 async def _stop_findings(
-    session: Session, report: VoterReport, voters: Sequence[AskedNode], node_id: int
+    session: Session, report: VoterReport, voters: Sequence[DescribedNode], node_id: int
 ) -> list[MixedFinding]:
     """Checks whether the Kafka voter with this id can be stopped safely, which is the next step of a replacement."""
     replaced = next((voter for voter in voters if voter.node_id == node_id), None)
@@ -277,7 +279,9 @@ async def _stop_findings(
             )
         )
     else:
-        findings += _unfit_rest(replaced, [voter for voter in voters if voter.node_id in working - {node_id}])
+        findings += _drift_findings(
+            replaced, [voter for voter in voters if voter.node_id in working - {node_id}]
+        )
     auto_join = (replaced.texts or {}).get(AUTO_JOIN) or ""
     if auto_join.strip().lower() == "true":
         findings.append(
@@ -292,7 +296,7 @@ async def _stop_findings(
     return findings
 
 
-def _unfit_rest(replaced: AskedNode, rest: Sequence[AskedNode]) -> list[MixedFinding]:
+def _drift_findings(replaced: DescribedNode, rest: Sequence[DescribedNode]) -> list[MixedFinding]:
     """Blocks the stop of a Kafka voter if all remaining voters conflict with it, because one of them would lead."""
     if replaced.texts is None or not rest:
         return []

@@ -27,7 +27,7 @@ from quorate.metadata.protocol.configs import DescribeConfigsResponse
 
 
 @attrs.frozen(kw_only=True)
-class AskedNode:
+class DescribedNode:
     """The responses of the process at a controller's address: its identity and settings, or an error."""
 
     node_id: int
@@ -53,7 +53,7 @@ class AskedNode:
         return self.kind is Kind.KAFKA or (self.report is not None and bool(self.report.unmarked_voters))
 
 
-async def ask_voters(session: Session, report: VoterReport) -> list[AskedNode]:
+async def ask_voters(session: Session, report: VoterReport) -> list[DescribedNode]:
     addresses = {
         node_id: Address(endpoint.host, endpoint.port)
         for node_id, endpoint in sorted(report.endpoints.items())
@@ -62,7 +62,7 @@ async def ask_voters(session: Session, report: VoterReport) -> list[AskedNode]:
     return await ask_nodes(session, addresses)
 
 
-async def ask_nodes(session: Session, addresses: Mapping[int, Address]) -> list[AskedNode]:
+async def ask_nodes(session: Session, addresses: Mapping[int, Address]) -> list[DescribedNode]:
     """Asks all these nodes concurrently. A node that does not respond is in the result, with the reason."""
     options = session.request_options
     versions = await call_nodes({id: (address, API_VERSIONS) for id, address in addresses.items()}, options)
@@ -76,16 +76,16 @@ async def ask_nodes(session: Session, addresses: Mapping[int, Address]) -> list[
     }
     configs = await call_nodes(requests, options)
     return [
-        _asked(AskedNode(node_id=id, address=address), versions[id], configs.get(id))
+        _asked(DescribedNode(node_id=id, address=address), versions[id], configs.get(id))
         for id, address in addresses.items()
     ]
 
 
 def _asked(
-    node: AskedNode,
+    node: DescribedNode,
     versions: ApiVersionsResponse | Failure,
     configs: DescribeConfigsResponse | Failure | None,
-) -> AskedNode:
+) -> DescribedNode:
     if isinstance(versions, Failure):
         return attrs.evolve(node, error=versions.text)
     node = attrs.evolve(node, versions=versions)
@@ -108,7 +108,7 @@ def _asked(
     return attrs.evolve(node, report=NodeReport.parse(reports[0]) if reports else None)
 
 
-def unasked(nodes: Iterable[AskedNode]) -> Iterator[MixedFinding]:
+def unasked(nodes: Iterable[DescribedNode]) -> Iterator[MixedFinding]:
     """Yields a finding for each node whose settings could not be compared."""
     for node in nodes:
         if node.error is not None:
@@ -122,7 +122,7 @@ def unasked(nodes: Iterable[AskedNode]) -> Iterator[MixedFinding]:
             )
 
 
-def place_findings(
+def id_and_address_findings(
     settings: ComparedSettings, address: Address, report: VoterReport, *, voting: bool
 ) -> Iterator[MixedFinding]:
     """Judges the id and the advertised address of a new controller against the voters."""

@@ -311,6 +311,4 @@ async def _ask(session: Session, addresses: Mapping[int, Address]) -> dict[int, 
 
 
 def _is_kafkas(versions: ApiVersionsResponse) -> bool:
-    return versions.is_from_kafkas_controller or any(
-        api.api_key == _LIST_OFFSETS for api in versions.api_keys
-    )
+    return versions.is_from_kafka_controller or any(api.api_key == _LIST_OFFSETS for api in versions.api_keys)

@@ -36,7 +36,7 @@ async def fetched_image(admin: Session, own: Session, listener: str) -> Metadata
     for server, versions in (await call_nodes(requests, own.request_options)).items():
         if isinstance(versions, Failure):
             continue
-        candidate = attrs.evolve(leader, address=server, is_kafka=versions.is_from_kafkas_controller)
+        candidate = attrs.evolve(leader, address=server, is_kafka=versions.is_from_kafka_controller)
         with contextlib.suppress(LeaderMoved):  # a follower has checked the login and the cluster id by then
             await candidate.fetch(LOG_START, max_bytes=1)
     return await replayed(LiveLog(own, find=find_leader))
@@ -60,7 +60,7 @@ async def _leader(admin: Session, own: Session, listener: str) -> Leader:
         address=address,
         epoch=Epoch(partition.leader_epoch),
         cluster_id=await admin.cluster_id() or "",
-        is_kafka=versions.is_from_kafkas_controller,
+        is_kafka=versions.is_from_kafka_controller,
         high_watermark=partition.high_watermark,
         voters=(),
     )

@@ -14,7 +14,13 @@ from quorate.admin.client.quorum_health import Kind
 from quorate.admin.client.quorum_voters import Step, VoterReport, describe_voters
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused, TimedOut
-from quorate.admin.mixed_quorum.nodes import AskedNode, ask_nodes, ask_voters, place_findings, unasked
+from quorate.admin.mixed_quorum.nodes import (
+    DescribedNode,
+    ask_nodes,
+    ask_voters,
+    id_and_address_findings,
+    unasked,
+)
 from quorate.controller.mixed.compared_settings import ComparedSettings
 from quorate.controller.mixed.findings import MixedFinding, Severity, denied_voters, worst_first
 from quorate.controller.mixed.scram_login import SCRAM_LOGIN
@@ -31,9 +37,9 @@ class _Survey:
 
     key: ReplicaKey
     report: VoterReport
-    joining: AskedNode
-    others: Sequence[AskedNode]
-    advertised: AskedNode | None = None
+    joining: DescribedNode
+    others: Sequence[DescribedNode]
+    advertised: DescribedNode | None = None
     """The process at the address that the joining controller advertises, if it was found at another one."""
 
     @property
@@ -45,7 +51,7 @@ class _Survey:
         """Tells whether this client reaches none of the other voters, as when only brokers admit it."""
         return bool(self.others) and all(voter.versions is None for voter in self.others)
 
-    def of_kind(self, kind: Kind) -> list[AskedNode]:
+    def of_kind(self, kind: Kind) -> list[DescribedNode]:
         return [node for node in self.others if node.kind is kind]
 
 
@@ -74,7 +80,7 @@ async def wait_for_observer(
     return report
 
 
-def _is_running(node: AskedNode, voter: ReplicaKey, report: VoterReport) -> bool:
+def _is_running(node: DescribedNode, voter: ReplicaKey, report: VoterReport) -> bool:
     """Tells whether the process that was asked is this voter. Kafka's controllers do not report their directory."""
     if node.versions is None:
         return False
@@ -130,7 +136,7 @@ async def check_new_voter(
         report = await describe_voters(session)
 
 
-async def _ask_advertised(session: Session, joining: AskedNode, listener: str) -> AskedNode | None:
+async def _ask_advertised(session: Session, joining: DescribedNode, listener: str) -> DescribedNode | None:
     for endpoint in () if joining.report is None else joining.report.advertised:
         address = Address(endpoint.host, endpoint.port or joining.address.port)
         if endpoint.name == listener and address != joining.address:
@@ -146,7 +152,7 @@ def _address_findings(survey: _Survey) -> Iterator[MixedFinding]:
     joining, advertised = survey.joining, survey.advertised
     if joining.report is not None:
         address = (advertised or joining).address
-        yield from place_findings(joining.report.settings, address, survey.report, voting=True)
+        yield from id_and_address_findings(joining.report.settings, address, survey.report, voting=True)
     if advertised is None:
         return
     what = f"Controller {joining.node_id} responds at {joining.address}, but advertises {advertised.address}."

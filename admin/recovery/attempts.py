@@ -62,7 +62,7 @@ def left_behind_at(image: MetadataImage, other_end: OffsetAndEpoch) -> OffsetAnd
 
 
 @attrs.frozen(kw_only=True)
-class Reached:
+class HighestCounters:
     """The highest counters that one or more copies of the metadata show."""
 
     log_offset: int = 0
@@ -73,7 +73,7 @@ class Reached:
     broker_epoch: int = 0
 
     @classmethod
-    def of(cls, image: MetadataImage, end: OffsetAndEpoch) -> "Reached":
+    def of(cls, image: MetadataImage, end: OffsetAndEpoch) -> "HighestCounters":
         epochs = [max(page.epochs, default=0) for page in image.topics.table.pages]
         producer_ids = [image.producer_ids.next_producer_id]
         broker_epochs = [recovery.broker_epoch_at(image, end.offset)]
@@ -91,7 +91,7 @@ class Reached:
         )
 
     @classmethod
-    def highest(cls, several: Iterable["Reached"]) -> "Reached":
+    def highest(cls, several: Iterable["HighestCounters"]) -> "HighestCounters":
         copies = [cls(), *several]
         return cls(
             log_offset=max(reached.log_offset for reached in copies),

@@ -13,7 +13,7 @@ import attrs
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery import disks_comparison, missing_brokers
-from quorate.admin.recovery.attempts import OFFSETS_SKIPPED, Reached
+from quorate.admin.recovery.attempts import OFFSETS_SKIPPED, HighestCounters
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.remarks import Kind, Remark, remark_lines
 from quorate.admin.recovery.running import Running, running_remarks
@@ -40,7 +40,7 @@ class Uncompared(enum.Enum):
 
 
 @attrs.frozen(kw_only=True)
-class Beginning:
+class InitialMetadata:
     """The initial metadata of a recovered quorum, with the remarks that the operator must confirm."""
 
     image: MetadataImage
@@ -119,9 +119,9 @@ def begin(
     disks: Disks | Running | Uncompared,
     former_voters: int,
     known_epochs: Iterable[int],
-    reached: Reached,
+    reached: HighestCounters,
     now_ms: int,
-) -> Beginning:
+) -> InitialMetadata:
     """Builds the new quorum's initial metadata from a surviving copy whose history ends at `end`.
 
     `reached` has the counters of that copy and of other attempts.
@@ -142,7 +142,7 @@ def begin(
     must_wait = disks is Uncompared.HELD and bool(kafka_brokers(copy))
     keeps_counters = is_migrating and isinstance(disks, Uncompared) and not must_wait
     if disks is Uncompared.NEW or keeps_counters:
-        return Beginning(
+        return InitialMetadata(
             image=_awaiting_nobody(copy), snapshot_id=snapshot_id, is_for_new_brokers=disks is Uncompared.NEW
         )
     state = _state_of(copy, snapshot_id, former_voters, reached)
@@ -152,7 +152,7 @@ def begin(
         return _compared(copy, end, disks, state, snapshot_id, now_ms)
     _check_room(state)
     state = attrs.evolve(state, holds_kafka_brokers=disks is Uncompared.HELD)
-    return Beginning(image=attrs.evolve(copy, recovery_state=state), snapshot_id=snapshot_id)
+    return InitialMetadata(image=attrs.evolve(copy, recovery_state=state), snapshot_id=snapshot_id)
 
 
 def _without_a_stop(
@@ -161,7 +161,7 @@ def _without_a_stop(
     running: Running,
     state: RecoveryStateRecord,
     snapshot_id: OffsetAndEpoch,
-) -> Beginning:
+) -> InitialMetadata:
     absent, lost = running.absent_brokers, running.lost_brokers
     brokers = running.checked_brokers(copy, end)
     # No unclean election may take a partition from a fenced broker before that one is unfenced.
@@ -171,7 +171,7 @@ def _without_a_stop(
     _check_room(state)
     image = missing_brokers.out_of_service(attrs.evolve(copy, recovery_state=state), absent=absent, lost=lost)
     remarks = (*running_remarks(image, running), *missing_brokers.remarks_of(image, lost))
-    return Beginning(image=image, snapshot_id=snapshot_id, running=running, remarks=remarks)
+    return InitialMetadata(image=image, snapshot_id=snapshot_id, running=running, remarks=remarks)
 
 
 def _compared(
@@ -181,7 +181,7 @@ def _compared(
     state: RecoveryStateRecord,
     snapshot_id: OffsetAndEpoch,
     now_ms: int,
-) -> Beginning:
+) -> InitialMetadata:
     absent, lost = disks.absent_brokers, disks.lost_brokers
     missing_brokers.check_named_once(copy, absent, lost)
     was_held = recovery.holds_kafka_brokers(copy) or absence.holds_absent_brokers(copy)
@@ -196,7 +196,7 @@ def _compared(
     remarks += missing_brokers.remarks_of(image, lost)
     remarks += _newer_logs(disks, end)
     remarks += _old_inventories(disks, now_ms)
-    return Beginning(image=image, snapshot_id=snapshot_id, disks=disks, remarks=tuple(remarks))
+    return InitialMetadata(image=image, snapshot_id=snapshot_id, disks=disks, remarks=tuple(remarks))
 
 
 def _epochs_on_disks(inventories: Iterable[Inventory]) -> Iterator[int]:
@@ -231,7 +231,7 @@ def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:
 
 
 def _state_of(
-    copy: MetadataImage, snapshot_id: OffsetAndEpoch, former_voters: int, reached: Reached
+    copy: MetadataImage, snapshot_id: OffsetAndEpoch, former_voters: int, reached: HighestCounters
 ) -> RecoveryStateRecord:
     earlier = copy.recovery_state
     return RecoveryStateRecord(

@@ -121,7 +121,7 @@ async def _is_of_old_quorum(
     Kafka controllers cannot join a recovered quorum. One that does not name its cluster counts as old.
     """
     cluster_id = view.cluster_id or ""
-    if versions.is_from_kafkas_controller:
+    if versions.is_from_kafka_controller:
         described = await call_node(address, DescribeClusterRequest(endpoint_type=CONTROLLERS), options)
         return isinstance(described, Failure) or described.cluster_id in (cluster_id, "")
     named = versions.quorum_name

@@ -9,7 +9,7 @@ from quorate.admin.client.session import Session
 from quorate.admin.directories.live_image import committed_image
 from quorate.admin.replicas.log_comparison import compare_logs
 from quorate.admin.replicas.longest_log import LongestLogElection
-from quorate.admin.text.partition_files import Assignments, Place
+from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.controller.handlers.former_isr import held_partitions
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
@@ -49,7 +49,7 @@ async def _usable_listeners(session: Session, image: MetadataImage, held: Assign
     A listener that denies a topic is only a fallback, because another may assign a different principal. For example,
     a client with a certificate is anonymous at a listener without `ssl.client.auth`.
     """
-    partitions: defaultdict[int, list[Place]] = defaultdict(list)
+    partitions: defaultdict[int, list[TopicPartition]] = defaultdict(list)
     for topic_partition, former_isr in held.items():
         for broker_id in former_isr:
             partitions[broker_id].append(topic_partition)

@@ -26,7 +26,7 @@ from quorate.ensemble.agreement import ask_peers, login_failures, responses
 from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.peers import PeerSecurity
 from quorate.ensemble.settings import NO_ENDPOINT
-from quorate.ensemble.storage.conversion import found_ensemble, import_tree, snapshot_batches
+from quorate.ensemble.storage.conversion import bootstrap_ensemble, import_tree, snapshot_batches
 from quorate.ensemble.storage.new_ensemble import first_zxid, replace_log, source_of_recovery, take_over
 from quorate.ensemble.storage.source import Source
 from quorate.metadata.clock import wall_ms
@@ -136,7 +136,7 @@ def replay_tree_backup(path: pathlib.Path, file: BackupFile) -> tuple[TreeBackup
 
 
 @attrs.frozen(kw_only=True)
-class Founded:
+class NewEnsemble:
     """The directory of the first voter of a new ensemble."""
 
     directory: pathlib.Path
@@ -181,7 +181,7 @@ class Founded:
 
 def restore_member(
     backup: TreeBackup, state: ServerState[Any], config: MemberConfig, epoch_above: int
-) -> Founded:
+) -> NewEnsemble:
     """Creates the first member's directory of a new ensemble from a backup. Raises the errors of `import_tree`."""
     zxid = first_zxid([backup.snapshot_id.epoch, state.last_zxid >> 32, epoch_above], wall_ms())
     take_over(state, zxid)
@@ -190,7 +190,7 @@ def restore_member(
         config, lambda: Source(state=state, snapshot=None, replayed=0, notes=(), new_cluster_id=cluster_id)
     )
     meta = read_meta(_FILES, config.directory, ENSEMBLE_FORMAT)
-    return Founded(directory=config.directory, source_id=backup.cluster_id, meta=meta, zxid=zxid)
+    return NewEnsemble(directory=config.directory, source_id=backup.cluster_id, meta=meta, zxid=zxid)
 
 
 def _successor_of(source_id: str) -> str:
@@ -221,7 +221,7 @@ def recover_member(
     state: ServerState[Any],
     zxid: int,
     into: pathlib.Path | None,
-) -> Founded:
+) -> NewEnsemble:
     """Creates a new ensemble from the `info` and `state` of a member's directory, in place unless `into` is given.
 
     Raises:
@@ -237,7 +237,7 @@ def recover_member(
     with _unchanged(directory, info):
         if into is None:
             meta, aside = replace_log(_FILES, directory, member_id, endpoint, state, cluster_id)
-            return Founded(directory=directory, source_id=source_id, meta=meta, zxid=zxid, aside=aside)
+            return NewEnsemble(directory=directory, source_id=source_id, meta=meta, zxid=zxid, aside=aside)
         target = into.absolute()
         if target.resolve() == directory.resolve():
             raise Refused("--into names the source.", where=str(into), remedy="leave out --into")
@@ -248,8 +248,10 @@ def recover_member(
             _check_target(target, member_id)
             copy_access(directory, target)
         with claiming_directory(_FILES, target):
-            meta = found_ensemble(_FILES, target, member_id, endpoint, state, copies, cluster_id=cluster_id)
-        return Founded(directory=target, source_id=source_id, meta=meta, zxid=zxid)
+            meta = bootstrap_ensemble(
+                _FILES, target, member_id, endpoint, state, copies, cluster_id=cluster_id
+            )
+        return NewEnsemble(directory=target, source_id=source_id, meta=meta, zxid=zxid)
 
 
 def _check_target(target: pathlib.Path, member_id: NodeId) -> None:

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import attrs
 
-from quorate.admin.recovery.beginning import Beginning
+from quorate.admin.recovery.beginning import InitialMetadata
 from quorate.admin.recovery.remarks import SILENT_HOST_DELAY, Kind
 from quorate.controller.handlers.recovery import holds_kafka_brokers
 from quorate.metadata.ids import uuid_to_text
@@ -44,7 +44,7 @@ class FirstController:
 
 
 def next_steps(
-    beginning: Beginning,
+    beginning: InitialMetadata,
     first: FirstController,
     inventories: Sequence[pathlib.Path],
     command_config: pathlib.Path | None = None,
@@ -92,7 +92,7 @@ def _command(name: str, *args: object) -> str:
     return f"quorate {name} {shlex.join(map(str, args))}"
 
 
-def _prepare_addresses(beginning: Beginning, first: FirstController) -> Iterator[Step]:
+def _prepare_addresses(beginning: InitialMetadata, first: FirstController) -> Iterator[Step]:
     def addresses(kind: Kind) -> list[str]:
         return [remark.subject for remark in beginning.remarks if remark.kind is kind]
 
@@ -108,7 +108,7 @@ def _prepare_addresses(beginning: Beginning, first: FirstController) -> Iterator
         )
 
 
-def _prepare_brokers(beginning: Beginning) -> Iterator[Step]:
+def _prepare_brokers(beginning: InitialMetadata) -> Iterator[Step]:
     def set_aside(file: str) -> str:
         return _command("storage set-aside", file, "--epoch", beginning.snapshot_id.epoch)
 
@@ -122,7 +122,7 @@ def _prepare_brokers(beginning: Beginning) -> Iterator[Step]:
     yield Step("Prepare each stopped Kafka broker for the new quorum:", tuple(commands))
 
 
-def _start_controllers(beginning: Beginning, first: FirstController) -> Iterator[Step]:
+def _start_controllers(beginning: InitialMetadata, first: FirstController) -> Iterator[Step]:
     state = beginning.image.recovery_state
     former = [] if state is None else [voter.partition("@")[::2] for voter in state.former_addresses]
     if first.new_directory is not None:
@@ -148,7 +148,7 @@ def _start_controllers(beginning: Beginning, first: FirstController) -> Iterator
         )
 
 
-def _missing_brokers(beginning: Beginning, reach: Sequence[str]) -> Iterator[Step]:
+def _missing_brokers(beginning: InitialMetadata, reach: Sequence[str]) -> Iterator[Step]:
     for broker_id in beginning.image.absent_brokers:
         give_up = _command("brokers unregister", "--id", broker_id, *reach)
         yield Step(

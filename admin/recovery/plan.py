@@ -7,8 +7,8 @@ from typing import Final
 import attrs
 
 from quorate.admin.recovery import outdated
-from quorate.admin.recovery.attempts import Reached, is_later
-from quorate.admin.recovery.beginning import Beginning, Uncompared, begin
+from quorate.admin.recovery.attempts import HighestCounters, is_later
+from quorate.admin.recovery.beginning import InitialMetadata, Uncompared, begin
 from quorate.admin.recovery.broker_files import file_remarks, unknown_addresses
 from quorate.admin.recovery.disks import Disks, kafka_brokers
 from quorate.admin.recovery.incomplete_partitions import incomplete_partitions
@@ -66,7 +66,7 @@ def beginning_of(
     servers: Sequence[str] = (),
     set_aside: Sequence[Source] = (),
     is_one_of_several: bool = False,
-) -> Beginning:
+) -> InitialMetadata:
     """Builds the new quorum's initial metadata and the report's remarks.
 
     `servers` has the addresses of the new controllers, beginning with the first voter.
@@ -105,7 +105,7 @@ def beginning_of(
     addresses = {
         f"{node_id}@{address}"
         for node_id, address in voter_addresses(choice).items()
-        if _can_be_dialled(address)
+        if _is_well_formed(address)
     }
     addresses.update(
         *(attempt.former_addresses for attempt in earlier if attempt.former_voters > voter_count)
@@ -117,7 +117,7 @@ def beginning_of(
     )
 
 
-def _can_be_dialled(address: Address) -> bool:
+def _is_well_formed(address: Address) -> bool:
     """Returns whether an address is well-formed. A controller may have registered any text as its host."""
     try:
         return len(parse_server(str(address)).host) <= _MAX_HOST_LENGTH
@@ -129,20 +129,22 @@ def _is_of_cluster(source: Source, choice: Choice) -> bool:
     return source.info is not None and source.info.meta.cluster_id == choice.info.meta.cluster_id
 
 
-def _earlier_attempts(choice: Choice, unnamed: Sequence[Source]) -> tuple[Reached, list[RecoveryStateRecord]]:
+def _earlier_attempts(
+    choice: Choice, unnamed: Sequence[Source]
+) -> tuple[HighestCounters, list[RecoveryStateRecord]]:
     """Returns the counters of all recent histories, and the states of their recoveries. Kafka's logs lack those."""
     chosen = choice.chosen
-    reached, states = [Reached.of(choice.image, chosen.end)], [choice.image.recovery_state]
+    reached, states = [HighestCounters.of(choice.image, chosen.end)], [choice.image.recovery_state]
     for source in (*choice.shown, *unnamed):
         is_recent_attempt = source.is_recovered and source.end.epoch + EPOCHS_SKIPPED > chosen.known_to.epoch
         if source is not chosen and (is_recent_attempt or is_later(source.end, chosen.known_to)):
             image = source.readable_image()
-            reached.append(Reached.of(image, source.end))
+            reached.append(HighestCounters.of(image, source.end))
             states.append(image.recovery_state)
-    return Reached.highest(reached), [attempt for attempt in states if attempt is not None]
+    return HighestCounters.highest(reached), [attempt for attempt in states if attempt is not None]
 
 
-def _remarks(choice: Choice, beginning: Beginning, servers: Sequence[str]) -> Iterator[Remark]:
+def _remarks(choice: Choice, beginning: InitialMetadata, servers: Sequence[str]) -> Iterator[Remark]:
     is_current = _is_current(choice, beginning)
     keeps_configs = is_current and all(
         remark.kind is not Kind.REJECTED_CONFIGS for remark in beginning.remarks
@@ -169,7 +171,7 @@ def _remarks(choice: Choice, beginning: Beginning, servers: Sequence[str]) -> It
         yield Remark(Kind.EARLIER_RISK, "accepted" if is_accepted(risk) else "warning", risk)
 
 
-def _is_current(choice: Choice, beginning: Beginning) -> bool:
+def _is_current(choice: Choice, beginning: InitialMetadata) -> bool:
     """Tells whether the inventories prove that no broker has known later metadata than the chosen copy."""
     disks = beginning.disks
     if disks is None or any(remark.kind is Kind.NEWER_LOG for remark in beginning.remarks):
@@ -260,7 +262,7 @@ def _earlier_risks(choice: Choice) -> tuple[str, ...]:
 
 
 def _risks(
-    choice: Choice, beginning: Beginning, remarks: Sequence[Remark], *, accepts_loss: bool
+    choice: Choice, beginning: InitialMetadata, remarks: Sequence[Remark], *, accepts_loss: bool
 ) -> tuple[str, ...]:
     risks = [*accepted_risks(remarks), *_earlier_risks(choice)]
     if choice.is_from_backup or any(comparison.lost_after is not None for comparison in choice.comparisons):

@@ -43,7 +43,7 @@ from quorate.metadata.raft.log.directory import DirectoryInfo
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.features import LIGHTWEIGHT
-from quorate.metadata.server.voter_kinds import registered_as_kafkas
+from quorate.metadata.server.voter_kinds import registered_as_kafka
 from quorate.metadata.zookeeper.state import ServerState
 
 
@@ -270,6 +270,6 @@ def _compare(
         other=other,
         divergence=divergence,
         topics=topic_changes(image, replaced),
-        is_kafkas_quorum=other.is_kafka and bool(registered_as_kafkas(replaced.cluster, other_info.voters)),
+        is_kafkas_quorum=other.is_kafka and bool(registered_as_kafka(replaced.cluster, other_info.voters)),
         lost_after=lost_after,
     )

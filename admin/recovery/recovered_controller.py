@@ -17,7 +17,7 @@ from quorate.admin.directories.new_directory import check_is_empty, is_unfinishe
 from quorate.admin.directories.salvage import UNKNOWN_NODE, salvage
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.recovery.attempts import RECOVER, RESTORE
-from quorate.admin.recovery.beginning import Beginning
+from quorate.admin.recovery.beginning import InitialMetadata
 from quorate.admin.recovery.new_quorum import (
     Restoration,
     SourceChanged,
@@ -102,7 +102,7 @@ def _logged_endpoints(choice: Choice, node_id: NodeId) -> tuple[Endpoint, ...]:
     return tuple(Endpoint(listener.name, listener.host, listener.port) for listener in listeners)
 
 
-def checked_voter(voter: NewVoter | None, beginning: Beginning, into: pathlib.Path | None) -> NewVoter:
+def checked_voter(voter: NewVoter | None, beginning: InitialMetadata, into: pathlib.Path | None) -> NewVoter:
     """Refuses what would fail later, before the operator is asked to confirm."""
     if voter is None or not voter.endpoints:
         raise WrongUsage(
@@ -134,7 +134,7 @@ def checked_voter(voter: NewVoter | None, beginning: Beginning, into: pathlib.Pa
 
 
 def recover(
-    choice: Choice, beginning: Beginning, voter: NewVoter, into: pathlib.Path | None, rng: random.Random
+    choice: Choice, beginning: InitialMetadata, voter: NewVoter, into: pathlib.Path | None, rng: random.Random
 ) -> Recovered:
     """Creates the recovered controller's directory. An old directory that it replaces is renamed and kept.
 
@@ -193,7 +193,7 @@ def _unchanged(source: Source) -> Iterator[None]:
 
 def _restoration(
     choice: Choice,
-    beginning: Beginning,
+    beginning: InitialMetadata,
     voter: NewVoter,
     record: QuorumRecoveryRecord,
     target: pathlib.Path,
@@ -233,7 +233,7 @@ def owner_warnings(voter: NewVoter, done: Recovered) -> list[str]:
     return [f"the new directory belongs to user {now}. If the node runs as user {before}, run: {chown}"]
 
 
-def _record(choice: Choice, beginning: Beginning, recovery_id: uuid.UUID) -> QuorumRecoveryRecord:
+def _record(choice: Choice, beginning: InitialMetadata, recovery_id: uuid.UUID) -> QuorumRecoveryRecord:
     info = choice.info
     return QuorumRecoveryRecord(
         recovery_id=recovery_id,

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from quorate.admin.directories.diff import log_range_text
 from quorate.admin.recovery.attempts import is_later
-from quorate.admin.recovery.beginning import Beginning
+from quorate.admin.recovery.beginning import InitialMetadata
 from quorate.admin.recovery.member_backup import TreeSummary
 from quorate.admin.recovery.recover import Choice, Comparison
 from quorate.admin.recovery.recovered_controller import NewVoter, Recovered
@@ -184,7 +184,7 @@ def _unknown_loss(choice: Choice) -> list[str]:
     return [f"Not given: the logs of voters {names}. {whole}"]
 
 
-def controller_report(choice: Choice, beginning: Beginning, now_ms: int) -> list[str | Table]:
+def controller_report(choice: Choice, beginning: InitialMetadata, now_ms: int) -> list[str | Table]:
     """Adds what the recovery means for the brokers' disks."""
     lines = choice_lines(choice)
     if choice.is_from_backup:
@@ -207,7 +207,7 @@ def _age_lines(written_ms: int, now_ms: int) -> list[str]:
 
 
 def controller_document(
-    choice: Choice, beginning: Beginning, voter: NewVoter | None, done: Recovered | None
+    choice: Choice, beginning: InitialMetadata, voter: NewVoter | None, done: Recovered | None
 ) -> dict[str, Any]:
     return {
         **choice_document(choice, dry_run=done is None, done=done),
@@ -218,7 +218,7 @@ def controller_document(
     }
 
 
-def _strays(choice: Choice, beginning: Beginning) -> dict[str, str]:
+def _strays(choice: Choice, beginning: InitialMetadata) -> dict[str, str]:
     """Returns the topics whose data would be orphaned. With inventories there are none, because all are restored."""
     return choice.stray if beginning.disks is None else {}
 

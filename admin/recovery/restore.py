@@ -12,7 +12,7 @@ import attrs
 from quorate.admin.directories.backup import Backup
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.attempts import RESTORE
-from quorate.admin.recovery.beginning import Beginning
+from quorate.admin.recovery.beginning import InitialMetadata
 from quorate.admin.recovery.new_quorum import Restoration, restore_directory, with_recovery
 from quorate.admin.text.table import Table
 from quorate.metadata.ids import (
@@ -54,7 +54,7 @@ class Restored:
 
 def restore(
     backup: Backup,
-    beginning: Beginning,
+    beginning: InitialMetadata,
     *,
     directory: pathlib.Path,
     node_id: NodeId,
@@ -111,7 +111,7 @@ def restore(
 
 
 def _record(
-    backup: Backup, cluster_id: str, voters: VotersRecord, beginning: Beginning
+    backup: Backup, cluster_id: str, voters: VotersRecord, beginning: InitialMetadata
 ) -> QuorumRecoveryRecord:
     """Builds the restore's audit record. It depends on neither time nor machine, so every voter gets the same one.
 
@@ -162,7 +162,7 @@ def document(restored: Restored) -> dict[str, Any]:
     }
 
 
-def report(backup: Backup, beginning: Beginning, now_ms: int) -> list[str | Table]:
+def report(backup: Backup, beginning: InitialMetadata, now_ms: int) -> list[str | Table]:
     """Returns what the operator reads before anything is written."""
     if beginning.is_for_new_brokers:
         return [*backup.lines()]

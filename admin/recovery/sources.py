@@ -296,12 +296,12 @@ def _with_logs_set_aside(given: Sequence[Source]) -> tuple[Source, ...]:
     """Adds logs that a premature, interrupted or repeated step has moved out of the given directories."""
     sources = {source.directory: source for source in given}
     for source in given:
-        for kept in _stand_ins(source):
+        for kept in _replacement_logs(source):
             sources.setdefault(kept.directory, kept)
     return tuple(sources.values())
 
 
-def _stand_ins(given: Source) -> list[Source]:
+def _replacement_logs(given: Source) -> list[Source]:
     if given.attempt is not None:
         kept = logs_set_aside([given.directory])
         return [source for source in kept if source.end == given.known_to]

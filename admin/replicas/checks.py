@@ -5,7 +5,7 @@ from typing import Final
 
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.view import Move, View
-from quorate.admin.text.partition_files import Assignments, Place
+from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.admin.text.wording import plural
 
 _MAX_NAMES: Final = 10
@@ -68,13 +68,13 @@ def lag_warnings(view: View, moves: Iterable[Move]) -> list[str]:
     return [f"the move of {partition_names(waiting)} keeps a replica that is not in sync, and waits for it"]
 
 
-def stays_writable(view: View, topic_partition: Place, kept: Iterable[int]) -> bool:
+def stays_writable(view: View, topic_partition: TopicPartition, kept: Iterable[int]) -> bool:
     topic, _ = topic_partition
     in_sync = set(view.in_sync(topic_partition)).intersection(kept)
     return view.leader(topic_partition) >= 0 and len(in_sync) >= view.min_isr.get(topic, 1)
 
 
-def too_few_in_sync(partitions: Sequence[Place]) -> Refused:
+def too_few_in_sync(partitions: Sequence[TopicPartition]) -> Refused:
     return Refused(
         f"The replication factor of {plural(len(partitions), 'partition')} cannot be lowered now.",
         where=partition_names(partitions),
@@ -112,7 +112,7 @@ def refill_warnings(moves: Iterable[Move], assignments: Assignments) -> list[str
     ]
 
 
-def partition_names(partitions: Sequence[Place]) -> str:
+def partition_names(partitions: Sequence[TopicPartition]) -> str:
     """Names the first partitions, and counts the others."""
     names = ", ".join(f"{topic}-{partition}" for topic, partition in partitions[:_MAX_NAMES])
     if len(partitions) > _MAX_NAMES:
@@ -124,9 +124,9 @@ def broker_names(brokers: Iterable[int]) -> str:
     return ", ".join(map(str, sorted(brokers))) or "none"
 
 
-def grouped_reasons(reasons: Mapping[Place, str]) -> str:
+def grouped_reasons(reasons: Mapping[TopicPartition, str]) -> str:
     """Returns a line for each of the first reasons, with the partitions to which it applies."""
-    groups: dict[str, list[Place]] = {}
+    groups: dict[str, list[TopicPartition]] = {}
     for topic_partition, reason in sorted(reasons.items()):
         groups.setdefault(reason, []).append(topic_partition)
     lines = [f"{partition_names(partitions)}: {reason}" for reason, partitions in groups.items()]

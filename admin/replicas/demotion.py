@@ -27,7 +27,7 @@ from quorate.admin.replicas.requests import read_reassignments
 from quorate.admin.replicas.rights import read_rights_warnings
 from quorate.admin.replicas.state import locked
 from quorate.admin.replicas.view import Move
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 
 
@@ -44,9 +44,9 @@ class DemotionResult:
     """The outcome of a demotion or an undo, or its expected outcome in a preview."""
 
     changes: Sequence[Change]
-    left: Mapping[Place, str]
+    left: Mapping[TopicPartition, str]
     """The reason for each partition that keeps a demoted leader or the wrong order."""
-    superseded: Sequence[Place]
+    superseded: Sequence[TopicPartition]
     demoted: frozenset[int]
     """All brokers in the state file afterwards."""
 
@@ -87,7 +87,7 @@ class Demoter:
                 failures[topic_partition] = error.text()
                 del plan.leaders[topic_partition]
 
-            def is_visible(topic_partition: Place, partition: MetadataResponsePartition) -> bool:
+            def is_visible(topic_partition: TopicPartition, partition: MetadataResponsePartition) -> bool:
                 has_order = plan.orders.get(topic_partition) in (None, partition.replica_nodes)
                 return has_order and plan.leaders.get(topic_partition) in (None, *possible_leaders(partition))
 
@@ -149,8 +149,8 @@ class Demoter:
         self,
         cluster: ClusterPartitions,
         plan: DemotionPlan,
-        failures: Mapping[Place, str],
-        afterwards: Mapping[Place, MetadataResponsePartition],
+        failures: Mapping[TopicPartition, str],
+        afterwards: Mapping[TopicPartition, MetadataResponsePartition],
     ) -> DemotionResult:
         must_not_lead = self.brokers & plan.demoted
         left = {
@@ -173,8 +173,8 @@ class Demoter:
 
 
 def _drop_failed(
-    plan: DemotionPlan, cluster: ClusterPartitions, failures: Mapping[Place, str]
-) -> dict[Place, str]:
+    plan: DemotionPlan, cluster: ClusterPartitions, failures: Mapping[TopicPartition, str]
+) -> dict[TopicPartition, str]:
     """Removes the failed orders from the plan. Returns the failures, except where the order was already right."""
     relevant = {}
     for topic_partition, reason in failures.items():

@@ -9,7 +9,7 @@ import attrs
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.demotion_plan import Demotions, SavedOrder
 from quorate.admin.replicas.state import replace_file
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 
 _VERSION: Final = 1
 _MAX_BYTES: Final = 512 * 2**20
@@ -76,7 +76,7 @@ class DemotionFile:
         )
 
 
-def _parse_partition(entry: Any) -> tuple[Place, SavedOrder]:
+def _parse_partition(entry: Any) -> tuple[TopicPartition, SavedOrder]:
     topic_partition = (_typed(entry["topic"], str), _typed(entry["partition"], int))
     return topic_partition, SavedOrder(
         topic_id=_typed(entry["topic_id"], str),

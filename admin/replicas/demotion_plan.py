@@ -9,7 +9,7 @@ from collections.abc import Set as AbstractSet
 
 import attrs
 
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 from quorate.metadata.records import NO_LEADER
@@ -33,16 +33,16 @@ class Demotions:
     """The demoted brokers of a cluster, and the orders to restore."""
 
     brokers: frozenset[int] = frozenset()
-    saved: Mapping[Place, SavedOrder] = attrs.field(factory=dict)
+    saved: Mapping[TopicPartition, SavedOrder] = attrs.field(factory=dict)
 
 
 @attrs.frozen(kw_only=True)
 class ClusterPartitions:
     """The partitions of a cluster at one moment."""
 
-    partitions: Mapping[Place, MetadataResponsePartition]
+    partitions: Mapping[TopicPartition, MetadataResponsePartition]
     topic_ids: Mapping[str, str]
-    reassigning: Collection[Place]
+    reassigning: Collection[TopicPartition]
 
 
 @attrs.define(kw_only=True)
@@ -51,14 +51,14 @@ class DemotionPlan:
 
     demoted: frozenset[int]
     """All brokers that are demoted afterwards."""
-    saved: dict[Place, SavedOrder]
+    saved: dict[TopicPartition, SavedOrder]
     """What the state file must contain before the first change."""
-    orders: dict[Place, tuple[int, ...]] = attrs.Factory(dict)
-    leaders: dict[Place, int] = attrs.Factory(dict)
+    orders: dict[TopicPartition, tuple[int, ...]] = attrs.Factory(dict)
+    leaders: dict[TopicPartition, int] = attrs.Factory(dict)
     """The preferred replicas to elect."""
-    postponed: list[Place] = attrs.Factory(list)
+    postponed: list[TopicPartition] = attrs.Factory(list)
     """The partitions that are being reassigned. A new order would replace that reassignment."""
-    superseded: list[Place] = attrs.Factory(list)
+    superseded: list[TopicPartition] = attrs.Factory(list)
     """The partitions that were reassigned or recreated since their order was saved."""
 
 
@@ -113,7 +113,7 @@ def why_still_leader(partition: MetadataResponsePartition, demoted: AbstractSet[
 
 def _plan_partition(
     plan: DemotionPlan,
-    topic_partition: Place,
+    topic_partition: TopicPartition,
     partition: MetadataResponsePartition,
     topic_id: str,
     brokers: AbstractSet[int],

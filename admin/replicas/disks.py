@@ -8,7 +8,7 @@ import attrs
 from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.throttle import configs_request
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
@@ -28,9 +28,9 @@ CORDON: Final = "cordoned.log.dirs"
 class Disks:
     """The log directories of one broker."""
 
-    sizes: Mapping[Place, int] = attrs.field(factory=dict)
+    sizes: Mapping[TopicPartition, int] = attrs.field(factory=dict)
     """The size of each replica, including those of topics that the principal may not describe."""
-    contents: Mapping[str, Collection[Place]] = attrs.field(factory=dict)
+    contents: Mapping[str, Collection[TopicPartition]] = attrs.field(factory=dict)
     """The replicas in each working directory."""
     is_cordoned: bool | None = None
     """None if the broker did not tell."""

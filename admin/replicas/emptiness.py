@@ -11,7 +11,7 @@ from quorate.admin.client.partitions import read_partitions
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.disks import read_disks
 from quorate.admin.replicas.unlisted import read_unlisted
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 
 _LOOK_AGAIN_S: Final = 0.25
 _DELETION_S: Final = 5.0
@@ -22,8 +22,8 @@ _DELETION_S: Final = 5.0
 class Remains:
     """The replicas that drained brokers report on their disks."""
 
-    held: Sequence[Place]
-    hidden: Sequence[Place]
+    held: Sequence[TopicPartition]
+    hidden: Sequence[TopicPartition]
     """Those of `held` that Metadata does not show."""
     unconfirmed: Mapping[int, str]
     """The brokers that may hold more, each with the reason."""
@@ -47,7 +47,7 @@ async def read_remains(session: Session, drained: Collection[int]) -> Remains:
     )
 
 
-async def read_hidden(session: Session, drained: Collection[int]) -> list[Place]:
+async def read_hidden(session: Session, drained: Collection[int]) -> list[TopicPartition]:
     """Returns the replicas that Metadata does not show, ignoring topics that were just created or deleted."""
     hidden = set((await read_remains(session, drained)).hidden)
     if hidden:

@@ -13,7 +13,7 @@ from quorate.admin.errors import Refused
 from quorate.admin.replicas.checks import broker_names, partition_names, rack_count
 from quorate.admin.replicas.racks import expected_racks
 from quorate.admin.replicas.view import Move, View
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 
 _SAMPLES_PER_TARGET: Final = 24
 _SAMPLES_PER_TOPIC: Final = 4
@@ -27,11 +27,11 @@ class PlanLimits:
 
     targets: list[int]
     """The brokers that get replicas."""
-    pending: dict[Place, int]
+    pending: dict[TopicPartition, int]
     """The confirmed number of racks of each partition that has not moved yet."""
-    moves: dict[Place, Move] = attrs.Factory(dict)
+    moves: dict[TopicPartition, Move] = attrs.Factory(dict)
     """The remaining moves of the current plan."""
-    samples: dict[int, list[Place]] = attrs.Factory(dict)
+    samples: dict[int, list[TopicPartition]] = attrs.Factory(dict)
     """A few partitions of each target. They show that nobody has drained it, without reading all topics."""
 
     @classmethod
@@ -124,7 +124,7 @@ class PlanLimits:
             for broker in sampled.intersection(replicas):
                 self._add_sample(broker, partition)
 
-    def _add_sample(self, broker: int, partition: Place) -> None:
+    def _add_sample(self, broker: int, partition: TopicPartition) -> None:
         samples = self.samples[broker]
         if len(samples) >= _SAMPLES_PER_TARGET or partition in samples:
             return

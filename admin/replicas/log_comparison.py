@@ -14,7 +14,7 @@ from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.parts import in_parts
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.unlisted import read_unlisted
-from quorate.admin.text.partition_files import Assignments, Place
+from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import Failure
@@ -84,7 +84,7 @@ class LogComparison:
 
 async def compare_logs(
     session: Session, candidates: Assignments, listeners: Mapping[int, Address] | None = None
-) -> dict[Place, LogComparison]:
+) -> dict[TopicPartition, LogComparison]:
     """Asks the given replicas of each partition for their logs. `listeners` overrides their listed addresses."""
     brokers = await read_brokers(session)
     listeners = listeners or {}
@@ -92,7 +92,7 @@ async def compare_logs(
     unlisted = await read_unlisted(
         session, brokers, (id for replicas in candidates.values() for id in replicas)
     )
-    held: defaultdict[int, list[Place]] = defaultdict(list)
+    held: defaultdict[int, list[TopicPartition]] = defaultdict(list)
     for partition, replicas in candidates.items():
         for broker in addresses.keys() & replicas:
             held[broker].append(partition)
@@ -100,7 +100,7 @@ async def compare_logs(
     responsive = {broker: partitions for broker, partitions in held.items() if broker not in failures}
     newest, _ = await _list_offsets(session, addresses, responsive, MAX_TIMESTAMP)
 
-    def log_of(broker: int, partition: Place) -> ReplicaLog:
+    def log_of(broker: int, partition: TopicPartition) -> ReplicaLog:
         if status := unlisted.get(broker):
             return ReplicaLog(broker=broker, problem=status.value, is_online=status.may_be_running)
         if broker not in addresses:
@@ -116,8 +116,11 @@ async def compare_logs(
 
 
 async def _list_offsets(
-    session: Session, addresses: Mapping[int, Address], held: Mapping[int, Sequence[Place]], timestamp: int
-) -> tuple[dict[tuple[int, Place], ListOffsetsPartitionResponse], dict[int, Failure]]:
+    session: Session,
+    addresses: Mapping[int, Address],
+    held: Mapping[int, Sequence[TopicPartition]],
+    timestamp: int,
+) -> tuple[dict[tuple[int, TopicPartition], ListOffsetsPartitionResponse], dict[int, Failure]]:
     """Returns the answers and the failed brokers. A broker that fails is not asked again, so it costs one timeout."""
     answers = {}
     failures: dict[int, Failure] = {}

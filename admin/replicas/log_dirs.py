@@ -10,14 +10,14 @@ from quorate.admin.client.brokers import read_brokers
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.checks import partition_names
 from quorate.admin.replicas.disks import Disks, read_disks
-from quorate.admin.text.partition_files import Place, PlanFile
+from quorate.admin.text.partition_files import PlanFile, TopicPartition
 
 
 @attrs.frozen(kw_only=True)
 class DirectoryCheck:
     """The partitions whose requested log directories cannot be honored, and warnings about uncertain ones."""
 
-    conflicts: dict[Place, str]
+    conflicts: dict[TopicPartition, str]
     """The reason for each partition whose directories cannot be reached by a reassignment."""
     warnings: list[str]
 
@@ -28,8 +28,8 @@ async def check_directories(session: Session, plan: PlanFile) -> DirectoryCheck:
     running = (await read_brokers(session)).running_with_data
     addresses = {broker: running[broker] for _, broker in plan.directories if broker in running}
     disks = await read_disks(session, addresses, with_replicas=True)
-    conflicts: dict[Place, str] = {}
-    uncertain: set[Place] = set()
+    conflicts: dict[TopicPartition, str] = {}
+    uncertain: set[TopicPartition] = set()
     for (partition, broker), directory in plan.directories.items():
         contents = disks.get(broker, Disks()).contents
         current = [path for path, partitions in contents.items() if partition in partitions]

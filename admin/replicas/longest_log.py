@@ -15,7 +15,7 @@ from quorate.admin.replicas.checks import grouped_reasons, partition_names
 from quorate.admin.replicas.log_comparison import LogComparison
 from quorate.admin.replicas.reading import read_replicas
 from quorate.admin.replicas.reorder import REASSIGNING, predict_failures, reorder, wait_until_visible
-from quorate.admin.text.partition_files import Assignments, Place
+from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.records import NO_LEADER
 
@@ -25,7 +25,7 @@ class ElectionResult:
     """The outcome for each partition, and the leaders of those that have one."""
 
     outcomes: elections.Outcomes
-    leaders: Mapping[Place, int]
+    leaders: Mapping[TopicPartition, int]
 
 
 @attrs.frozen(kw_only=True)
@@ -34,7 +34,7 @@ class LongestLogElection:
 
     session: Session
     assignments: Assignments
-    comparisons: Mapping[Place, LogComparison]
+    comparisons: Mapping[TopicPartition, LogComparison]
     allows_uncertain: bool
     is_held: bool = False
     """Whether a recovery keeps these partitions offline. Then only a reassignment prevents their reordering."""
@@ -96,7 +96,7 @@ class LongestLogElection:
                 outcomes[topic_partition] = (ErrorCode.preferred_leader_not_available, message)
         return ElectionResult(outcomes=outcomes, leaders=leaders)
 
-    async def _restore_orders(self, reordered: list[Place], outcomes: elections.Outcomes) -> None:
+    async def _restore_orders(self, reordered: list[TopicPartition], outcomes: elections.Outcomes) -> None:
         failures = {
             topic_partition: "its election may still be under way"
             for topic_partition in reordered
@@ -111,11 +111,11 @@ class LongestLogElection:
         if failures:
             self.session.reporter.warn([f"the replica order was not restored in {grouped_reasons(failures)}"])
 
-    def _order(self, topic_partition: Place) -> tuple[int, ...]:
+    def _order(self, topic_partition: TopicPartition) -> tuple[int, ...]:
         ranked = [log.broker for log in self.comparisons[topic_partition].ranking]
         return (*ranked, *(broker for broker in self.assignments[topic_partition] if broker not in ranked))
 
-    def _orders(self) -> dict[Place, tuple[int, ...]]:
+    def _orders(self) -> dict[TopicPartition, tuple[int, ...]]:
         """Returns the orders to request, including those that seem to be in place: the metadata may be outdated."""
         return {
             topic_partition: self._order(topic_partition)
@@ -123,7 +123,7 @@ class LongestLogElection:
             if not self._objection(topic_partition)
         }
 
-    def _objection(self, topic_partition: Place) -> str | None:
+    def _objection(self, topic_partition: TopicPartition) -> str | None:
         comparison = self.comparisons[topic_partition]
         if comparison.longest is None:
             return "no replica has reported its log"
@@ -131,7 +131,7 @@ class LongestLogElection:
             return f"{'; '.join(comparison.doubts)}. --allow-uncertain elects broker {comparison.longest.broker} anyway"
         return None
 
-    async def _refusals(self, reorder_failures: Mapping[Place, str]) -> elections.Outcomes:
+    async def _refusals(self, reorder_failures: Mapping[TopicPartition, str]) -> elections.Outcomes:
         blocked = reorder_failures.keys() - await self._won_without_reordering(reorder_failures)
         refusals: elections.Outcomes = {}
         for topic_partition in self.comparisons:
@@ -145,7 +145,7 @@ class LongestLogElection:
                 refusals[topic_partition] = (ErrorCode.invalid_replica_assignment, message)
         return refusals
 
-    async def _won_without_reordering(self, partitions: Collection[Place]) -> set[Place]:
+    async def _won_without_reordering(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
         """Returns the partitions whose first online replica now has the longest log.
 
         The replicas are read again, because a reassignment may have put an empty one first since the comparison.

@@ -27,7 +27,7 @@ from quorate.admin.replicas.planner.layout import Layout, Racks
 from quorate.admin.replicas.planner.leaders import balance_leaders, trade_leaders
 from quorate.admin.replicas.planner.new_topics import is_well_placed
 from quorate.admin.replicas.view import Move, View
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import plural
 
 
@@ -38,7 +38,7 @@ def plan_drain(view: View, drained: Collection[int], *, to: Collection[int] | No
         partition for partition, replicas in view.assignments.items() if not leaving.isdisjoint(replicas)
     )
     receivers = _receivers(view, to) - leaving
-    partitions = _places(view, {topic for topic, _ in affected})
+    partitions = _topic_partitions(view, {topic for topic, _ in affected})
     layout = _layout(view, partitions, receivers)
     _require_enough_brokers(view, affected, receivers, keepers=layout.totals.keys() - leaving)
     layout.pinned = [*layout.before]
@@ -56,7 +56,7 @@ def plan_factor(
 
     A lower factor keeps the leader and `min.insync.replicas` replicas that are in sync, even if that costs a rack.
     """
-    partitions = _places(view, topics)
+    partitions = _topic_partitions(view, topics)
     receivers = _receivers(view, to)
     _require_lowerable(
         view, [partition for partition in partitions if len(view.assignments[partition]) > factor], factor
@@ -94,7 +94,7 @@ def plan_rebalance(
     A partition stays as it is if it has no leader to copy from, or a replica on a cordoned broker.
     A running broker outside `to` gives replicas up, but gets none.
     """
-    partitions = _places(view, topics)
+    partitions = _topic_partitions(view, topics)
     targets = _receivers(view, to)
     holders = view.receivers.intersection(chain.from_iterable(view.assignments.values()))
     layout = _layout(view, partitions, targets | holders)
@@ -130,7 +130,7 @@ def plan_onto(
     A topic stays as it is if the controller could have placed it so, unless that leaves a broker idle.
     """
     listed = set(brokers)
-    partitions = _places(view, topics)
+    partitions = _topic_partitions(view, topics)
     _require_usable_list(view, partitions, listed)
     named = View(
         brokers=view.brokers
@@ -150,7 +150,7 @@ def plan_onto(
 
 def _lower(
     view: View,
-    topic_partition: Place,
+    topic_partition: TopicPartition,
     layout: Layout,
     partition: int,
     factor: int,
@@ -187,7 +187,7 @@ def _spread(layout: Layout, other_leaders: Counter[int], *, keepers: set[int], t
     balance_leaders(layout, other_leaders, topics_first=topics_first)
 
 
-def _places(view: View, topics: Collection[str] | None) -> list[Place]:
+def _topic_partitions(view: View, topics: Collection[str] | None) -> list[TopicPartition]:
     wanted = None if topics is None else set(topics)
     return sorted(partition for partition in view.assignments if wanted is None or partition[0] in wanted)
 
@@ -199,7 +199,7 @@ def _leaders_outside(view: View, topics: Collection[str] | None) -> Counter[int]
     return Counter(replicas[0] for (topic, _), replicas in view.assignments.items() if topic not in inside)
 
 
-def _layout(view: View, partitions: Sequence[Place], receivers: set[int]) -> Layout:
+def _layout(view: View, partitions: Sequence[TopicPartition], receivers: set[int]) -> Layout:
     """Returns a layout of these partitions in which replicas may move between all receivers."""
     sizes = Counter(topic for topic, _ in partitions).values()
     topics = [range(start, stop) for start, stop in pairwise(accumulate(sizes, initial=0))]
@@ -235,7 +235,7 @@ def _restore_order(layout: Layout) -> None:
         layout.replicas[partition] = tuple(ordered)
 
 
-def _moves(partitions: Sequence[Place], layout: Layout) -> list[Move]:
+def _moves(partitions: Sequence[TopicPartition], layout: Layout) -> list[Move]:
     return [
         Move(topic=topic, partition=partition, before=before, after=after)
         for (topic, partition), before, after in zip(partitions, layout.before, layout.replicas, strict=True)
@@ -265,7 +265,7 @@ def _receivers(view: View, to: Collection[int] | None) -> set[int]:
 
 def _require_enough_brokers(
     view: View,
-    partitions: Iterable[Place],
+    partitions: Iterable[TopicPartition],
     receivers: set[int],
     *,
     keepers: Collection[int],
@@ -293,7 +293,7 @@ def _require_enough_brokers(
         )
 
 
-def _require_lowerable(view: View, partitions: Sequence[Place], factor: int) -> None:
+def _require_lowerable(view: View, partitions: Sequence[TopicPartition], factor: int) -> None:
     for topic, _ in partitions:
         min_isr = view.min_isr.get(topic, 1)
         if factor < min_isr:
@@ -311,7 +311,7 @@ def _require_lowerable(view: View, partitions: Sequence[Place], factor: int) -> 
         raise checks.too_few_in_sync(unsafe)
 
 
-def _require_usable_list(view: View, partitions: Iterable[Place], listed: set[int]) -> None:
+def _require_usable_list(view: View, partitions: Iterable[TopicPartition], listed: set[int]) -> None:
     if unknown := listed - view.brokers.keys():
         raise Refused(
             "No assignment was generated.", why=f"these brokers are not registered: {broker_names(unknown)}"

@@ -25,7 +25,7 @@ from quorate.admin.replicas.requests import is_ongoing
 from quorate.admin.replicas.state import MoveState
 from quorate.admin.replicas.unlisted import BrokerStatus
 from quorate.admin.replicas.view import Move, View
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import plural
 from quorate.metadata.records import NO_LEADER
 
@@ -39,7 +39,7 @@ class Plan:
     """The moves that lead to a goal. As the result of a run, it lists the moves that were made."""
 
     moves: Sequence[Move]
-    leaderless: Sequence[Place]
+    leaderless: Sequence[TopicPartition]
     """The partitions that have to move and cannot, because there is no leader to copy from."""
     limits: PlanLimits = attrs.Factory(lambda: PlanLimits(targets=[], pending={}))
     """What later plans have to respect."""
@@ -153,7 +153,7 @@ class Planner:
                 )
             await trio.sleep(_TARGET_POLL_S)
 
-    def _candidates(self, view: View, limits: PlanLimits | None) -> list[Place]:
+    def _candidates(self, view: View, limits: PlanLimits | None) -> list[TopicPartition]:
         """Returns the partitions that the next plan might move."""
         if limits is not None and not self.goal.follows_new_partitions and not limits.moves:
             return []
@@ -163,7 +163,9 @@ class Planner:
             if self.goal.may_move(partition[0], replicas)
         ]
 
-    def _require_information(self, reading: Reading, state: MoveState, candidates: Sequence[Place]) -> None:
+    def _require_information(
+        self, reading: Reading, state: MoveState, candidates: Sequence[TopicPartition]
+    ) -> None:
         view = reading.view
         holders = {broker for partition in candidates for broker in view.assignments[partition]}
         if hidden := [id for id in holders if reading.unlisted.get(id) is BrokerStatus.RUNNING]:
@@ -177,7 +179,7 @@ class Planner:
             involved = holders.union(view.receivers if targets is None else targets)
             racks.require_racks(view, involved.difference(state.brokers))
 
-    def _moves(self, view: View, state: MoveState, immovable: Collection[Place]) -> list[Move]:
+    def _moves(self, view: View, state: MoveState, immovable: Collection[TopicPartition]) -> list[Move]:
         movable = self._for_goal(view, immovable, is_rack_aware=state.is_rack_aware)
         limits = state.limits
         if limits is None:
@@ -206,7 +208,7 @@ class Planner:
         return moves
 
     def _warn_of_plan(
-        self, view: View, state: MoveState, moves: Sequence[Move], others: Collection[Place]
+        self, view: View, state: MoveState, moves: Sequence[Move], others: Collection[TopicPartition]
     ) -> None:
         self._warn_once(checks.lag_warnings(view, moves))
         if others and not moves:
@@ -216,7 +218,7 @@ class Planner:
             self._warn_once(racks.unused_rack_warnings(view, moves) + racks.overload_warnings(view, moves))
         self._warn_once(self.goal.warnings(view, moves, state.receivers))
 
-    def _for_goal(self, view: View, immovable: Collection[Place], *, is_rack_aware: bool) -> View:
+    def _for_goal(self, view: View, immovable: Collection[TopicPartition], *, is_rack_aware: bool) -> View:
         """Returns the view to plan on. An immovable partition still counts, but has no leader, so a rebalance skips
         it.
         """
@@ -231,7 +233,7 @@ class Planner:
         leaders = {**view.leaders, **dict.fromkeys(immovable, NO_LEADER)}
         return attrs.evolve(view, brokers=brokers, assignments=counted, leaders=leaders)
 
-    def _refuse_overlap(self, others: Collection[Place], replicas: Replicas) -> None:
+    def _refuse_overlap(self, others: Collection[TopicPartition], replicas: Replicas) -> None:
         overlapping = [
             (topic, index)
             for topic, index in sorted(others)

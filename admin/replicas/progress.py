@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from quorate.admin.replicas.view import Move
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import plural
 
 _WINDOW: Final = 5
@@ -17,7 +17,7 @@ _STALL_S: Final = 60.0
 class Progress:
     """The progress of one plan. Bytes are None where a broker does not report its log sizes."""
 
-    def __init__(self, moves: Sequence[Move], sizes: Mapping[Place, int], now_s: float) -> None:
+    def __init__(self, moves: Sequence[Move], sizes: Mapping[TopicPartition, int], now_s: float) -> None:
         self._sizes = sizes
         self._started_s = now_s
         self._total = bytes_to_copy(moves, sizes)
@@ -62,7 +62,7 @@ class Progress:
         return _estimate(self._queued, self._total - self._queued, now_s - self._started_s)
 
 
-def bytes_to_copy(moves: Iterable[Move], sizes: Mapping[Place, int]) -> int | None:
+def bytes_to_copy(moves: Iterable[Move], sizes: Mapping[TopicPartition, int]) -> int | None:
     """Returns the bytes that these moves copy, or None if a partition's size is unknown."""
     copied = [move for move in moves if move.receivers]
     if any(move.place not in sizes for move in copied):
@@ -70,7 +70,7 @@ def bytes_to_copy(moves: Iterable[Move], sizes: Mapping[Place, int]) -> int | No
     return sum(sizes[move.place] * len(move.receivers) for move in copied)
 
 
-def throttled_seconds(moves: Iterable[Move], sizes: Mapping[Place, int], bytes_per_s: int) -> float:
+def throttled_seconds(moves: Iterable[Move], sizes: Mapping[TopicPartition, int], bytes_per_s: int) -> float:
     """Returns the time that the busiest target needs at this rate, which is a lower bound for the plan."""
     received = Counter[int]()
     for move in moves:

@@ -17,7 +17,7 @@ from quorate.admin.replicas.disks import Disks, read_cordons, read_disks
 from quorate.admin.replicas.requests import read_reassignments
 from quorate.admin.replicas.unlisted import BrokerStatus, read_unlisted
 from quorate.admin.replicas.view import Broker, Move, View
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
@@ -37,17 +37,17 @@ _USUAL_FACTOR: Final = 3
 class Replicas:
     """The partitions of some topics, and all reassignments. Metadata alone mixes a move's old and new replicas."""
 
-    partitions: Mapping[Place, MetadataResponsePartition]
-    ongoing: Mapping[Place, OngoingPartitionReassignment]
+    partitions: Mapping[TopicPartition, MetadataResponsePartition]
+    ongoing: Mapping[TopicPartition, OngoingPartitionReassignment]
 
-    def origin(self, topic_partition: Place) -> tuple[int, ...]:
+    def origin(self, topic_partition: TopicPartition) -> tuple[int, ...]:
         """Returns the replicas that the partition has if its reassignment is cancelled."""
         moving = self.ongoing.get(topic_partition)
         if moving is None:
             return self.partitions[topic_partition].replica_nodes
         return tuple(broker for broker in moving.replicas if broker not in moving.adding_replicas)
 
-    def target(self, topic_partition: Place) -> tuple[int, ...]:
+    def target(self, topic_partition: TopicPartition) -> tuple[int, ...]:
         """Returns the replicas that the partition has when its reassignment has ended."""
         moving = self.ongoing.get(topic_partition)
         if moving is None:
@@ -206,7 +206,7 @@ def shrinking_topics(moves: Iterable[Move]) -> set[str]:
     return {move.topic for move in moves if len(move.after) < len(move.before)}
 
 
-async def read_sizes(session: Session, moves: Iterable[Move]) -> dict[Place, int]:
+async def read_sizes(session: Session, moves: Iterable[Move]) -> dict[TopicPartition, int]:
     """Returns the size of the largest replica of each partition to be copied, where a broker tells it."""
     copied = [move for move in moves if move.receivers]
     return _source_sizes(copied, await _read_logs(session, {id for move in copied for id in move.before}))
@@ -231,8 +231,8 @@ async def _read_logs(session: Session, brokers: set[int]) -> dict[int, Disks]:
     return await read_disks(session, {id: running[id] for id in brokers & running.keys()}, with_replicas=True)
 
 
-def _source_sizes(copied: Iterable[Move], disks: Mapping[int, Disks]) -> dict[Place, int]:
-    sizes: dict[Place, int] = {}
+def _source_sizes(copied: Iterable[Move], disks: Mapping[int, Disks]) -> dict[TopicPartition, int]:
+    sizes: dict[TopicPartition, int] = {}
     for move in copied:
         reported = [
             disks[id].sizes[move.place] for id in move.before if id in disks and move.place in disks[id].sizes

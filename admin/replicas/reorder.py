@@ -24,7 +24,7 @@ from quorate.admin.replicas.disks import read_disks
 from quorate.admin.replicas.reading import Replicas, read_replicas
 from quorate.admin.replicas.requests import read_reassignments, reassign
 from quorate.admin.replicas.unlisted import BrokerStatus, read_unlisted
-from quorate.admin.text.partition_files import Assignments, Place
+from quorate.admin.text.partition_files import Assignments, TopicPartition
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.protocol.cluster import MetadataResponsePartition
 
@@ -37,9 +37,9 @@ _FIRST_PAUSE_S: Final = 0.05
 _LONGEST_PAUSE_S: Final = 2.0
 
 
-async def reorder(session: Session, orders: Assignments) -> dict[Place, str]:
+async def reorder(session: Session, orders: Assignments) -> dict[TopicPartition, str]:
     """Sets these replica orders. Returns the reason for each partition whose order was not set."""
-    failures: dict[Place, str] = {}
+    failures: dict[TopicPartition, str] = {}
     for batch in in_parts(sorted(orders), _BATCH_SIZE):
         current = await read_replicas(session, (topic for topic, _ in batch))
         failures |= {
@@ -59,7 +59,7 @@ async def reorder(session: Session, orders: Assignments) -> dict[Place, str]:
     return failures
 
 
-async def predict_failures(session: Session, orders: Assignments) -> dict[Place, str]:
+async def predict_failures(session: Session, orders: Assignments) -> dict[TopicPartition, str]:
     """Returns the failures that `reorder` would report, for a dry run."""
     if not orders:
         return {}
@@ -83,9 +83,9 @@ async def predict_failures(session: Session, orders: Assignments) -> dict[Place,
 
 async def wait_until_visible(
     session: Session,
-    topic_partitions: Collection[Place],
-    is_visible: Callable[[Place, MetadataResponsePartition], bool],
-) -> Mapping[Place, MetadataResponsePartition]:
+    topic_partitions: Collection[TopicPartition],
+    is_visible: Callable[[TopicPartition, MetadataResponsePartition], bool],
+) -> Mapping[TopicPartition, MetadataResponsePartition]:
     """Waits until Metadata shows an accepted change of these partitions, and returns those that still exist.
 
     Raises:
@@ -120,7 +120,7 @@ async def wait_until_visible(
         pause_s = min(2 * pause_s, _LONGEST_PAUSE_S)
 
 
-def _conflict(current: Replicas, topic_partition: Place, order: tuple[int, ...]) -> str | None:
+def _conflict(current: Replicas, topic_partition: TopicPartition, order: tuple[int, ...]) -> str | None:
     if topic_partition not in current.partitions:
         return "its topic has just been deleted"
     if topic_partition in current.ongoing:
@@ -128,7 +128,9 @@ def _conflict(current: Replicas, topic_partition: Place, order: tuple[int, ...])
     return None if {*current.partitions[topic_partition].replica_nodes} == {*order} else _CHANGED
 
 
-async def _reassign_without_resizing(session: Session, targets: Assignments) -> dict[Place, ItemError]:
+async def _reassign_without_resizing(
+    session: Session, targets: Assignments
+) -> dict[TopicPartition, ItemError]:
     """Has the controller guard the replication factor, which Kafka supports from 4.1 on."""
     try:
         return await reassign(session, targets, may_resize=False)
@@ -138,7 +140,7 @@ async def _reassign_without_resizing(session: Session, targets: Assignments) -> 
     return await reassign(session, targets)
 
 
-async def _cancel_copying(session: Session, targets: Assignments) -> list[Place]:
+async def _cancel_copying(session: Session, targets: Assignments) -> list[TopicPartition]:
     """Cancels the reassignments to these targets that did not complete at once, and returns their partitions."""
     moving = Replicas(partitions={}, ongoing=await read_reassignments(session))
     copying = [

@@ -11,7 +11,7 @@ from operator import itemgetter
 from quorate.admin.client.results import ItemError, check_response
 from quorate.admin.client.session import Session
 from quorate.admin.replicas.view import Move
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.topics import (
     AlterPartitionReassignmentsRequest,
@@ -22,7 +22,7 @@ from quorate.metadata.protocol.topics import (
 )
 
 
-async def read_reassignments(session: Session) -> dict[Place, OngoingPartitionReassignment]:
+async def read_reassignments(session: Session) -> dict[TopicPartition, OngoingPartitionReassignment]:
     """Returns the reassignments that are in progress."""
     response = await session.write(ListPartitionReassignmentsRequest(timeout_ms=session.timeout_ms))
     check_response("Could not list the reassignments.", response.error_code, response.error_message)
@@ -33,15 +33,15 @@ async def read_reassignments(session: Session) -> dict[Place, OngoingPartitionRe
     }
 
 
-def is_ongoing(move: Move, ongoing: Mapping[Place, OngoingPartitionReassignment]) -> bool:
+def is_ongoing(move: Move, ongoing: Mapping[TopicPartition, OngoingPartitionReassignment]) -> bool:
     """Tells whether this very move is in progress, and not a reassignment that has replaced it."""
     current = ongoing.get(move.place)
     return current is not None and {*current.replicas} - {*current.removing_replicas} == {*move.after}
 
 
 async def reassign(
-    session: Session, targets: Mapping[Place, tuple[int, ...] | None], *, may_resize: bool = True
-) -> dict[Place, ItemError]:
+    session: Session, targets: Mapping[TopicPartition, tuple[int, ...] | None], *, may_resize: bool = True
+) -> dict[TopicPartition, ItemError]:
     """Starts reassignments, or cancels those whose target is None. Returns the errors of the rejected ones."""
     topics = tuple(
         ReassignableTopic(

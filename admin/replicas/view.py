@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import attrs
 
-from quorate.admin.text.partition_files import Assignments, Place
+from quorate.admin.text.partition_files import Assignments, TopicPartition
 
 
 @attrs.frozen(kw_only=True)
@@ -29,7 +29,7 @@ class View:
     """A partition that is being reassigned has its target here, so each has its real replication factor."""
     isr: Assignments = attrs.field(factory=dict)
     """May lack the partitions whose replicas are all in sync."""
-    leaders: Mapping[Place, int] = attrs.field(factory=dict)
+    leaders: Mapping[TopicPartition, int] = attrs.field(factory=dict)
     """May lack the partitions that their first replica leads. A partition without a leader has -1."""
     min_isr: Mapping[str, int] = attrs.field(factory=dict)
     """`min.insync.replicas` by topic. May lack the topics where it is 1."""
@@ -55,10 +55,10 @@ class View:
     def racks(self) -> dict[int, str | None]:
         return {id: broker.rack for id, broker in self.brokers.items()}
 
-    def in_sync(self, partition: Place) -> tuple[int, ...]:
+    def in_sync(self, partition: TopicPartition) -> tuple[int, ...]:
         return self.isr.get(partition, self.assignments[partition])
 
-    def leader(self, partition: Place) -> int:
+    def leader(self, partition: TopicPartition) -> int:
         return self.leaders.get(partition, self.assignments[partition][0])
 
 
@@ -72,7 +72,7 @@ class Move:
     after: tuple[int, ...]
 
     @property
-    def place(self) -> Place:
+    def place(self) -> TopicPartition:
         return (self.topic, self.partition)
 
     @property

@@ -23,9 +23,9 @@ from quorate.metadata.configs.spelling import closest
 from quorate.metadata.server.config.files import read_text
 from quorate.metadata.server.config.settings import InvalidSettings
 
-Place: TypeAlias = tuple[str, int]
+TopicPartition: TypeAlias = tuple[str, int]
 """Topic, partition."""
-Assignments: TypeAlias = Mapping[Place, tuple[int, ...]]
+Assignments: TypeAlias = Mapping[TopicPartition, tuple[int, ...]]
 
 _PRINTED: Final = "Current partition replica assignment"
 """The first words of what `generate` and `execute` print."""
@@ -50,7 +50,7 @@ class PlanFile:
     """The content of a reassignment file."""
 
     assignments: Assignments
-    directories: Mapping[tuple[Place, int], str]
+    directories: Mapping[tuple[TopicPartition, int], str]
     """The log directories other than "any", by partition and broker."""
 
 
@@ -60,10 +60,10 @@ def read_plan(path: pathlib.Path) -> PlanFile:
     Raises:
         WrongUsage: the file is missing or malformed.
     """
-    assignments: dict[Place, tuple[int, ...]] = {}
-    named_directories: dict[tuple[Place, int], str] = {}
+    assignments: dict[TopicPartition, tuple[int, ...]] = {}
+    named_directories: dict[tuple[TopicPartition, int], str] = {}
     for entry in _items(path, "partitions"):
-        partition = _place(path, entry)
+        partition = _topic_partition(path, entry)
         replicas = entry.get("replicas")
         if not isinstance(replicas, list) or not replicas:
             raise _unusable(
@@ -105,13 +105,15 @@ def read_topics(path: pathlib.Path) -> list[str]:
     return list(names)
 
 
-def read_places(path: pathlib.Path) -> list[Place]:
+def read_partitions_file(path: pathlib.Path) -> list[TopicPartition]:
     """The partitions to elect leaders for, each once.
 
     Raises:
         WrongUsage: see `read_plan`.
     """
-    return list(dict.fromkeys(_place(path, entry) for entry in _items(path, "partitions", versioned=False)))
+    return list(
+        dict.fromkeys(_topic_partition(path, entry) for entry in _items(path, "partitions", versioned=False))
+    )
 
 
 def assignments_document(assignments: Assignments) -> dict[str, Any]:
@@ -213,7 +215,7 @@ def _items(path: pathlib.Path, member: str, *, versioned: bool = True) -> Iterat
         yield item
 
 
-def _place(path: pathlib.Path, item: dict[str, Any]) -> Place:
+def _topic_partition(path: pathlib.Path, item: dict[str, Any]) -> TopicPartition:
     topic = _topic(path, "partitions", item)
     if "partition" not in item:
         raise _unusable(
@@ -260,7 +262,7 @@ def _shown(value: Any) -> str:
     return text if len(text) <= _SHOWN else f"{text[:_SHOWN]}…"
 
 
-def _name(partition: Place) -> str:
+def _name(partition: TopicPartition) -> str:
     return f"{partition[0]}-{partition[1]}"
 
 

@@ -10,7 +10,7 @@ from benchmarks.controllers.quorums import Kafka, Quorate, Side
 from benchmarks.controllers.rounds import Plan
 from benchmarks.options import (
     InvalidOptions,
-    add_kafkas_controllers,
+    add_kafka_controllers,
     add_sides,
     add_times,
     count,
@@ -50,7 +50,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of all sides"
     )
-    add_kafkas_controllers(parser)
+    add_kafka_controllers(parser)
 
 
 def plan(arguments: argparse.Namespace) -> Plan:

@@ -12,7 +12,7 @@ from benchmarks.controllers.clusters import MIXED, PARTITIONS_PER_TOPIC, UNIFORM
 from benchmarks.controllers.options import chosen_sides
 from benchmarks.controllers.quorums import Kafka, Quorate, Side
 from benchmarks.mixed import commits, leaders, parts, report
-from benchmarks.options import THIS_TREE, InvalidOptions, add_kafkas_controllers, add_sides, add_times, count
+from benchmarks.options import THIS_TREE, InvalidOptions, add_kafka_controllers, add_sides, add_times, count
 from quorate.admin.clusters.kafka_distribution import from_maven
 
 _COMMITS: Final = "commits"
@@ -46,7 +46,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of both kinds"
     )
-    add_kafkas_controllers(parser)
+    add_kafka_controllers(parser)
 
 
 async def run(directory: pathlib.Path, arguments: argparse.Namespace) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from benchmarks.controllers import report
 from benchmarks.controllers.options import chosen_sides
 from benchmarks.controllers.quorums import Kafka, Side
 from benchmarks.mixed.report import Rounds, say
-from benchmarks.options import InvalidOptions, add_kafkas_controllers, add_sides, count
+from benchmarks.options import InvalidOptions, add_kafka_controllers, add_sides, count
 from benchmarks.stall import rounds
 from benchmarks.stall.cluster import CRASH, REPLICA_ORDERS, SHUTDOWN, SILENT
 from quorate.admin.clusters.kafka_distribution import from_maven
@@ -43,7 +43,7 @@ def add_to(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--set", nargs="+", default=[], metavar="KEY=VALUE", help="settings of the controllers of all sides"
     )
-    add_kafkas_controllers(parser)
+    add_kafka_controllers(parser)
 
 
 def _fault(text: str) -> tuple[str, int]:

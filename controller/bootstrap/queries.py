@@ -114,7 +114,7 @@ def report_from_versions(versions: ApiVersionsResponse) -> Report:
     if FetchRequest.api_key not in api_keys or DescribeMemberRequest.api_key in api_keys:
         hint = ", or it requires SASL" if SaslHandshakeRequest.api_key in api_keys else ""
         return _unknown(f"it is not a controller{hint}")
-    if versions.is_from_kafkas_controller:
+    if versions.is_from_kafka_controller:
         return Report(state=State.KAFKA)
     if versions.quorum_name and versions.quorum_epoch != 0:
         return Report(state=State.IN_QUORUM, node_id=versions.replica_id, quorum_name=versions.quorum_name)

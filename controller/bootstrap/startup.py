@@ -13,7 +13,7 @@ import trio
 from quorate.controller.bootstrap.queries import PeerQueries
 from quorate.controller.bootstrap.service import NOT_BOOTSTRAPPED, WaitingService
 from quorate.controller.config import ControllerConfig
-from quorate.controller.mixed.scram_login import check_voters_login
+from quorate.controller.mixed.scram_login import check_voter_authentication
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import is_wildcard
@@ -94,7 +94,7 @@ def _configuration_veto(config: ControllerConfig, own: Report, bound: list[Bound
     listed = next((voter for voter in config.bootstrap_voters if voter.id == config.node_id), None)
     if listed is None:
         return None
-    check_voters_login(config)
+    check_voter_authentication(config)
     if config.migration_enabled and config.bootstrap_cluster_id is None:
         return f"is set up to migrate a cluster from ZooKeeper, so it needs that cluster's id in {CLUSTER_ID_KEY}"
     for listener in bound:

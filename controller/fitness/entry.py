@@ -27,7 +27,7 @@ class OwnEntry:
         self._reached: set[Endpoint] = set()
         self._failures: Counter[Endpoint] = Counter()
 
-    def on_dialled(self, endpoint: Endpoint, *, is_reached: bool) -> None:
+    def on_endpoint_probed(self, endpoint: Endpoint, *, is_reached: bool) -> None:
         if is_reached:
             self._reached.add(endpoint)
         else:
@@ -42,7 +42,7 @@ class OwnEntry:
         pairs = [(new, by_name.get(new.name, new)) for new in self.advertised]
         return {new: old for new, old in pairs if new != old and not self._may_replace(new, old, is_mixed)}
 
-    def to_dial(self, logged: Sequence[Endpoint], *, is_mixed: bool) -> list[Endpoint]:
+    def endpoints_to_probe(self, logged: Sequence[Endpoint], *, is_mixed: bool) -> list[Endpoint]:
         pairs = self.withheld(logged, is_mixed=is_mixed).items()
         return [endpoint for pair in pairs for endpoint in pair if endpoint not in self._reached]
 

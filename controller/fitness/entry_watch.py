@@ -16,9 +16,9 @@ from quorate.metadata.network.connection import ClientSecurity
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.raft.core.events import EndpointsApproved, Fitness
 from quorate.metadata.raft.node import RaftNode
-from quorate.metadata.server.voter_kinds import registered_as_kafkas
+from quorate.metadata.server.voter_kinds import registered_as_kafka
 
-_DIAL_INTERVAL_S: Final = 1.0
+_PROBE_INTERVAL_S: Final = 1.0
 _DEAD_INTERVAL_S: Final = 10.0
 
 
@@ -32,13 +32,13 @@ class EntryWatch:
         self._entry = OwnEntry(node.config.endpoints)
         self._approved = node.config.endpoints
 
-    def on_dialled_by_kafka(self) -> None:
+    def on_contacted_by_kafka(self) -> None:
         """Marks the logged address as working, even if this host cannot reach it: Kafka voters connect only to that
         address.
         """
         logged = self._node.voters.last.endpoint(self._node.id, self._node.config.listener)
         if logged is not None:
-            self._entry.on_dialled(logged, is_reached=True)
+            self._entry.on_endpoint_probed(logged, is_reached=True)
 
     def tell_raft(self, drift: Drift, fitness: Fitness) -> None:
         """Passes the approved endpoints to Raft. None are approved while this voter declines leadership and has
@@ -76,7 +76,7 @@ class EntryWatch:
         config = self._node.config
         by_name = {listener.name: listener for listener in listeners}
         while True:
-            endpoints = self._entry.to_dial(self._logged(), is_mixed=self._is_mixed())
+            endpoints = self._entry.endpoints_to_probe(self._logged(), is_mixed=self._is_mixed())
             for endpoint in endpoints:
                 if endpoint.name == config.listener:
                     is_reached = await probes.leads_to_process(
@@ -86,9 +86,9 @@ class EntryWatch:
                     is_reached = await probes.leads_to_listener(
                         endpoint, by_name[endpoint.name], config.request_timeout_ms
                     )
-                self._entry.on_dialled(endpoint, is_reached=is_reached)
+                self._entry.on_endpoint_probed(endpoint, is_reached=is_reached)
             are_dead = bool(endpoints) and all(map(self._entry.is_dead, endpoints))
-            await trio.sleep(_DEAD_INTERVAL_S if are_dead else _DIAL_INTERVAL_S)
+            await trio.sleep(_DEAD_INTERVAL_S if are_dead else _PROBE_INTERVAL_S)
 
     def _logged(self) -> Sequence[Endpoint]:
         voters = self._node.voters.last
@@ -98,7 +98,7 @@ class EntryWatch:
         """Whether another voter is a Kafka controller. A voter's response overrides its registration, which may be
         its predecessor's.
         """
-        kafka_voters = registered_as_kafkas(self._machine.image.cluster, self._node.voters.last)
+        kafka_voters = registered_as_kafka(self._machine.image.cluster, self._node.voters.last)
         kinds = dict.fromkeys(kafka_voters, True) | {
             id: response.is_kafka for id, response in self._peers.answers.items()
         }

@@ -20,9 +20,9 @@ from quorate.metadata.protocol.cluster import ApiVersionsRequest, DescribeCluste
 from quorate.metadata.protocol.table import encode_request
 from quorate.metadata.records import BrokerEndpoint
 
-_MAX_DIALLED: Final = 64
+_MAX_PROBED: Final = 64
 """One running broker is enough for a hand-over, so a large cluster is only sampled."""
-_LISTENERS_DIALLED: Final = 4
+_LISTENERS_PROBED: Final = 4
 _BYTES_READ: Final = 512
 """The cluster id is at the start of a DescribeCluster response."""
 
@@ -43,10 +43,10 @@ async def probe_brokers(
         results.setdefault(broker_id, set()).add(result)
 
     targets = [
-        (broker.id, listener) for broker in brokers for listener in broker.listeners[:_LISTENERS_DIALLED]
+        (broker.id, listener) for broker in brokers for listener in broker.listeners[:_LISTENERS_PROBED]
     ]
     async with trio.open_nursery() as nursery:
-        for broker_id, listener in targets[:_MAX_DIALLED]:
+        for broker_id, listener in targets[:_MAX_PROBED]:
             nursery.start_soon(probe, broker_id, listener)
     return {
         broker_id: True in seen for broker_id, seen in results.items() if True in seen or None not in seen

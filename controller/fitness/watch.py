@@ -71,7 +71,7 @@ class FitnessWatch:
         if isinstance(request, brokers.BrokerHeartbeatRequest):
             self._lockouts.on_heartbeat(request.broker_id, self._machine.image.cluster)
         elif not call.own_tags and isinstance(request, raft.VoteRequest | raft.BeginQuorumEpochRequest):
-            self.entry.on_dialled_by_kafka()
+            self.entry.on_contacted_by_kafka()
             self._mixed.denied.on_authorized(request)
 
     def samples(self) -> Iterator[Sample]:

@@ -28,7 +28,7 @@ CLUSTER: Final = ""
 """The BROKER resource with the configs of all brokers."""
 
 
-class MinIsrFall(NamedTuple):
+class MinIsrDecrease(NamedTuple):
     """Describes whether enabling eligible leader replicas lowers min.insync.replicas."""
 
     warning: str | None
@@ -36,7 +36,7 @@ class MinIsrFall(NamedTuple):
     """True if the value is lowered, or if Kafka's default replaces unknown values."""
 
 
-NO_FALL: Final = MinIsrFall(None, counts=False)
+NO_FALL: Final = MinIsrDecrease(None, counts=False)
 
 
 def first_records(image: MetadataImage, config: ControllerConfig) -> Iterator[ConfigRecord]:
@@ -51,7 +51,7 @@ def first_records(image: MetadataImage, config: ControllerConfig) -> Iterator[Co
             yield _min_isr(name, None)
 
 
-def min_isr_fall(context: Context, in_files: Mapping[int, int]) -> MinIsrFall:
+def min_isr_fall(context: Context, in_files: Mapping[int, int]) -> MinIsrDecrease:
     """Compares min.insync.replicas before and after `first_records`. `in_files` has each broker's static value, as
     far as the client knows it.
     """
@@ -78,7 +78,7 @@ def min_isr_fall(context: Context, in_files: Mapping[int, int]) -> MinIsrFall:
         f"To keep a value, run `quorate configs alter --broker-defaults --add-config "
         f"{MIN_ISR}={max(higher.values(), default='N')}`."
     )
-    return MinIsrFall(" ".join(sentences), counts=bool(higher) or MIN_ISR not in context.config.static)
+    return MinIsrDecrease(" ".join(sentences), counts=bool(higher) or MIN_ISR not in context.config.static)
 
 
 def is_enabled_by(records: Iterable[AnyDataRecord]) -> bool:

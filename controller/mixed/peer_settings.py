@@ -228,7 +228,7 @@ async def _is_connected_to(
 
 
 async def _ask_on(config: ControllerConfig, connection: Connection, node_id: NodeId) -> Answer | None:
-    is_kafka = connection.is_to_kafkas_controller
+    is_kafka = connection.is_to_kafka_controller
     if connection.version_of(DescribeConfigsRequest.api_key) is None:
         return Answer(is_kafka)
     request = settings_request(node_id, None if is_kafka else (OBSERVED_REPORT,))

@@ -31,7 +31,7 @@ from quorate.controller.mixed.scram_login import SCRAM_LOGIN
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.server.metrics.families import Sample, gauge
-from quorate.metadata.server.voter_kinds import registered_as_kafkas
+from quorate.metadata.server.voter_kinds import registered_as_kafka
 
 MIXED_FINDINGS: Final = gauge(
     "controller_mixed_quorum_findings",
@@ -72,7 +72,7 @@ class MixedQuorumWatch:
     def observed(self) -> dict[str, str]:
         """Returns the report for the commands that add a voter. A quorum that is not mixed yet needs it too."""
         findings = self._replayed_findings()
-        kafka_voters = registered_as_kafkas(self._machine.image.cluster, self._machine.node.voters.last)
+        kafka_voters = registered_as_kafka(self._machine.image.cluster, self._machine.node.voters.last)
         report = NodeReport(
             settings=self.settings,
             findings=None if findings is None else tuple(findings),
@@ -125,7 +125,7 @@ class MixedQuorumWatch:
         self._findings = self._judge()
 
     def _kafka_voters(self) -> set[int]:
-        registered = registered_as_kafkas(self._machine.image.cluster, self._machine.node.voters.last)
+        registered = registered_as_kafka(self._machine.image.cluster, self._machine.node.voters.last)
         return {*registered, *(id for id, answer in self.peers.answers.items() if answer.is_kafka)}
 
     def _is_failure(self, finding: MixedFinding) -> bool:
@@ -161,7 +161,7 @@ class MixedQuorumWatch:
         findings = list(image_findings(image, self._config.node_id))
         if self._is_static():
             findings.append(static_voters())
-        if self._config.logs_in_by_scram:
+        if self._config.authenticates_with_scram:
             findings.append(SCRAM_LOGIN)
         if self._is_recovered:
             findings.append(recovered_quorum())

@@ -20,9 +20,9 @@ SCRAM_LOGIN: Final = MixedFinding(
 )
 
 
-def check_voters_login(config: ControllerConfig) -> None:
+def check_voter_authentication(config: ControllerConfig) -> None:
     """Raises `InvalidSettings` if a controller that is a voter, or would make itself one, authenticates with SCRAM."""
-    if config.logs_in_by_scram:
+    if config.authenticates_with_scram:
         reader = Reader(config.source.raw)
         why = f"Only a standby may use SCRAM: {SCRAM_LOGIN.why}. Use PLAIN over TLS, or certificates, between voters."
         reader.problem("sasl.mechanism.controller.protocol", why)

@@ -66,7 +66,7 @@ class VoterAdmission:
             self._asked_until_ms.pop(voter, None)
         return rejection
 
-    def on_fetch_in_kafkas_form(self, replica: ReplicaKey, now_ms: int) -> str | None:
+    def on_kafka_format_fetch(self, replica: ReplicaKey, now_ms: int) -> str | None:
         """Returns why this replica must not fetch now, or None. Raft adds no replica that has not fetched."""
         if replica not in self._unchecked:
             return None

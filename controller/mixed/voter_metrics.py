@@ -21,7 +21,7 @@ from quorate.metadata.protocol.raft import DescribeQuorumResponse, DescribeQuoru
 from quorate.metadata.server.metrics import quorum_metrics
 from quorate.metadata.server.metrics.families import Sample, gauge
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
-from quorate.metadata.server.voter_kinds import VoterKind, registered_as_kafkas, voter_kinds
+from quorate.metadata.server.voter_kinds import VoterKind, registered_as_kafka, voter_kinds
 
 KAFKA_VOTERS: Final = gauge("controller_kafka_voters", "Voters that are Apache Kafka controllers.")
 FOLLOWS_KAFKA: Final = gauge(
@@ -41,7 +41,7 @@ def follows_kafka(machine: ControllerMachine) -> bool:
     if node.voters.kraft_version == 0:  # only Kafka has static quorums
         return True
     is_active = machine.active.active_epoch is not None
-    return not is_active and node.leader.leader_id in registered_as_kafkas(
+    return not is_active and node.leader.leader_id in registered_as_kafka(
         machine.image.cluster, node.voters.last
     )
 
@@ -58,16 +58,16 @@ class VoterMetrics:
 
     def samples(self) -> Iterator[Sample]:
         is_following = follows_kafka(self._machine)
-        yield KAFKA_VOTERS.of(self._count_kafkas_voters())
+        yield KAFKA_VOTERS.of(self._count_kafka_voters())
         yield FOLLOWS_KAFKA.of(is_following)
         if is_following:
             yield from self._reported
 
-    def _count_kafkas_voters(self) -> int:
+    def _count_kafka_voters(self) -> int:
         machine = self._machine
         cluster, voters = machine.image.cluster, machine.node.voters.last
         if machine.active.active_epoch is None:
-            return len(registered_as_kafkas(cluster, voters))
+            return len(registered_as_kafka(cluster, voters))
         kinds = voter_kinds(self._config.node_id, voters, cluster, machine.fetchers())
         return sum(kinds[voter_id] is VoterKind.KAFKA for voter_id in voters.ids)
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from quorate.ensemble.config.key_reader import KeyReader, NumberKey
-from quorate.ensemble.config.sasl_keys import JAAS_FILE, read_sasl_logins
+from quorate.ensemble.config.sasl_keys import JAAS_FILE, read_client_sasl_settings
 from quorate.ensemble.config.values import parse_host, parse_java_number, parse_super_digest, parse_words
 from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import MAX_REQUEST_BYTES, ServerLimits
@@ -112,7 +112,7 @@ def read_whitelist(keys: KeyReader) -> frozenset[str]:
 def read_settings(keys: KeyReader, servers: Mapping[NodeId, Server], tick_ms: int) -> MemberSettings:
     """Returns all that the member's state machine needs. The server lines were read before."""
     min_timeout_ms, max_timeout_ms = _read_timeouts(keys, tick_ms)
-    sasl_logins = read_sasl_logins(keys)
+    sasl_logins = read_client_sasl_settings(keys)
     super_users = _read_super_users(keys)
     schemes = _read_schemes(keys, has_users=sasl_logins.are_offered)
     return MemberSettings(

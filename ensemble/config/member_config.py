@@ -9,7 +9,7 @@ import attrs
 
 from quorate.ensemble.inspection import four_letter_words
 from quorate.ensemble.limits import ServerLimits
-from quorate.ensemble.peer_logins.settings import PeerLogins
+from quorate.ensemble.peer_logins.settings import PeerSaslSettings
 from quorate.ensemble.settings import LISTENER, NO_ENDPOINT, MemberSettings
 from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.network.addresses import Address, is_wildcard
@@ -56,7 +56,7 @@ class MemberConfig:
     admin: AdminSettings | None = None
     certificates: Mapping[str, TlsContexts] = attrs.Factory(dict)
     """The certificates by the name of their listener. If `LISTENER` is among them, members use mutual TLS."""
-    peer_logins: PeerLogins | None = None
+    peer_logins: PeerSaslSettings | None = None
     """None means that the members do not use SASL."""
     max_connections_per_host: int = 0
     """The limit of connections from one client address, or 0 for none."""

@@ -27,7 +27,7 @@ from quorate.ensemble.peer_logins.settings import (
     SERVER_REQUIRES,
     SERVICE_PRINCIPAL,
     Admission,
-    PeerLogins,
+    PeerSaslSettings,
     Sections,
 )
 from quorate.metadata.network.security import jaas
@@ -45,7 +45,7 @@ _KERBEROS_KEYS: Final = (SERVICE_PRINCIPAL, _THREADS)
 _DEFAULT_SERVICE_PRINCIPAL: Final = "zkquorum/localhost"
 
 
-def read_peer_logins(keys: KeyReader, *, has_peers: bool) -> PeerLogins | None:
+def read_peer_sasl_settings(keys: KeyReader, *, has_peers: bool) -> PeerSaslSettings | None:
     """Returns the SASL settings between members, or None if they do not use SASL.
 
     An unusable JAAS file prevents startup, even if a JVM flag names it.
@@ -71,7 +71,9 @@ def read_peer_logins(keys: KeyReader, *, has_peers: bool) -> PeerLogins | None:
     if not keys.is_given(JAAS_FILE):
         why = f"It needs {JAAS_FILE}: a JAAS file with the sections {sections.server} and {sections.learner}."
         keys.problem(ENABLE, why)
-    logins: PeerLogins | None = keys.read(JAAS_FILE, lambda path: _read_file(keys, path, sections), None)
+    logins: PeerSaslSettings | None = keys.read(
+        JAAS_FILE, lambda path: _read_file(keys, path, sections), None
+    )
     return logins
 
 
@@ -93,7 +95,7 @@ def _ignore(keys: KeyReader, names: tuple[str, ...], why: str) -> None:
             keys.ignore(key, why)
 
 
-def _read_file(keys: KeyReader, path: str, sections: Sections) -> PeerLogins:
+def _read_file(keys: KeyReader, path: str, sections: Sections) -> PeerSaslSettings:
     """Reads the members' sections of the JAAS file. Raises ValueError, like a parser.
 
     The learner's section is checked even before it is used, as in ZooKeeper.
@@ -106,7 +108,7 @@ def _read_file(keys: KeyReader, path: str, sections: Sections) -> PeerLogins:
         raise ValueError(f"The sections {sections.server} and {sections.learner} need the same login module")
     read_sections = _read_keytabs if uses_kerberos else _read_passwords
     admission, account = read_sections(keys, server, learner, sections)
-    return PeerLogins(
+    return PeerSaslSettings(
         admission=admission,
         is_required=keys.read_switch(SERVER_REQUIRES),
         account=account if keys.read_switch(LEARNER_REQUIRES) else None,

@@ -30,7 +30,7 @@ _log = structlog.get_logger("kerberos")
 
 
 @attrs.frozen(kw_only=True)
-class SaslLogins:
+class ClientSaslSettings:
     """The SASL mechanism for clients: DIGEST-MD5 users or Kerberos. At most one of the fields is set."""
 
     users: Mapping[str, str] = attrs.field(factory=dict, repr=False)
@@ -41,11 +41,11 @@ class SaslLogins:
         return bool(self.users) or self.kerberos is not None
 
 
-def read_sasl_logins(keys: KeyReader) -> SaslLogins:
+def read_client_sasl_settings(keys: KeyReader) -> ClientSaslSettings:
     """Reads the JAAS file. If that asks for Kerberos, it also checks that the keytab has the member's key."""
     section = keys.read("sasl.serverconfig", str, "Server")
     _warn_of_default_file(keys)
-    logins: SaslLogins | None = keys.read(
+    logins: ClientSaslSettings | None = keys.read(
         JAAS_FILE, lambda value: _read_jaas_file(keys, value, section), None, on_error=keys.refuse
     )
     if logins is not None and logins.kerberos is not None:
@@ -58,7 +58,7 @@ def read_sasl_logins(keys: KeyReader) -> SaslLogins:
             keys.refuse(key, f"It needs Kerberos, which {JAAS_FILE} could not set up; its warning says why.")
         else:
             keys.ignore(key, f"no JAAS file ({JAAS_FILE}) sets up Kerberos")
-    return logins or SaslLogins()
+    return logins or ClientSaslSettings()
 
 
 def _warn_of_default_file(keys: KeyReader) -> None:
@@ -72,21 +72,21 @@ def _warn_of_default_file(keys: KeyReader) -> None:
         keys.warnings.append(SettingsWarning(origin=path, key="(the whole file)", why=why))
 
 
-def _read_jaas_file(keys: KeyReader, value: str, section: str) -> SaslLogins:
+def _read_jaas_file(keys: KeyReader, value: str, section: str) -> ClientSaslSettings:
     """Reads the JAAS section for client authentication. Raises ValueError, like a parser."""
     text = read_named_file(value)
     if _is_only_for_members(keys, text, section):
-        return SaslLogins()
+        return ClientSaslSettings()
     try:
         entry = jaas.server_entry(text, section, keys.read_property)
     except jaas.UnsetPlaceholder as error:
         # The file is meant for this server, so it stops the start even as a flag, as it stops Apache's.
         keys.problem(JAAS_FILE, f"{error}. {SET_PROPERTY}.")
-        return SaslLogins()
+        return ClientSaslSettings()
     if entry is None:
-        return SaslLogins()
+        return ClientSaslSettings()
     if entry.module != jaas.KERBEROS:
-        return SaslLogins(users=entry.users)
+        return ClientSaslSettings(users=entry.users)
     server_key = checked_key(entry, section, "zookeeper")
     names = NameMapping(
         default_realm=library.default_realm(),
@@ -95,7 +95,7 @@ def _read_jaas_file(keys: KeyReader, value: str, section: str) -> SaslLogins:
         removes_realm=_is_exactly_true(keys, _REMOVE_REALM),
     )
     _warn_of_machine(keys, server_key.realm, names.default_realm)
-    return SaslLogins(kerberos=KerberosSettings(new_context=server_key.new_context, names=names))
+    return ClientSaslSettings(kerberos=KerberosSettings(new_context=server_key.new_context, names=names))
 
 
 def _is_only_for_members(keys: KeyReader, text: str, section: str) -> bool:

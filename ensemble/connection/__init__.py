@@ -21,6 +21,6 @@ Each part of a connection has one owner, and every other module only reads it:
 `ensemble/invariants.py` checks how the parts relate.
 """
 
-from quorate.ensemble.connection.state import Connection, Delivery, Link, SaslLogin
+from quorate.ensemble.connection.state import Connection, Delivery, Link, SaslExchange
 
-__all__ = ["Connection", "Delivery", "Link", "SaslLogin"]
+__all__ = ["Connection", "Delivery", "Link", "SaslExchange"]

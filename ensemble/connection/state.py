@@ -13,7 +13,7 @@ from quorate.ensemble.forward import Handshake
 from quorate.metadata.zookeeper.acls import SUPER, Identity
 
 
-class SaslLogin(Protocol):
+class SaslExchange(Protocol):
     """One SASL authentication exchange, with either mechanism."""
 
     user: str | None
@@ -82,7 +82,7 @@ class Connection:
     """ACLs are checked against these."""
     skips_acls: bool = False
     """The member has skipACL=yes. That concerns only reads and events, because the leader checks writes."""
-    login: SaslLogin | None = None
+    login: SaslExchange | None = None
     """The SASL exchange in progress, if any."""
 
     opened_ms: int = 0

@@ -6,6 +6,6 @@ leader.
 SASL has one of two mechanisms: DIGEST-MD5 is in `digest_md5.py`, and Kerberos in `kerberos.py`.
 """
 
-from quorate.ensemble.logins.requests import Logins, Output, awaits_ticket_check
+from quorate.ensemble.logins.requests import Authenticator, Output, awaits_ticket_check
 
-__all__ = ["Logins", "Output", "awaits_ticket_check"]
+__all__ = ["Authenticator", "Output", "awaits_ticket_check"]

@@ -85,7 +85,7 @@ class DigestLogin:
 
 
 class DigestExchange:
-    """A `DigestLogin` as a connection's `SaslLogin`: the first token gets the challenge, whatever it holds."""
+    """A `DigestLogin` as a connection's `SaslExchange`: the first token gets the challenge, whatever it holds."""
 
     def __init__(self, nonce: bytes, users: Mapping[str, str]) -> None:
         self.user: str | None = None

@@ -13,8 +13,8 @@ _MAX_TICKET_BYTES: Final = 64 * 1024
 """Active Directory has the largest tickets, and the same limit."""
 
 
-class KerberosLogin:
-    """One Kerberos exchange, as a `SaslLogin`. While it `needs_ticket`, each `respond` must follow a `check`."""
+class KerberosExchange:
+    """One Kerberos exchange, as a `SaslExchange`. While it `needs_ticket`, each `respond` must follow a `check`."""
 
     def __init__(self, settings: KerberosSettings) -> None:
         self.user: str | None = None

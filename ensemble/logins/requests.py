@@ -6,9 +6,9 @@ from collections.abc import Collection
 from functools import partial
 from typing import Final, Protocol
 
-from quorate.ensemble.connection import Connection, SaslLogin
+from quorate.ensemble.connection import Connection, SaslExchange
 from quorate.ensemble.logins.digest_md5 import DigestExchange, LoginFailed
-from quorate.ensemble.logins.kerberos import KerberosLogin
+from quorate.ensemble.logins.kerberos import KerberosExchange
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
 from quorate.metadata.zookeeper import messages
@@ -17,8 +17,8 @@ from quorate.metadata.zookeeper.messages import Auth
 from quorate.metadata.zookeeper.znodes import ErrorCode
 
 _MANY_IDENTITIES: Final = "a connection was closed, because it has too many or too long identities"
-_LOGIN_FAILED: Final = "a connection was closed after a failed login"
-_LOGIN_IGNORED: Final = "a client goes on without an identity after a failed login"
+_AUTH_FAILED: Final = "a connection was closed after a failed login"
+_AUTH_IGNORED: Final = "a client goes on without an identity after a failed login"
 _OTHER_ENSEMBLE: Final = "a connection was closed, because its client expects another ensemble"
 _NO_SASL: Final = "a client tried to log in by SASL, but this member has no users for it"
 _NONCE_BYTES: Final = 24
@@ -36,7 +36,7 @@ class Output(Protocol):
     def warn(self, event: str, connection: Connection, **details: object) -> None: ...
 
 
-class Logins:
+class Authenticator:
     """Authenticates clients, and adds their identities to their connections.
 
     A request handler returns the pieces of its response, or none if it has closed the connection.
@@ -92,7 +92,7 @@ class Logins:
             return
         exchange = connection.login or self._begin_sasl()
         connection.login = exchange
-        if isinstance(exchange, KerberosLogin) and exchange.needs_ticket:
+        if isinstance(exchange, KerberosExchange) and exchange.needs_ticket:
             exchange.is_being_checked = True
             connection.link.run_aside(partial(exchange.check, token))
 
@@ -110,9 +110,9 @@ class Logins:
             reply = exchange.respond(token)
         except (LoginFailed, KerberosError) as error:
             if self._settings.allows_failed_sasl and "sasl" not in self._settings.required_schemes:
-                self._output.warn(_LOGIN_IGNORED, connection, why=str(error))
+                self._output.warn(_AUTH_IGNORED, connection, why=str(error))
                 return [messages.write_token(xid, 0, None)]
-            self._output.warn(_LOGIN_FAILED, connection, why=str(error))
+            self._output.warn(_AUTH_FAILED, connection, why=str(error))
             return self._refuse_sasl(connection, xid)
         if exchange.user is None:
             connection.login = exchange
@@ -120,17 +120,17 @@ class Logins:
             return self._refuse_sasl(connection, xid)
         return [messages.write_token(xid, 0, reply)]
 
-    def _begin_sasl(self) -> SaslLogin:
+    def _begin_sasl(self) -> SaslExchange:
         kerberos = self._settings.kerberos
         if kerberos is not None:
-            return KerberosLogin(kerberos)
+            return KerberosExchange(kerberos)
         nonce = self._rng.randbytes(_NONCE_BYTES).hex().encode()
         return DigestExchange(nonce, self._settings.sasl_users)
 
     def _refuse_sasl(self, connection: Connection, xid: int) -> list[bytes]:
         is_required = "sasl" in self._settings.required_schemes
         code = ErrorCode.SESSION_CLOSED_REQUIRE_SASL if is_required else ErrorCode.AUTH_FAILED
-        self._output.close(connection, messages.write_refused_login(xid, code))
+        self._output.close(connection, messages.write_auth_failure(xid, code))
         return []
 
     def _add_identity(self, connection: Connection, identity: Identity) -> bool:
@@ -161,7 +161,7 @@ class Logins:
 
 def awaits_ticket_check(connection: Connection) -> bool:
     """Tells whether the connection's next request is a ticket that cannot be answered yet."""
-    return isinstance(connection.login, KerberosLogin) and connection.login.is_being_checked
+    return isinstance(connection.login, KerberosExchange) and connection.login.is_being_checked
 
 
 def _has_scheme(connection: Connection, schemes: Collection[str]) -> bool:

@@ -6,7 +6,7 @@ from typing import Final
 
 import trio
 
-from quorate.ensemble.peer_logins.settings import ENABLE, LEARNER_REQUIRES, PeerLogins
+from quorate.ensemble.peer_logins.settings import ENABLE, LEARNER_REQUIRES, PeerSaslSettings
 from quorate.ensemble.settings import LISTENER
 from quorate.metadata.clock import wall_ms
 from quorate.metadata.errors import RemoteProtocolError
@@ -30,7 +30,7 @@ _HEAD_BYTES: Final = _LENGTH_BYTES + len(_HANDSHAKE_KEY)
 """A request begins with its length and its API key."""
 _MAX_TOKEN_BYTES: Final = 128 * 1024
 """The largest tickets are those of Active Directory, with 64 KiB."""
-_NO_LOGIN_ADVICE: Final = (
+_NO_SASL_ADVICE: Final = (
     f"Give a member {ENABLE}=true and {LEARNER_REQUIRES}=true, and a command its login in --command-config"
 )
 
@@ -38,7 +38,7 @@ _NO_LOGIN_ADVICE: Final = (
 class QuorumPortSecurity:
     """The `Security` of a member with SASL."""
 
-    def __init__(self, transport: Security, logins: PeerLogins, hosts: Set[str]) -> None:
+    def __init__(self, transport: Security, logins: PeerSaslSettings, hosts: Set[str]) -> None:
         """`transport` is TLS or plaintext. `hosts` are those of the server lines, in lower case."""
         self._transport = transport
         self._logins = logins
@@ -70,7 +70,7 @@ class QuorumPortSecurity:
         try:
             authenticated = await self._sasl.authenticate(secured.stream, buffer, service)
         except NotLoggedIn as error:
-            self._warnings.warn("a peer has not logged in", client=client, why=f"{error}. {_NO_LOGIN_ADVICE}")
+            self._warnings.warn("a peer has not logged in", client=client, why=f"{error}. {_NO_SASL_ADVICE}")
         except RemoteProtocolError as error:
             why = f"{error}. {self._logins.admission.advice}"
             self._warnings.warn("a peer's login has failed", client=client, why=why)

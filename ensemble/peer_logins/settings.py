@@ -10,7 +10,7 @@ from typing import Final
 import attrs
 
 from quorate.metadata.image.security import ScramCredential
-from quorate.metadata.network.security.client_login import Account, LoginAdvice, password_account
+from quorate.metadata.network.security.client_login import Account, AuthenticationAdvice, password_account
 from quorate.metadata.network.security.jaas import LoginEntry
 from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
 from quorate.metadata.network.security.kerberos.quorum_port import KerberosServer, kerberos_account
@@ -57,8 +57,8 @@ class Sections:
             "the keytabs must have the current keys, and the KDC must be reachable"
         )
 
-    def learner_advice(self, rejected: str) -> LoginAdvice:
-        return LoginAdvice(
+    def learner_advice(self, rejected: str) -> AuthenticationAdvice:
+        return AuthenticationAdvice(
             closed=f"If it is running, it lacks {ENABLE}=true, which every member needs before any has "
             f"{LEARNER_REQUIRES}=true",
             unsupported=f"Give the JAAS sections {self.server} and {self.learner} of all members the same login module",
@@ -78,7 +78,7 @@ class Admission:
 
 
 @attrs.frozen(kw_only=True)
-class PeerLogins:
+class PeerSaslSettings:
     """The settings of a member with `quorum.auth.enableSasl`."""
 
     admission: Admission

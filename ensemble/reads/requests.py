@@ -4,7 +4,7 @@ import random
 from typing import Final
 
 from quorate.ensemble.connection import Connection
-from quorate.ensemble.logins import Logins, Output
+from quorate.ensemble.logins import Authenticator, Output
 from quorate.ensemble.reads.listings import Listings
 from quorate.ensemble.reads.short import ShortReads
 from quorate.ensemble.settings import MemberSettings
@@ -33,7 +33,7 @@ _MANY_WATCHES: Final = "a watch was rejected, because the watches of its connect
 _ALL_WATCHES: Final = (
     "the connection with the most watches was closed, because all watches exceed the limit in bytes"
 )
-_NOT_LOGGED_IN: Final = "a connection was closed, because its client has not authenticated"
+_NOT_AUTHENTICATED: Final = "a connection was closed, because its client has not authenticated"
 _UNKNOWN_TYPE: Final = "a connection was closed after a request of an unknown type"
 _JAVA_SPACES: Final = "".join(map(chr, range(33)))
 """Java's `String.trim` removes these characters."""
@@ -44,7 +44,7 @@ class Reads:
     def __init__(
         self, state: ServerState[Connection], settings: MemberSettings, output: Output, rng: random.Random
     ) -> None:
-        self.logins: Final = Logins(settings, output, rng)
+        self.logins: Final = Authenticator(settings, output, rng)
         self._state = state
         self._limits = settings.limits
         self._output = output
@@ -55,7 +55,7 @@ class Reads:
         """Answers a request that is not forwarded to the leader. One whose client is gone is dropped."""
         is_login = isinstance(request, Request) and request.kind in LOGINS
         if not is_login and not self.logins.admits(connection):
-            self._output.warn(_NOT_LOGGED_IN, connection)
+            self._output.warn(_NOT_AUTHENTICATED, connection)
             refusal = messages.write_error(request.xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_SASL)
             self._output.close(connection, refusal)
         elif isinstance(request, InvalidRequest) and request.code is ErrorCode.UNIMPLEMENTED:

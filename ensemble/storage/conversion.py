@@ -112,7 +112,7 @@ def prepare_directory(
             return _prepare_locked(config, files)
 
 
-def is_of_conversion(name: str) -> bool:
+def is_conversion_file(name: str) -> bool:
     """Tells whether an import, a conversion or a recovery reads or leaves this file, so that it affects a start."""
     is_known = name in (ASIDE, _MOVING, _IMPORTED, FENCE, VERSION_2)
     return is_known or name.startswith(RECOVERING) or bool(old_files([name]))
@@ -288,7 +288,7 @@ def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> 
     fingerprints = b"".join(log_fingerprint(files, path) for path in _apache_directories(config))
     source = read()
     endpoint = NO_ENDPOINT if config.has_wildcard_host else config.endpoint(config.member_id)
-    found_ensemble(
+    bootstrap_ensemble(
         files,
         directory,
         config.member_id,
@@ -300,7 +300,7 @@ def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> 
     return source
 
 
-def found_ensemble(
+def bootstrap_ensemble(
     files: Files,
     directory: Path,
     member_id: NodeId,

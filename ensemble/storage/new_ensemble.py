@@ -19,7 +19,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from quorate.ensemble.storage.conversion import MAX_ZXID, RECOVERING, found_ensemble
+from quorate.ensemble.storage.conversion import MAX_ZXID, RECOVERING, bootstrap_ensemble
 from quorate.metadata.ids import Endpoint, NodeId
 from quorate.metadata.raft.core.recovery_ids import first_epoch
 from quorate.metadata.raft.log.directory import describe_directory
@@ -130,7 +130,7 @@ def replace_log(
             _copy_log(files, directory)
         files.sync_directory(directory)
         remove_log(files, directory)
-        meta = found_ensemble(files, directory, member_id, endpoint, state, cluster_id=cluster_id)
+        meta = bootstrap_ensemble(files, directory, member_id, endpoint, state, cluster_id=cluster_id)
         aside = directory / f"before-{meta.cluster_id}"
         files.rename(directory / RECOVERING, aside)
         files.sync_directory(directory)

@@ -14,10 +14,10 @@ from quorate.lab.models.raft_trace import RaftTrace
 from quorate.lab.models.takeover import Takeover, takeover_table
 from quorate.lab.scene import MessageKind, NodeView, Scene
 from quorate.lab.sim.controllers import SimController, controller_config
-from quorate.lab.sim.images import ImageLaws
+from quorate.lab.sim.images import ImageInvariants
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.parcels import Parcels
+from quorate.lab.sim.parcels import EnvelopePayloads
 from quorate.lab.sim.world import World
 from quorate.metadata.ids import Epoch, NodeId, Offset
 from quorate.metadata.protocol.topics import CreatableTopic, CreateTopicsRequest
@@ -65,9 +65,9 @@ class _World(World):
     trace_class = _Trace
 
     def _machine(self, node: SimNode) -> Controller:
-        images = self.laws.images = self.laws.images or ImageLaws(self.marks)
+        images = self.laws.images = self.laws.images or ImageInvariants(self.marks)
         controller = Controller(
-            node, controller_config(node.id, self.options), images, Parcels(), self._fork()
+            node, controller_config(node.id, self.options), images, EnvelopePayloads(), self._fork()
         )
         controller.active.step(BootstrapRead((*features.format_records(), *_BROKERS)), 0)
         return controller

@@ -13,12 +13,12 @@ from quorate.broker.forwarding_lanes import Ticket
 from quorate.broker.lifecycle import BrokerLifecycle, LifecycleSettings
 from quorate.broker.loader import Cause, Publication
 from quorate.broker.state_machine import BrokerMachine
-from quorate.lab.sim.images import ImageLaws
+from quorate.lab.sim.images import ImageInvariants
 from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT
 from quorate.lab.sim.node import Exit, SimNode
 from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.parcels import Parcels, ReadTopic, code_of, read_topic
-from quorate.lab.sim.wires import Connected, NoResponse, Respond, Wires
+from quorate.lab.sim.parcels import EnvelopePayloads, ReadTopic, code_of, read_topic
+from quorate.lab.sim.wires import Connected, NoResponse, Respond, RpcConnections
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import Endpoint, Offset, OffsetAndEpoch, random_uuid
 from quorate.metadata.image.image import MetadataImage
@@ -39,9 +39,9 @@ class SimBroker(BrokerMachine):
         self,
         node: SimNode,
         options: WorldOptions,
-        images: ImageLaws,
-        parcels: Parcels,
-        wires: Wires,
+        images: ImageInvariants,
+        parcels: EnvelopePayloads,
+        wires: RpcConnections,
         rng: random.Random,
     ) -> None:
         self._node, self._images, self._parcels, self._wires = node, images, parcels, wires

@@ -17,11 +17,11 @@ from quorate.controller.engine.long_request import LongRequest
 from quorate.controller.engine.requests import PendingRequest
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.state_machine import ControllerMachine
-from quorate.lab.sim.images import ImageLaws
+from quorate.lab.sim.images import ImageInvariants
 from quorate.lab.sim.network import CLUSTER_ID
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
-from quorate.lab.sim.parcels import Parcels, ReadTopic, read_topic
+from quorate.lab.sim.parcels import EnvelopePayloads, ReadTopic, read_topic
 from quorate.lab.sim.wires import Connected, Respond
 from quorate.metadata.errors import ErrorCode, InvariantViolated
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, NodeId, Offset, OffsetAndEpoch
@@ -83,8 +83,8 @@ class SimController(ControllerMachine):
         self,
         node: SimNode,
         config: ControllerConfig,
-        images: ImageLaws,
-        parcels: Parcels,
+        images: ImageInvariants,
+        parcels: EnvelopePayloads,
         rng: random.Random,
     ) -> None:
         self._node, self._images, self._parcels, self._rng = node, images, parcels, rng

@@ -75,7 +75,7 @@ class _Watcher:
     """Topic names by id."""
 
 
-class ImageLaws:
+class ImageInvariants:
     """Builds the reference images and compares the nodes' images with them."""
 
     def __init__(self, marks: Counter[str], *, brokers_are_well: bool = False) -> None:

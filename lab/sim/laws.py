@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from quorate.lab.sim.disk import Disk
-from quorate.lab.sim.images import ImageLaws
+from quorate.lab.sim.images import ImageInvariants
 from quorate.lab.sim.machine import Digest, Machine
 from quorate.lab.sim.members import Members, Voters, majority_of, may_lead, voters_on
 from quorate.lab.sim.mixed.laws import check_nothing_is_left_to_repair
@@ -41,7 +41,7 @@ def _are_equal(batch: RecordBatch, other: RecordBatch) -> bool:
     return in_kafkas_form(batch) == in_kafkas_form(other)
 
 
-class Laws:
+class RaftInvariants:
     """Records all leaders, votes and commits, and checks new ones against them."""
 
     def __init__(self, voters: Sequence[ReplicaKey], network: Network, marks: Counter[str]) -> None:
@@ -60,7 +60,7 @@ class Laws:
         self._votes: dict[tuple[ReplicaKey, Epoch], ReplicaKey] = {}
         self._lost_disks: dict[ReplicaKey, Disk] = {}
         self._voters_seen: dict[SimNode, tuple[object, object]] = {}
-        self.images: ImageLaws | None = None
+        self.images: ImageInvariants | None = None
         """None in a bare quorum."""
         self.kafkas: set[ReplicaKey] = set()
         """The replicas that behave like Apache Kafka's."""

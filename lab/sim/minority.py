@@ -147,7 +147,7 @@ class LastingFault:
             else:
                 network.undialable.add((source.id, target.id))
 
-    # ---- the law -----------------------------------------------------------------------------------------
+    # ---- the invariant -----------------------------------------------------------------------------------
 
     def _check_service(self, when: str) -> SimNode:
         self._world.run_until(self._world.schedule.now_ms + _NOTICED_WITHIN_MS)

@@ -13,7 +13,7 @@ from typing import Any
 import attrs
 
 from quorate.lab.sim.disk import Disk
-from quorate.lab.sim.laws import Laws
+from quorate.lab.sim.laws import RaftInvariants
 from quorate.lab.sim.machine import SimMachine
 from quorate.lab.sim.network import Network
 from quorate.lab.sim.options import WorldOptions
@@ -80,7 +80,7 @@ class SimNode:
         options: WorldOptions,
         schedule: Schedule,
         network: Network,
-        laws: Laws,
+        laws: RaftInvariants,
         make_machine: Callable[["SimNode"], SimMachine],
         trace: Trace,
         marks: Counter[str],

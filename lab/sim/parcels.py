@@ -16,7 +16,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import configs, topics
 
 
-class Parcels:
+class EnvelopePayloads:
     """The payloads of one run, by index."""
 
     def __init__(self) -> None:

@@ -10,13 +10,13 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from quorate.lab.sim.history import Ending, History, Kind, Operation
-from quorate.lab.sim.images import UNIQUE_KEY, ImageLaws
+from quorate.lab.sim.images import UNIQUE_KEY, ImageInvariants
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.parcels import ReadTopic, TopicRead, code_of
 from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
-from quorate.lab.sim.wires import NoResponse, Wires
+from quorate.lab.sim.wires import NoResponse, RpcConnections
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, check
 from quorate.metadata.ids import NodeId
@@ -138,8 +138,8 @@ class Sessions:
         self,
         options: WorldOptions,
         *,
-        images: ImageLaws,
-        wires: Wires,
+        images: ImageInvariants,
+        wires: RpcConnections,
         schedule: Schedule,
         trace: Trace,
         marks: Counter[str],

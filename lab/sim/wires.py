@@ -71,7 +71,7 @@ class Exchange:
     over: bool = False
 
 
-class Wires:
+class RpcConnections:
     """All connections outside Raft."""
 
     def __init__(self, network: Network, schedule: Schedule, marks: Counter[str], rng: random.Random) -> None:

@@ -16,8 +16,8 @@ import attrs
 
 from quorate.lab.sim.clients import Clients
 from quorate.lab.sim.disk import Disk, SimLog
-from quorate.lab.sim.images import ImageLaws
-from quorate.lab.sim.laws import Laws
+from quorate.lab.sim.images import ImageInvariants
+from quorate.lab.sim.laws import RaftInvariants
 from quorate.lab.sim.machine import Machine, SimMachine, Values
 from quorate.lab.sim.minority import LastingFault
 from quorate.lab.sim.mixed.unfit import change_fitness
@@ -96,7 +96,7 @@ class World:
         self._bootstrap = tuple(
             _endpoint(node_id) for node_id in (*(key.id for key in self.first_voters), *spares)
         )
-        self.laws = Laws(self.first_voters, self.network, self.marks)
+        self.laws = RaftInvariants(self.first_voters, self.network, self.marks)
         self.clients = Clients(self.schedule, self.values, self.marks, self._fork())
         self.sessions: Sessions | None = None
         if self.options.is_whole:
@@ -174,13 +174,15 @@ class World:
 
     def _whole_cluster(self) -> "Sessions":
         """Builds the image checks, connections and clients of a whole cluster."""
-        from quorate.lab.sim.parcels import Parcels
+        from quorate.lab.sim.parcels import EnvelopePayloads
         from quorate.lab.sim.sessions import Sessions
-        from quorate.lab.sim.wires import Wires
+        from quorate.lab.sim.wires import RpcConnections
 
-        self.laws.images = self.images = ImageLaws(self.marks, brokers_are_well=self.options.brokers_are_well)
-        self.parcels = Parcels()
-        self.wires = Wires(self.network, self.schedule, self.marks, self._fork())
+        self.laws.images = self.images = ImageInvariants(
+            self.marks, brokers_are_well=self.options.brokers_are_well
+        )
+        self.parcels = EnvelopePayloads()
+        self.wires = RpcConnections(self.network, self.schedule, self.marks, self._fork())
         sessions = Sessions(
             self.options,
             images=self.images,
@@ -213,7 +215,7 @@ class World:
         rng = random.Random(f"rivals {self.seed}")
         keys = [ReplicaKey(NodeId(number), random_uuid(rng)) for number in range(1, self.options.rivals + 1)]
         values, marks = Values(), Counter[str]()
-        laws = Laws(keys, self.network, marks)
+        laws = RaftInvariants(keys, self.network, marks)
         record = _voters_record(keys, FIRST_RIVAL_PORT)
         nodes = []
         for key in keys:
@@ -320,7 +322,7 @@ class World:
         self,
         config: QuorumConfig,
         disk: Disk,
-        laws: Laws,
+        laws: RaftInvariants,
         make_machine: Callable[[SimNode], SimMachine],
         marks: Counter[str],
         rng: random.Random,

@@ -43,7 +43,7 @@ def _given_listener(
 
 async def _is_kafkas(session: Access, listener: Listener) -> bool:
     versions = await call_node(Address(listener.host, listener.port), API_VERSIONS, session.request_options)
-    return not isinstance(versions, Failure) and versions.is_from_kafkas_controller
+    return not isinstance(versions, Failure) and versions.is_from_kafka_controller
 
 
 def _beginning_with(node: DescribeQuorumNode, name: str) -> DescribeQuorumNode:

@@ -86,7 +86,7 @@ class Leader:
         """
         try:
             versions = await _call(self.session, voter, API_VERSIONS)
-            target = attrs.evolve(self, address=voter, is_kafka=versions.is_from_kafkas_controller)
+            target = attrs.evolve(self, address=voter, is_kafka=versions.is_from_kafka_controller)
             response = await target._fetch(LOG_START, max_bytes=1)
         except (NoResponse, CallFailed, RequestRejected, LogRefused, RemoteProtocolError):
             return False
@@ -193,7 +193,7 @@ async def find_leader(session: Access) -> Leader:
         address=address,
         epoch=Epoch(partition.leader_epoch),
         cluster_id=await session.cluster_id() or "",
-        is_kafka=versions.is_from_kafkas_controller,
+        is_kafka=versions.is_from_kafka_controller,
         is_member=any(api.api_key == ForwardRequest.api_key for api in versions.api_keys),
         high_watermark=partition.high_watermark,
         voters=voters,

@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from quorate.library.coordination.proofs import CHECK_SHARE, PlaceGone, Proofs, gone
-from quorate.library.coordination.session import is_passing
+from quorate.library.coordination.session import is_transient
 from quorate.metadata.zookeeper.lock_queue import Contender, Place
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
@@ -118,7 +118,7 @@ class Claim:
                         await trio.sleep(_FULL_PAUSE_S)
                         self._contender.alarm.ring()
                         return True
-                    if not is_passing(error):
+                    if not is_transient(error):
                         raise
                 await self._session.until_worth_retrying()
 

@@ -116,7 +116,7 @@ class Coordinator:
             zookeeper = self._thread.require_open().session.zookeeper
         except Closed:
             return "closed"
-        if zookeeper.has_failed_login or zookeeper.why_set_back is not None:
+        if zookeeper.has_failed_auth or zookeeper.why_set_back is not None:
             return "failed"
         return "connected" if zookeeper.state is SessionState.CONNECTED else "reconnecting"
 
@@ -320,7 +320,7 @@ def _settings(hosts: object, config: Config | None) -> ConnectSettings:
     # Kafka's definitions of configs take long to import, and most programs pass no config.
     from quorate.library.coordination.zookeeper_settings import (
         reject_foreign_keys,
-        require_login_for_acls,
+        require_credentials_for_acls,
         zookeeper_settings,
     )
     from quorate.metadata.server.config.settings import InvalidSettings
@@ -330,7 +330,7 @@ def _settings(hosts: object, config: Config | None) -> ConnectSettings:
         if isinstance(config, Mapping):
             reject_foreign_keys(raw)
         settings = zookeeper_settings(hosts, raw, _DEFAULT_TIMEOUT_MS, warn=log_warnings)
-        require_login_for_acls(settings, raw)
+        require_credentials_for_acls(settings, raw)
     except InvalidSettings as error:
         raise public_error(error) from None
     return settings

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 import trio
 
-from quorate.library.coordination.session import SILENCE_SHARE, Session, is_passing
+from quorate.library.coordination.session import SILENCE_SHARE, Session, is_transient
 from quorate.metadata.zookeeper.lock_queue import Place, current_session
 from quorate.metadata.zookeeper.znodes import ANY_VERSION, Check, ErrorCode, SessionState, ZooKeeperError
 
@@ -117,7 +117,7 @@ class Proofs:
             with self._zookeeper.leaving_silent_server(usual_silence_s + self._took_s):
                 confirmed = await self._confirm(entry, sent, is_urgent=is_urgent)
         except ZooKeeperError as error:
-            if not is_passing(error):
+            if not is_transient(error):
                 raise
             waited_s = min(clock() - sent, usual_silence_s)
             self._took_s = max(self._took_s, waited_s)  # all servers may be slow

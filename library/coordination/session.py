@@ -23,7 +23,7 @@ _WARN_EVERY_S: Final = 60
 _PASSING: Final = frozenset({ErrorCode.THROTTLED, ErrorCode.SESSION_MOVED})
 
 
-def is_passing(error: ZooKeeperError) -> bool:
+def is_transient(error: ZooKeeperError) -> bool:
     """Tells whether the same request may succeed in a moment."""
     return error.outcome_unknown or error.code in _PASSING
 
@@ -69,7 +69,7 @@ class Session:
                     with self.zookeeper.leaving_silent_server(silence_s):
                         return await step()
             except ZooKeeperError as error:
-                if not is_passing(error):
+                if not is_transient(error):
                     raise
                 if error.code is ErrorCode.OPERATION_TIMEOUT:
                     silence_s *= 2
@@ -83,7 +83,7 @@ class Session:
         """
         await trio.sleep(_RETRY_S)
         while self.zookeeper.state is not SessionState.CONNECTED:
-            if self.zookeeper.has_failed_login:
+            if self.zookeeper.has_failed_auth:
                 raise ZooKeeperError(ErrorCode.AUTH_FAILED)
             if self.zookeeper.why_set_back is not None:
                 raise TokensWentBack(self.zookeeper.why_set_back)

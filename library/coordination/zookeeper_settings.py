@@ -74,7 +74,7 @@ def zookeeper_settings(
     return attrs.evolve(settings, connect_timeout_ms=default_timeout_ms)
 
 
-def require_login_for_acls(settings: ConnectSettings, given: RawSettings) -> None:
+def require_credentials_for_acls(settings: ConnectSettings, given: RawSettings) -> None:
     """Raises `InvalidSettings` if new znodes are to be restricted to the client, but it has no credentials."""
     if settings.acl == KafkaAcls(set_acl=True) and not authenticates(settings):
         why = "it requires a login or a client certificate; add one, or remove this key"

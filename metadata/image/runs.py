@@ -74,7 +74,7 @@ _OBJECT_WORK: Final = 4
 _SHORT_VALUE_CHARACTERS: Final = 1_000
 _FEW_RECORDS: Final = 4
 """Smaller batches go to the codec, so that most commands never compile the regular expressions."""
-_KAFKAS_RECORDS_IN_A_STEP: Final = 50
+_KAFKA_RECORDS_PER_STEP: Final = 50
 _STEP_BYTES: Final = 4_096
 """Reading pauses after so many bytes: after each full run, or after several small topics."""
 _LONGEST_LIST: Final = 5
@@ -272,7 +272,7 @@ def records_and_runs(batch: RecordBatch) -> Sequence[AnyRecord | Run]:
 def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | Run]]:
     """Does the work of `records_and_runs` in short steps."""
     if batch.wraps_kafka_batch and not batch.is_control:
-        return (yield from _read_kafkas(batch))
+        return (yield from _read_kafka_batch(batch))
     if not batch.is_control and any(head in batch.data for head in _TAILS):
         # If anything is wrong, the codec reads the batch again, and raises the error that describes it.
         with suppress(ValueError, LookupError):
@@ -280,12 +280,12 @@ def read_in_steps(batch: RecordBatch) -> Steps[Sequence[AnyRecord | Run]]:
     return batch.records()
 
 
-def _read_kafkas(batch: RecordBatch) -> Steps[list[AnyRecord | Run]]:
+def _read_kafka_batch(batch: RecordBatch) -> Steps[list[AnyRecord | Run]]:
     records: list[AnyRecord | Run] = []
     try:
         for record in read_kafka_entries(batch.data, WRAPPED_ENTRIES_AT, range(batch.record_count)):
             records.append(record)
-            if type(record) is Run or len(records) % _KAFKAS_RECORDS_IN_A_STEP == 0:
+            if type(record) is Run or len(records) % _KAFKA_RECORDS_PER_STEP == 0:
                 yield
     except MalformedRecord as error:
         raise MalformedRecord(f"the batch at offset {batch.base_offset}: {error}") from error

@@ -1,14 +1,14 @@
 """Encodes partitions and topics in Kafka's formats with byte templates, creating no object for each (pure).
 
 Kafka's numbers have a fixed width. So all rows with one pattern have the same layout: each byte of the result is either
-a constant, or a copy of one byte of the row. A *stencil* lists which, and `bytes.translate` does the copying:
+a constant, or a copy of one byte of the row. A *template* lists which, and `bytes.translate` does the copying:
 
-    source    index · topic id · epochs · brokers · directories · the stencil's constants      (256 bytes)
+    source    index · topic id · epochs · brokers · directories · the template's constants      (256 bytes)
     result    source[places[0]], source[places[1]], …
 
 No format is spelled out here. The general encoder writes two made-up rows, which differ in every byte, and in the first
 of which each byte is its own place. Where the two results agree, they have a constant. The general encoder also gets
-every row without a stencil. With stencils, listing topics and converting a snapshot are about three times as fast.
+every row without a template. With templates, listing topics and converting a snapshot are about three times as fast.
 """
 
 from array import array
@@ -24,12 +24,12 @@ from quorate.metadata.image.table import BROKER_BYTES, Page
 
 MAX_REPLICAS: Final = 9
 """A source has room for so many replicas."""
-ROWS_BEFORE_A_STENCIL: Final = 16
+ROWS_BEFORE_A_TEMPLATE: Final = 16
 """The number of rows of one kind after which it gets a template. Deriving one costs about as much as encoding them."""
-MAX_LESSONS_FOR_A_PAGE: Final = 8
+MAX_TEMPLATES_PER_PAGE: Final = 8
 """The maximum number of templates derived from one page, so that the page stays a short step."""
 MAX_KINDS: Final = 4_096
-"""The number of row kinds above which a `RowStencils` is cleared. Each takes up to about 2 kB, with its pattern."""
+"""The number of row kinds above which a `RowTemplates` is cleared. Each takes up to about 2 kB, with its pattern."""
 
 _ID_BYTES: Final = 16
 _CONSTANT_BYTES: Final = 48
@@ -43,12 +43,12 @@ EncodeRow: TypeAlias = Callable[[Page, int], bytes]
 """The general encoder. It takes a page and a slot."""
 
 
-class _Stencil(NamedTuple):
+class _Template(NamedTuple):
     places: bytes
     constants: bytes
 
 
-class RowStencils(Generic[_Kind]):
+class RowTemplates(Generic[_Kind]):
     """The byte templates for the rows of one format. Threads may share it: at worst they derive a template twice.
 
     A row's *kind* is its pattern, and all else that the encoder looks at and does not merely copy.
@@ -57,28 +57,32 @@ class RowStencils(Generic[_Kind]):
     def __init__(self, *, has_directories: bool) -> None:
         """`has_directories`: whether the format may have the directories of replicas."""
         self._has_directories = has_directories
-        self._stencils: dict[_Kind, _Stencil] = {}
+        self._templates: dict[_Kind, _Template] = {}
         self._rows_seen: dict[_Kind, int] = {}
 
     def write(
-        self, page: Page, kinds: Sequence[_Kind], encode: EncodeRow, teach: Callable[[Page, _Kind], bytes]
+        self,
+        page: Page,
+        kinds: Sequence[_Kind],
+        encode: EncodeRow,
+        encode_sample: Callable[[Page, _Kind], bytes],
     ) -> Iterator[bytes]:
         """Returns what `encode` would for each row of a page without free rows. A row is written when it is taken.
 
-        `teach` encodes the only row of a made-up page as if it were of that kind.
+        `encode_sample` encodes the only row of a made-up page as if it were of that kind.
         """
-        stencils = [*map(self._stencils.get, kinds)]
-        if all(stencils):
-            return self._copy(page, cast(list[_Stencil], stencils))
-        self._learn(page, kinds, teach)
-        stencils = [*map(self._stencils.get, kinds)]
-        if not any(stencils):
+        templates = [*map(self._templates.get, kinds)]
+        if all(templates):
+            return self._copy(page, cast(list[_Template], templates))
+        self._learn(page, kinds, encode_sample)
+        templates = [*map(self._templates.get, kinds)]
+        if not any(templates):
             return map(encode, repeat(page), range(len(kinds)))
-        blank = _Stencil(b"", b"")
-        copies = self._copy(page, [stencil or blank for stencil in stencils])
+        blank = _Template(b"", b"")
+        copies = self._copy(page, [template or blank for template in templates])
         return (copy or encode(page, slot) for slot, copy in enumerate(copies))
 
-    def _copy(self, page: Page, stencils: list[_Stencil]) -> Iterator[bytes]:
+    def _copy(self, page: Page, templates: list[_Template]) -> Iterator[bytes]:
         directories: Iterable[bytes] = repeat(b"")
         if self._has_directories:
             directories = by_row(page, b"".join(page.directories), _ID_BYTES)
@@ -90,23 +94,25 @@ class RowStencils(Generic[_Kind]):
             page.epochs[1::2],
             by_row(page, bytes(page.brokers), BROKER_BYTES),
             directories,
-            map(itemgetter(1), stencils),
+            map(itemgetter(1), templates),
         )
-        return map(bytes.translate, map(itemgetter(0), stencils), sources)
+        return map(bytes.translate, map(itemgetter(0), templates), sources)
 
-    def _learn(self, page: Page, kinds: Sequence[_Kind], teach: Callable[[Page, _Kind], bytes]) -> None:
+    def _learn(
+        self, page: Page, kinds: Sequence[_Kind], encode_sample: Callable[[Page, _Kind], bytes]
+    ) -> None:
         if len(self._rows_seen) > MAX_KINDS:
             self._rows_seen.clear()
-            self._stencils.clear()
+            self._templates.clear()
         derivations = count(1)
         for kind, pattern in zip(kinds, page.patterns, strict=True):
-            if kind in self._stencils or not fits_a_source(pattern):
+            if kind in self._templates or not fits_a_source(pattern):
                 continue
             seen = self._rows_seen[kind] = self._rows_seen.get(kind, 0) + 1
-            if seen >= ROWS_BEFORE_A_STENCIL and next(derivations) <= MAX_LESSONS_FOR_A_PAGE:
-                first = teach(_made_up(pattern, first_byte=0), kind)
-                second = teach(_made_up(pattern, first_byte=1), kind)
-                self._stencils[kind] = _stencil(first, second)
+            if seen >= ROWS_BEFORE_A_TEMPLATE and next(derivations) <= MAX_TEMPLATES_PER_PAGE:
+                first = encode_sample(_made_up(pattern, first_byte=0), kind)
+                second = encode_sample(_made_up(pattern, first_byte=1), kind)
+                self._templates[kind] = _template(first, second)
 
 
 def by_row(page: Page, column: bytes, width: int) -> Iterable[bytes]:
@@ -142,7 +148,7 @@ def _made_up(pattern: Pattern, first_byte: int) -> Page:
     )
 
 
-def _stencil(first: bytes, second: bytes) -> _Stencil:
+def _template(first: bytes, second: bytes) -> _Template:
     """Derives a template from the encodings of the two synthetic rows."""
     pairs = [*zip(first, second, strict=False)]
     only_copies = len(first) == len(second) and {other - byte for byte, other in pairs} <= {0, 1}
@@ -151,10 +157,10 @@ def _stencil(first: bytes, second: bytes) -> _Stencil:
     source_positions = [
         _FIRST_CONSTANT + constants.index(byte) if byte == other else byte for byte, other in pairs
     ]
-    return _Stencil(bytes(source_positions), constants)
+    return _Template(bytes(source_positions), constants)
 
 
-class TopicStencil(NamedTuple):
+class TopicTemplate(NamedTuple):
     """The constants of a topic, which is written as `before · name · id[:id_bytes] · between · rows · after`."""
 
     before: bytes
@@ -164,7 +170,7 @@ class TopicStencil(NamedTuple):
     after: bytes
 
 
-def topic_stencil(name_bytes: int, encode: Callable[[str, bytes, bytes], bytes]) -> TopicStencil:
+def topic_template(name_bytes: int, encode: Callable[[str, bytes, bytes], bytes]) -> TopicTemplate:
     """Derives the template for topics with a name of this size. `encode` takes a name, an id, and the encoded rows."""
     first = encode("a" * name_bytes, b"i" * _ID_BYTES, b"r")
     second = encode("b" * name_bytes, b"j" * _ID_BYTES, b"s")
@@ -175,4 +181,4 @@ def topic_stencil(name_bytes: int, encode: Callable[[str, bytes, bytes], bytes])
     id_end = name_at + len(copied)
     is_in_order = first[name_at:id_end] == b"a" * name_bytes + b"i" * id_bytes
     check(is_in_order, "a topic's id does not follow its name, so no stencil can stand for it")
-    return TopicStencil(first[:name_at], id_bytes, first[id_end:rows_at], first[rows_at + 1 :])
+    return TopicTemplate(first[:name_at], id_bytes, first[id_end:rows_at], first[rows_at + 1 :])

@@ -24,10 +24,10 @@ from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsRes
 from quorate.metadata.protocol.convert import UnencodableValue
 from quorate.metadata.protocol.envelope import EnvelopeRequest, EnvelopeResponse
 from quorate.metadata.protocol.error_responses import (
-    code_for_kafkas_raft,
+    code_for_kafka_raft,
     error_response,
     hides_error,
-    is_from_kafkas_raft,
+    is_from_kafka_raft,
     retriable_code,
 )
 from quorate.metadata.protocol.framing import framed, with_correlation_id
@@ -291,8 +291,8 @@ class Call:
             raise RequestRejected(code, message or code.name)
         if message is not None and len(message) * self.elements > _MAX_MESSAGES_BYTES:
             message = None
-        if is_from_kafkas_raft(self.request, is_from_quorate=self.own_tags):
-            code = code_for_kafkas_raft(code)
+        if is_from_kafka_raft(self.request, is_from_quorate=self.own_tags):
+            code = code_for_kafka_raft(code)
         return error_response(self.request, code, message)
 
     def summary(self) -> str:

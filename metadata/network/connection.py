@@ -297,8 +297,8 @@ class Connection:
         return None if peer.replica_id < 0 else ReplicaKey(NodeId(peer.replica_id), peer.replica_directory_id)
 
     @cached_property
-    def is_to_kafkas_controller(self) -> bool:
-        return self.peer.is_from_kafkas_controller
+    def is_to_kafka_controller(self) -> bool:
+        return self.peer.is_from_kafka_controller
 
     @property
     def is_open(self) -> bool:
@@ -354,7 +354,7 @@ class Connection:
                     nursery.start_soon(self._watch_deadlines)
                     nursery.start_soon(self._watch_health)
                     if self._renew_after_ms:
-                        nursery.start_soon(self._renew_login)
+                        nursery.start_soon(self._reauthenticate)
                     await self._read()
                     self._life.cancel()
         finally:
@@ -440,7 +440,7 @@ class Connection:
             raise CallFailed(responses[0])
         return responses[0]
 
-    async def _renew_login(self) -> None:
+    async def _reauthenticate(self) -> None:
         """Reauthenticates before the session ends.
 
         New requests wait meanwhile, because Kafka closes a connection that has one between the SASL steps.

@@ -232,10 +232,10 @@ class ConnectionLimiter:
         self._close(connection, *self._reached_limit(connection))
 
     def _close(self, connection: LimitedConnection, why: str, limit: int) -> None:
-        self._free_place(connection)
+        self._free_slot(connection)
         connection.refuse(Refusal(why, limit, first=True))
 
-    def _free_place(self, connection: LimitedConnection) -> None:
+    def _free_slot(self, connection: LimitedConnection) -> None:
         if self._admitted.pop(connection, None) is not None:
             address = self._connections[connection]
             self._by_address[address] -= 1
@@ -245,7 +245,7 @@ class ConnectionLimiter:
         self._spare.pop(connection, None)
 
     def remove(self, connection: LimitedConnection) -> None:
-        self._free_place(connection)
+        self._free_slot(connection)
         address = self._connections.pop(connection)
         self._admit_spare()
         self._full_logged = False

@@ -82,7 +82,7 @@ class ApiVersionsResponse:
     """The newest epoch of its quorum that it knows."""
 
     @property
-    def is_from_kafkas_controller(self) -> bool:
+    def is_from_kafka_controller(self) -> bool:
         """Whether a Kafka controller responded. No other node lacks both a quorum name and the Metadata API."""
         return not self.quorum_name and all(api.api_key != MetadataRequest.api_key for api in self.api_keys)
 

@@ -44,7 +44,7 @@ _RETRIABLE: Final[dict[type, ErrorCode]] = {
 }
 
 
-_FATAL_TO_KAFKAS_RAFT: Final = (ErrorCode.invalid_request, ErrorCode.cluster_authorization_failed)
+_FATAL_TO_KAFKA_RAFT: Final = (ErrorCode.invalid_request, ErrorCode.cluster_authorization_failed)
 _BETWEEN_VOTERS: Final = (
     raft.VoteRequest,
     raft.BeginQuorumEpochRequest,
@@ -58,21 +58,21 @@ def retriable_code(request: object) -> ErrorCode:
     return _RETRIABLE.get(type(request), ErrorCode.request_timed_out)
 
 
-def code_for_kafkas_raft(code: ErrorCode) -> ErrorCode:
+def code_for_kafka_raft(code: ErrorCode) -> ErrorCode:
     """Returns the error code to send to a Kafka node's Raft client in place of `code`, at any level of the
     response.
 
     Two codes make that node exit, so one wrong `super.users` here would stop all Kafka controllers and brokers.
     With UNKNOWN_SERVER_ERROR they log an error and retry. The real reason is in this node's log.
     """
-    return ErrorCode.unknown_server_error if code in _FATAL_TO_KAFKAS_RAFT else code
+    return ErrorCode.unknown_server_error if code in _FATAL_TO_KAFKA_RAFT else code
 
 
-def is_from_kafkas_raft(request: object, *, is_from_quorate: bool) -> bool:
+def is_from_kafka_raft(request: object, *, is_from_quorate: bool) -> bool:
     """Whether the Raft client of a Kafka node may have sent the request."""
     if isinstance(request, _BETWEEN_VOTERS):
         return not is_from_quorate
-    return raft.is_in_kafkas_form(request)
+    return raft.is_in_kafka_format(request)
 
 
 def hides_error(request: object, version: int, code: ErrorCode) -> bool:

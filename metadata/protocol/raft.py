@@ -520,7 +520,7 @@ RAFT_REQUESTS: Final = (
 """The requests that the Raft node handles. DescribeQuorum is an ordinary read."""
 
 
-def is_in_kafkas_form(request: object) -> bool:
+def is_in_kafka_format(request: object) -> bool:
     """Whether a request fetches only the log in Kafka's format."""
     if isinstance(request, FetchSnapshotRequest):
         return {topic.name for topic in request.topics} == {METADATA_TOPIC}

@@ -233,7 +233,7 @@ class PeerLinks:
             )
             return
         codec = None
-        if self._kafka is not None and connection.is_to_kafkas_controller:
+        if self._kafka is not None and connection.is_to_kafka_controller:
             message = self._kafka.fetch_to_wire(raft_request, self._cluster_id)
         elif isinstance(raft_request, FetchRequest):
             message = raft_request
@@ -283,7 +283,7 @@ class PeerLinks:
         """Returns why the process at the other end must not get a request for this peer, or None if it may."""
         actual = connection.replica
         is_accepted = peer.accepts(actual) or (actual is not None and self._is_another_log(connection))
-        if connection.is_to_kafkas_controller:
+        if connection.is_to_kafka_controller:
             if self._kafka is None:
                 return _cannot_follow_kafka(peer.endpoint)
             if peer.is_guess:
@@ -313,7 +313,7 @@ class PeerLinks:
         if is_bootstrap and isinstance(response, FetchResponse) and response.error is not ErrorCode.none:
             _pass_over(connection)  # it may be this node, or name a leader that is long gone
         self._outcomes[endpoint.host, endpoint.port] = response.leader
-        if connection.is_to_kafkas_controller and response.leader.endpoint is not None:
+        if connection.is_to_kafka_controller and response.leader.endpoint is not None:
             self._named_by_kafka = response.leader
         if self._warned:
             self._warned.pop((endpoint.host, endpoint.port), None)
@@ -321,7 +321,7 @@ class PeerLinks:
 
     def _read(self, connection: Connection, endpoint: Endpoint, received: Any) -> Response | Failure:
         try:
-            if self._kafka is not None and connection.is_to_kafkas_controller:
+            if self._kafka is not None and connection.is_to_kafka_controller:
                 return self._kafka.response_from_wire(received, self._listener)
             return response_from_wire(received, self._listener)
         except RemoteProtocolError as error:

@@ -13,7 +13,7 @@ from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import ZERO_UUID
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, ApiVersionsResponse, SupportedFeatureKey
-from quorate.metadata.protocol.error_responses import code_for_kafkas_raft, is_from_kafkas_raft
+from quorate.metadata.protocol.error_responses import code_for_kafka_raft, is_from_kafka_raft
 from quorate.metadata.protocol.raft import RAFT_REQUESTS
 from quorate.metadata.protocol.table import offered
 from quorate.metadata.raft.core.messages import (
@@ -88,7 +88,7 @@ class RaftService:
                     )
                 elif isinstance(response, FetchResponse) and call.own_tags:
                     self._fetch_responses.send(call, response)
-                elif is_from_kafkas_raft(call.request, is_from_quorate=call.own_tags):
+                elif is_from_kafka_raft(call.request, is_from_quorate=call.own_tags):
                     call.respond(response_to_wire(harmless_to_kafka(message, response)))
                 else:
                     call.respond(response_to_wire(response))
@@ -125,7 +125,7 @@ def harmless_to_kafka(request: Request, response: Any) -> Response:
     """Returns the response without the error codes and the leaders that would make a Kafka controller exit."""
     asking_id = request.candidate.id if isinstance(request, VoteRequest) else None
     leader = response.leader.for_kafka(asking_id)
-    harmless: Response = attrs.evolve(response, leader=leader, error=code_for_kafkas_raft(response.error))
+    harmless: Response = attrs.evolve(response, leader=leader, error=code_for_kafka_raft(response.error))
     return harmless
 
 

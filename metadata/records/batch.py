@@ -41,10 +41,10 @@ _AFTER_CRC: Final = struct.Struct(">BBqiIq")
 _LENGTH_AND_CRC: Final = struct.Struct(">II")
 HEADER_BYTES: Final = _HEADER.size
 _UNCOUNTED: Final = 4  # the length field does not count itself
-_KAFKAS_HEADER: Final = struct.Struct(">qii41xi")
+_KAFKA_HEADER: Final = struct.Struct(">qii41xi")
 """The fields of Kafka's batch header that Quorate's repeats: base offset, length, epoch and record count."""
-_KAFKAS_UNCOUNTED: Final = 12
-WRAPPED_ENTRIES_AT: Final = HEADER_BYTES + _KAFKAS_HEADER.size
+_KAFKA_UNCOUNTED: Final = 12
+WRAPPED_ENTRIES_AT: Final = HEADER_BYTES + _KAFKA_HEADER.size
 """The position of Kafka's first record in the data of a batch in format 2."""
 
 
@@ -104,7 +104,7 @@ class RecordBatch:
                 and another not.
         """
         if self.wraps_kafka_batch:
-            return self._kafkas_records(WRAPPED_ENTRIES_AT)
+            return self._kafka_format_records(WRAPPED_ENTRIES_AT)
         records = decode_payload(self.payload)
         is_control = self.is_control
         for record in records:
@@ -118,7 +118,7 @@ class RecordBatch:
             self._check_voters(records)
         return records
 
-    def _kafkas_records(self, position: int) -> tuple[AnyRecord, ...]:
+    def _kafka_format_records(self, position: int) -> tuple[AnyRecord, ...]:
         from quorate.metadata.records.kafka_records import (
             read_entries,  # slow, and most processes never need it
         )
@@ -257,8 +257,8 @@ def _wraps(data: bytes, base_offset: int, epoch: int, count: int) -> bool:
     entry_bytes = len(data) - WRAPPED_ENTRIES_AT
     if not 0 < count <= entry_bytes:
         return False
-    length = len(data) - HEADER_BYTES - _KAFKAS_UNCOUNTED
-    return _KAFKAS_HEADER.unpack_from(data, HEADER_BYTES) == (base_offset, length, epoch, count)
+    length = len(data) - HEADER_BYTES - _KAFKA_UNCOUNTED
+    return _KAFKA_HEADER.unpack_from(data, HEADER_BYTES) == (base_offset, length, epoch, count)
 
 
 def decode_batches(buffer: bytes | memoryview) -> Iterator[RecordBatch]:

@@ -45,7 +45,7 @@ LOG_BATCH: Final = BatchLimit(max_records=1_000, max_bytes=2 * 1024 * 1024)
 """For records that need not share a batch of the log."""
 
 
-def cut_into_batches(
+def split_into_batches(
     records: Iterable[Record | EncodedRecords], limit: BatchLimit
 ) -> Iterator[EncodedRecords]:
     """The records in their order, encoded, in as few batches as the limit allows. It reads one record ahead.
@@ -83,7 +83,7 @@ def cut_if_too_large(records: Sequence[Record]) -> Iterable[EncodedRecords]:
     data = encode_records(records)
     if fits_one_batch(len(records), len(data), kafka_size(records, len(data))):
         return (EncodedRecords(len(records), data),)
-    return cut_into_batches(records, LOG_BATCH)
+    return split_into_batches(records, LOG_BATCH)
 
 
 def cut_snapshot_batch(batch: RecordBatch) -> Iterable[RecordBatch]:
@@ -95,7 +95,7 @@ def cut_snapshot_batch(batch: RecordBatch) -> Iterable[RecordBatch]:
         return (batch,)
     if _rough_size(batch.record_count, len(batch.payload)) <= SNAPSHOT_BATCH.max_bytes:
         return (batch,)
-    parts = cut_into_batches(batch.records(), SNAPSHOT_BATCH)
+    parts = split_into_batches(batch.records(), SNAPSHOT_BATCH)
     return sealed(parts, batch.base_offset, batch.epoch, batch.append_time_ms)
 
 

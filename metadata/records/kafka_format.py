@@ -85,7 +85,7 @@ class KafkaRecordBatch(RecordBatch):
         return HEADER_BYTES
 
     def records(self) -> tuple[AnyRecord, ...]:
-        return self._kafkas_records(HEADER_BYTES)
+        return self._kafka_format_records(HEADER_BYTES)
 
 
 def decoded(batch: RecordBatch) -> KafkaBatch:

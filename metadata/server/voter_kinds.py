@@ -62,7 +62,7 @@ def voter_kinds(
     return kinds | dict.fromkeys(fetchers.joining, VoterKind.KAFKA)
 
 
-def registered_as_kafkas(cluster: ClusterImage, voters: VoterSet) -> list[NodeId]:
+def registered_as_kafka(cluster: ClusterImage, voters: VoterSet) -> list[NodeId]:
     """Returns the voters that are registered as Kafka controllers. A follower or a log has no other evidence.
 
     A static quorum's log names no voters, so there every such controller counts.

@@ -541,7 +541,7 @@ def write_token(xid: int, zxid: int, token: bytes | None) -> bytes:
     return framed(_header(xid, zxid).buffer(token))
 
 
-def write_refused_login(xid: int, code: ErrorCode) -> bytes:
+def write_auth_failure(xid: int, code: ErrorCode) -> bytes:
     """Encodes an authentication failure. Without the null token, Java's client reports none and retries forever."""
     return framed(_header(xid, 0, code).buffer(None))
 

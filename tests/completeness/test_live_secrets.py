@@ -23,7 +23,7 @@ from tests.ensemble.peer_logins import passwords, sasl_keys
 from tests.rigs.commands import call_main
 from tests.rigs.planted_secrets import assert_no_secret, secret
 from tests.rigs.ports import free_port
-from tests.rigs.secured import NODE_PASSWORD, PASSWORD, TOKEN_SECRET, login_entry, secured
+from tests.rigs.secured import NODE_PASSWORD, PASSWORD, TOKEN_SECRET, jaas_config_entry, secured
 from tests.rigs.waiting import wait_until
 from tests.rigs.zookeeper_servers import ensemble
 
@@ -89,8 +89,8 @@ def _log_in(operator, token):
     for wrong in (
         _scram("bob", secret("wrong")),
         _scram(token["id"], secret("wrong-hmac"), 'tokenauth="true"'),
-        {"sasl.jaas.config": login_entry("alice", secret("wrong-plain"))},
-        {"sasl.jaas.config": login_entry("alice", secret("malformed")).removesuffix('";')},
+        {"sasl.jaas.config": jaas_config_entry("alice", secret("wrong-plain"))},
+        {"sasl.jaas.config": jaas_config_entry("alice", secret("malformed")).removesuffix('";')},
     ):
         assert operator.run("features describe", wrong) != 0
 

@@ -23,7 +23,7 @@ from quorate.metadata.protocol.table import has_error
 from tests.e2e.conftest import WITHIN_S
 from tests.metadata.server.access import authorizers
 from tests.rigs.ports import PORTS
-from tests.rigs.secured import USER, login_entry, secured
+from tests.rigs.secured import USER, jaas_config_entry, secured
 
 _TIMEOUT_MS: Final = 60_000
 _ALICE: Final = f"User:{USER}"
@@ -105,7 +105,7 @@ async def sees(by: ClusterClient, expected: list[str]) -> None:
 
 def alices_config(files: ClusterFiles, settings: dict[str, str]) -> pathlib.Path:
     path = files.directory / "alice.toml"
-    own = {**settings, "sasl.jaas.config": login_entry(USER)}
+    own = {**settings, "sasl.jaas.config": jaas_config_entry(USER)}
     path.write_text("".join(f"{json.dumps(key)} = {json.dumps(value)}\n" for key, value in own.items()))
     return path
 

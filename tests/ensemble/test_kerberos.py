@@ -14,7 +14,7 @@ from kazoo.protocol import serialization as kazoo
 import quorate
 from quorate.ensemble.config.sasl_keys import JAAS_FILE
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
-from quorate.ensemble.logins.kerberos import KerberosLogin
+from quorate.ensemble.logins.kerberos import KerberosExchange
 from quorate.metadata.explained import Kind
 from quorate.metadata.network.security.kerberos import sasl
 from quorate.metadata.network.security.kerberos.library import ClientKey, ServerKey
@@ -172,7 +172,7 @@ def test_the_refusal_of_a_cut_ticket_has_a_reason(realm):
 )
 def test_a_ticket_above_64_kib_does_not_reach_the_library(realm, tmp_path, size, why):
     config, _ = read(tmp_path, AMBARI | {JAAS_FILE: realm.jaas_file("Server", SERVER)})
-    login = KerberosLogin(config.settings.kerberos)
+    login = KerberosExchange(config.settings.kerberos)
 
     login.check(bytes(size))
 

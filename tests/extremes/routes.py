@@ -23,7 +23,7 @@ from quorate.metadata.records import kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES
 from quorate.metadata.server.image_machine import snapshot_source_of
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from quorate.metadata.server.snapshot_formats import in_format_1
 from tests.admin.disks import CLUSTER
 from tests.metadata.raft.node_rig import core_over
@@ -89,7 +89,7 @@ def kafkas_log(batches):
 
 def kafkas_snapshot(directory):
     files = LogFiles.at(directory)
-    return _as_a_kafka_broker_reads(snapshot_in_kafkas_form(files.snapshot_batches(files.snapshots[-1])))
+    return _as_a_kafka_broker_reads(snapshot_in_kafka_format(files.snapshot_batches(files.snapshots[-1])))
 
 
 def _as_a_kafka_broker_reads(converted):

@@ -10,7 +10,7 @@ from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS, decode_batches
 from quorate.metadata.records.features import format_records
 from quorate.metadata.records.kafka_format import KafkaBatch, encode_batch
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from tests.admin.disks import CLUSTER
 from tests.controller.stepped_controller import SteppedController
 from tests.extremes import routes
@@ -52,7 +52,7 @@ def test_a_kafka_batch_above_the_record_limit_is_imported(tmp_path):
             node_id=routes.NODE,
             directory_id=uuid.UUID(int=2**100),
             bootstrap=b"".join(
-                snapshot_in_kafkas_form(decode_batches(first_snapshot(None, format_records())))
+                snapshot_in_kafka_format(decode_batches(first_snapshot(None, format_records())))
             ),
             snapshot=None,
             log_start=0,

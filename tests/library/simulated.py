@@ -24,7 +24,7 @@ class SlowZooKeeper(FaultyZooKeeper):
     """Its link takes `delay_s` in each direction. Like Apache's server, it does not know the probe."""
 
     granted_timeout_ms = TIMEOUT_S * 1000
-    has_failed_login = False
+    has_failed_auth = False
     why_set_back = None
     connection_problems = ()
     silence_ended_s = -math.inf

@@ -357,7 +357,7 @@ async def test_a_login_that_fails_after_a_reconnection_ends_the_wait(rig, autoju
 
     client.zookeeper.disconnect()
     await trio.sleep(1)
-    client.zookeeper.has_failed_login = True
+    client.zookeeper.has_failed_auth = True
     await trio.sleep(15)
 
     assert isinstance(attempt.acquired.exception(), quorate.Rejected)

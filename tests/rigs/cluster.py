@@ -266,7 +266,7 @@ class Cluster:
     async def _are_ours_ready(self) -> bool:
         voters = [node.files for node in self.voters if node.running]
         brokers = [node.files for node in self.of_kind(Kind.LIGHTWEIGHT) if node.running]
-        return (await poll_readiness(voters, brokers, self.login_at(self.voters[0]))).missing is None
+        return (await poll_readiness(voters, brokers, self.credentials_at(self.voters[0]))).missing is None
 
     async def _know_each_other(self, nodes: Sequence[Node], request: Any) -> bool:
         running = [node for node in nodes if node.running]
@@ -322,12 +322,12 @@ class Cluster:
 
     # ---- requests
 
-    def login_at(self, node: Node) -> ClientSecurity | None:
-        """Returns the credentials for requests to this node. A cluster with logins overrides it."""
+    def credentials_at(self, node: Node) -> ClientSecurity | None:
+        """Returns the credentials for requests to this node. A cluster with authentication overrides it."""
         return None
 
     def options(self, node: Node, timeout_s: float) -> RequestOptions:
-        return RequestOptions(timeout_ms=int(timeout_s * 1000), security=self.login_at(node))
+        return RequestOptions(timeout_ms=int(timeout_s * 1000), security=self.credentials_at(node))
 
     async def ask(self, node: Node, request: Any, timeout_s: float = 60.0) -> Any:
         """Returns the node's response, or None if there is none. The request passes no proxy."""

@@ -101,7 +101,7 @@ class Secured:
         }
 
 
-def login_entry(user: str, password: str = PASSWORD) -> str:
+def jaas_config_entry(user: str, password: str = PASSWORD) -> str:
     """A client's `sasl.jaas.config`."""
     return f'{_PLAIN} required username="{user}" password="{password}";'
 
@@ -142,7 +142,7 @@ def secured(mode: str, directory: pathlib.Path) -> Secured:
         }
         clients |= {
             "sasl.mechanism": "PLAIN",
-            "sasl.jaas.config": login_entry(ADMIN),
+            "sasl.jaas.config": jaas_config_entry(ADMIN),
         }
     return Secured(
         mode=mode,

@@ -129,24 +129,24 @@ def active_before_the_first_commit() -> Iterator[None]:
     only="… writes a snapshot batch of",
 )
 def snapshot_cut_by_count_only() -> Iterator[None]:
-    real = snapshot_format.cut_into_batches
+    real = snapshot_format.split_into_batches
 
     def cut(records, limit):
         return real(records, limit._replace(max_bytes=1 << 40))
 
-    with patch.object(snapshot_format, "cut_into_batches", cut):
+    with patch.object(snapshot_format, "split_into_batches", cut):
         yield
 
 
 @planted("The cutting of a snapshot loses its last, partly filled batch.", within=10, worlds=options.draw)
 def snapshot_loses_its_last_batch() -> Iterator[None]:
-    real = snapshot_format.cut_into_batches
+    real = snapshot_format.split_into_batches
 
     def cut(records, limit):
         parts = list(real(records, limit))
         return parts[:-1] or parts
 
-    with patch.object(snapshot_format, "cut_into_batches", cut):
+    with patch.object(snapshot_format, "split_into_batches", cut):
         yield
 
 

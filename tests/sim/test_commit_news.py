@@ -4,7 +4,7 @@ import pytest
 from kazoo.protocol.serialization import Exists
 
 from quorate.ensemble.in_memory import MemoryLink
-from quorate.lab.sim.ensemble.laws import EnsembleLaws
+from quorate.lab.sim.ensemble.laws import EnsembleInvariants
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
 from quorate.metadata.raft.core.messages import FetchRequest
@@ -45,7 +45,7 @@ class Ensemble:
     def __init__(self, monkeypatch):
         # These laws compare the log with what the simulator's own clients have sent.
         for law in ("on_entry", "on_state"):
-            monkeypatch.setattr(EnsembleLaws, law, lambda *_: None)
+            monkeypatch.setattr(EnsembleInvariants, law, lambda *_: None)
         options = WorldOptions(
             propose_every_ms=None,
             zookeeper_clients=1,

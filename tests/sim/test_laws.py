@@ -68,7 +68,7 @@ def test_every_invariant_has_a_planted_bug() -> None:
 
 def test_every_invariant_is_a_function_of_its_own() -> None:
     """So "each function has a bug that only it catches" is what the tests above say."""
-    listed = [one.__name__ for one in (*invariants.LAWS_OF_A_STATE, *invariants.LAWS_OF_A_STEP)]
+    listed = [one.__name__ for one in (*invariants.STATE_INVARIANTS, *invariants.STEP_INVARIANTS)]
     tree = ast.parse(inspect.getsource(invariants))
     checking = [
         function.name

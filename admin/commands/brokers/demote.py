@@ -7,7 +7,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_options import PlanOnly
-from quorate.admin.cli.moving import listed_ids, place_documents
+from quorate.admin.cli.moving import listed_ids, partition_documents
 from quorate.admin.client.brokers import avoid_brokers, read_brokers
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.replicas.checks import broker_names, grouped_reasons
@@ -95,7 +95,7 @@ def _document(brokers: list[int], state: str, result: DemotionResult) -> dict[st
             {"topic": topic, "partition": index, "reason": reason}
             for (topic, index), reason in result.left.items()
         ],
-        "superseded": place_documents(result.superseded),
+        "superseded": partition_documents(result.superseded),
     }
 
 

@@ -9,7 +9,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_options import MoveOptions, PlanOnly
-from quorate.admin.cli.moving import MoveCommand, listed_ids, place_documents
+from quorate.admin.cli.moving import MoveCommand, listed_ids, partition_documents
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.output import announce
 from quorate.admin.client.brokers import BrokerList, read_brokers
@@ -22,7 +22,7 @@ from quorate.admin.replicas.planning import Plan
 from quorate.admin.replicas.reading import require_known_brokers
 from quorate.admin.replicas.state import MoveState
 from quorate.admin.text import parsing
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import plural
 from quorate.metadata.network.addresses import Address
 
@@ -98,7 +98,9 @@ async def _require_visible_replicas(command: MoveCommand, drained: Sequence[int]
             cluster_id=None, goal=command.goal.title, brokers=[*drained], throttle=command.options.throttle
         )
         nothing = Plan(moves=(), leaderless=())
-        command.show_moved("incomplete", state, nothing, "Nothing was changed.", left=place_documents(hidden))
+        command.show_moved(
+            "incomplete", state, nothing, "Nothing was changed.", left=partition_documents(hidden)
+        )
         _refuse_hidden(hidden)
 
 
@@ -156,7 +158,7 @@ async def _show_end(command: MoveCommand, state: MoveState, done: Plan) -> None:
     )
     if remains.held:
         verdict = f"{plural(len(remains.held), 'replica is', 'replicas are')} still on {brokers}."
-        command.show_moved("incomplete", state, done, verdict, left=place_documents(remains.held))
+        command.show_moved("incomplete", state, done, verdict, left=partition_documents(remains.held))
         _refuse_hidden(remains.hidden)
         raise Refused(
             "The broker is not empty.",
@@ -172,7 +174,7 @@ async def _show_end(command: MoveCommand, state: MoveState, done: Plan) -> None:
         command.show_moved("drained", state, done, f"No replica is left on {brokers}.", confirmed=True)
 
 
-def _refuse_hidden(hidden: Sequence[Place]) -> None:
+def _refuse_hidden(hidden: Sequence[TopicPartition]) -> None:
     if hidden:
         raise Refused(
             f"The drain cannot move {plural(len(hidden), 'replica')} that the broker holds.",

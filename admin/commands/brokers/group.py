@@ -10,7 +10,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.reach import DryRunOption, show_reach
+from quorate.admin.cli.reach import DryRunOption, show_impact
 from quorate.admin.client import early_fencing, reach
 from quorate.admin.client.brokers import BrokerList, read_brokers
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
@@ -135,7 +135,7 @@ async def unregister_broker(
             for broker in unfenced.brokers
             if broker.broker_id == id
         )
-    await show_reach(session, partial(reach.of_unregistration, session, id), dry_run=dry_run)
+    await show_impact(session, partial(reach.of_unregistration, session, id), dry_run=dry_run)
     if dry_run:
         return
     response = await session.write(UnregisterBrokerRequest(broker_id=id))

@@ -6,14 +6,14 @@ from typing import Annotated
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
-from quorate.admin.cli.moving import place_documents
+from quorate.admin.cli.moving import partition_documents
 from quorate.admin.cli.output import announce
 from quorate.admin.client import broker_wait, elections
 from quorate.admin.client.results import ItemError, check_items
 from quorate.admin.client.session import Session
 from quorate.admin.errors import TimedOut
 from quorate.admin.replicas.reorder import wait_until_visible
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.wording import plural
 
 
@@ -64,7 +64,7 @@ async def wait_for_broker(
             "ready": False,
             "obstacles": [f"broker {id} could not take over {plural(len(errors), 'partition')}"],
         }
-    document["elected"] = place_documents(elected)
+    document["elected"] = partition_documents(elected)
     session.printer.show(document, f"Elected broker {id} in {plural(len(elected), 'partition')}.", *lines)
     remedy = "repeat the command before you stop the next broker"
     check_items(f"given back to broker {id}", errors, len(elected) + len(errors), remedy)
@@ -72,7 +72,7 @@ async def wait_for_broker(
 
 async def return_leaderships(
     session: Session, broker: int, seen: broker_wait.Look
-) -> tuple[list[Place], list[ItemError]]:
+) -> tuple[list[TopicPartition], list[ItemError]]:
     """Elects the broker where it is the preferred replica and in sync. Returns those partitions, and the errors."""
     topic_partitions = [
         topic_partition

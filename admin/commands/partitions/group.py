@@ -17,7 +17,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.options import command_group
-from quorate.admin.cli.reach import DryRunOption, show_dry_run, show_reach
+from quorate.admin.cli.reach import DryRunOption, show_dry_run, show_impact
 from quorate.admin.client import elections, reach
 from quorate.admin.client.partitions import require_topics
 from quorate.admin.client.results import ItemError, check_items, error_document
@@ -46,10 +46,10 @@ from quorate.admin.replicas.view import Move
 from quorate.admin.text import parsing
 from quorate.admin.text.partition_files import (
     Assignments,
-    Place,
     PlanFile,
+    TopicPartition,
     assignments_document,
-    read_places,
+    read_partitions_file,
     read_plan,
     read_topics,
 )
@@ -84,7 +84,7 @@ class ElectionType(enum.StrEnum):
     UNCLEAN = "unclean"
 
 
-_Outcomes = Mapping[Place, tuple[ErrorCode, str | None]]
+_Outcomes = Mapping[TopicPartition, tuple[ErrorCode, str | None]]
 
 _MAX_NAMES: Final = 20
 """Partitions named in one warning."""
@@ -227,7 +227,7 @@ async def _start(
             f"move {move.topic}-{move.partition} from {_ids(move.before)} to {_ids(move.after)}"
             for move in moves
         ]
-        show_dry_run(session.printer, reach.Reach(targets=targets, warnings=warnings))
+        show_dry_run(session.printer, reach.Impact(targets=targets, warnings=warnings))
         return
     session.printer.warn(warnings)
     outcomes = await _alter(session, wanted, may_resize=may_resize)
@@ -278,7 +278,7 @@ def _predict_rejections(reading: Reading, wanted: Assignments, *, may_resize: bo
             unusable[id] = status.value
         elif status is BrokerStatus.UNKNOWN and not may_be_fenced:
             unusable[id] = "not listed: check its id, and that it runs with the listener of --bootstrap"
-    rejections: dict[Place, tuple[ErrorCode, str | None]] = {}
+    rejections: dict[TopicPartition, tuple[ErrorCode, str | None]] = {}
     for topic_partition, replicas in wanted.items():
         if topic_partition not in view.assignments:
             rejections[topic_partition] = (
@@ -505,7 +505,7 @@ async def elect_leaders(
             "No partitions given.",
             remedy="add --all-topic-partitions, --topic with --partition, or --path-to-json-file",
         )
-    topic_partitions = None if path_to_json_file is None else read_places(path_to_json_file)
+    topic_partitions = None if path_to_json_file is None else read_partitions_file(path_to_json_file)
     if topic is not None and partition is not None:
         topic_partitions = [(topic, partition)]
     if longest_log:
@@ -517,14 +517,14 @@ async def elect_leaders(
 async def _elect(
     session: CommandSession,
     election_type: ElectionType,
-    topic_partitions: Sequence[Place] | None,
+    topic_partitions: Sequence[TopicPartition] | None,
     *,
     dry_run: bool,
 ) -> None:
     number = _NUMBERS[election_type]
     is_unclean = number == elections.UNCLEAN
     if is_unclean or dry_run:
-        await show_reach(
+        await show_impact(
             session,
             partial(reach.of_election, session, topic_partitions, is_unclean=is_unclean),
             dry_run=dry_run,
@@ -557,7 +557,10 @@ async def _elect(
 
 
 async def _alter(
-    session: CommandSession, wanted: Mapping[Place, tuple[int, ...] | None], *, may_resize: bool = True
+    session: CommandSession,
+    wanted: Mapping[TopicPartition, tuple[int, ...] | None],
+    *,
+    may_resize: bool = True,
 ) -> _Outcomes:
     errors = await requests.reassign(session, wanted, may_resize=may_resize)
     rejected = {topic_partition: (error.code, error.message) for topic_partition, error in errors.items()}
@@ -567,7 +570,8 @@ async def _alter(
 
 
 def offline_replica_warnings(
-    moving: Mapping[Place, tuple[int, ...]], found: Mapping[Place, MetadataResponsePartition]
+    moving: Mapping[TopicPartition, tuple[int, ...]],
+    found: Mapping[TopicPartition, MetadataResponsePartition],
 ) -> list[str]:
     """A warning for each broker that keeps offline replicas: a reassignment may complete without them."""
     dead: dict[int, list[str]] = defaultdict(list)

@@ -11,14 +11,14 @@ from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.replicas.checks import broker_names
 from quorate.admin.replicas.log_comparison import LogComparison, compare_logs
 from quorate.admin.replicas.longest_log import ElectionResult, LongestLogElection
-from quorate.admin.text.partition_files import Place
+from quorate.admin.text.partition_files import TopicPartition
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.metadata.errors import ErrorCode
 
 
 async def elect_longest_logs(
-    session: CommandSession, places: Sequence[Place] | None, *, allows_uncertain: bool, dry_run: bool
+    session: CommandSession, places: Sequence[TopicPartition] | None, *, allows_uncertain: bool, dry_run: bool
 ) -> None:
     """Compares the logs, elects, and prints both. If no partitions are given, it covers all leaderless ones."""
     partitions = await read_partitions(session, None if places is None else (topic for topic, _ in places))
@@ -62,7 +62,7 @@ async def elect_longest_logs(
 def show_result(
     printer: Printer,
     result: ElectionResult,
-    comparisons: Mapping[Place, LogComparison],
+    comparisons: Mapping[TopicPartition, LogComparison],
     warnings: Sequence[str],
     *,
     remedy: str,
@@ -86,7 +86,9 @@ def show_result(
     check_items("recovered from the longest log", errors, len(result.outcomes), remedy)
 
 
-def election_warnings(comparisons: Mapping[Place, LogComparison], *, allows_uncertain: bool) -> Iterator[str]:
+def election_warnings(
+    comparisons: Mapping[TopicPartition, LogComparison], *, allows_uncertain: bool
+) -> Iterator[str]:
     if not comparisons:
         return
     yield reach.unclean_election_warning(comparisons)
@@ -103,7 +105,7 @@ def election_warnings(comparisons: Mapping[Place, LogComparison], *, allows_unce
 
 
 def _document(
-    topic_partition: Place, result: ElectionResult, comparison: LogComparison | None
+    topic_partition: TopicPartition, result: ElectionResult, comparison: LogComparison | None
 ) -> dict[str, Any]:
     code, message = result.outcomes[topic_partition]
     return {
@@ -120,7 +122,7 @@ def _document(
 
 
 def comparison_table(
-    comparisons: Mapping[Place, LogComparison], leaders: Mapping[Place, int], verb: str
+    comparisons: Mapping[TopicPartition, LogComparison], leaders: Mapping[TopicPartition, int], verb: str
 ) -> Table:
     rows = []
     for (topic, index), comparison in comparisons.items():

@@ -5,7 +5,7 @@ from typing import Annotated
 import attrs
 import typer
 
-from quorate.admin.cli.command import BrokerConfigOption, CommandSession, cluster_command, login_from
+from quorate.admin.cli.command import BrokerConfigOption, CommandSession, cluster_command, credentials_from
 from quorate.admin.cli.make_command import confirm
 from quorate.admin.cli.options import YesOption
 from quorate.admin.cli.reach import DryRunOption
@@ -37,7 +37,7 @@ async def recover(
     the logs of the former ISR, asks for confirmation, and elects the longest.
     """
     at_brokers = (
-        session if broker_config is None else attrs.evolve(session, security=login_from(broker_config))
+        session if broker_config is None else attrs.evolve(session, security=credentials_from(broker_config))
     )
     await recover_partitions(session, at_brokers, allows_uncertain=allow_uncertain, dry_run=dry_run, yes=yes)
 

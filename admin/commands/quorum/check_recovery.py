@@ -11,7 +11,7 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.command import BrokerConfigOption, CommandSession, cluster_command, login_from
+from quorate.admin.cli.command import BrokerConfigOption, CommandSession, cluster_command, credentials_from
 from quorate.admin.cli.output import announce
 from quorate.admin.client.quorum_health import QuorumView
 from quorate.admin.client.quorum_view import quorum_view
@@ -71,7 +71,7 @@ async def check_recovery(
     session = _with_timeouts(session, waits=wait)
     at_brokers = session.request_options
     if broker_config is not None:
-        at_brokers = attrs.evolve(at_brokers, security=login_from(broker_config))
+        at_brokers = attrs.evolve(at_brokers, security=credentials_from(broker_config))
 
     @functools.cache
     def read_disks(cluster_id: str | None) -> Disks | None:

@@ -9,7 +9,7 @@ import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.explain import translate
-from quorate.admin.client.quorum_health import SHOWN_WORDS, Kind, QuorumView, Replica
+from quorate.admin.client.quorum_health import DISPLAY_NAMES, Kind, QuorumView, Replica
 from quorate.admin.client.quorum_view import quorum_view
 from quorate.admin.client.running_brokers import with_broker_findings
 from quorate.admin.errors import TimedOut, Unhealthy
@@ -61,8 +61,8 @@ def _table(view: QuorumView) -> Table:
 def _row(replica: Replica) -> tuple[object, ...]:
     return (
         replica.id,
-        "leader" if replica.leads else SHOWN_WORDS.get(replica.role, replica.role),
-        SHOWN_WORDS.get(replica.state, replica.state),
+        "leader" if replica.leads else DISPLAY_NAMES.get(replica.role, replica.role),
+        DISPLAY_NAMES.get(replica.state, replica.state),
         replica.address,
         replica.log_end_offset,
         replica.lag,

@@ -9,7 +9,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.reach import show_dry_run
 from quorate.admin.client import quorum_voters as voters
 from quorate.admin.client.quorum_voters import check_stopped
-from quorate.admin.client.reach import Reach
+from quorate.admin.client.reach import Impact
 from quorate.admin.client.results import ItemError, check_response, error_document
 from quorate.admin.errors import Refused, option_value
 from quorate.admin.mixed_quorum.removal_check import check_removal
@@ -136,7 +136,7 @@ async def unregister_controller(
     is_registered = await check_stopped(session, id)
     if dry_run:
         absent = ItemError(item=f"controller {id}", code=ErrorCode.controller_id_not_registered, message=None)
-        reach = Reach(targets=[f"unregister controller {id}"]) if is_registered else Reach(missing=[absent])
+        reach = Impact(targets=[f"unregister controller {id}"]) if is_registered else Impact(missing=[absent])
         show_dry_run(session.printer, reach)
         return
     response = await session.write(UnregisterControllerRequest(controller_id=id))

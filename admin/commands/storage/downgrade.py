@@ -34,7 +34,7 @@ from quorate.metadata.raft.log.identity import DirectoryLock
 from quorate.metadata.raft.log.snapshot_files import FileSnapshotWriter, SnapshotReader
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.snapshot_formats import in_format_1, stored_format, unwrapped
-from quorate.metadata.server.voter_kinds import registered_as_kafkas
+from quorate.metadata.server.voter_kinds import registered_as_kafka
 
 _LOST_LOG: Final = (
     "this voter has lost its log and has not caught up yet. A release before 0.6.0 lets it vote anyway, which can "
@@ -164,7 +164,7 @@ def _log_lines(wrapped: Wrapped) -> list[str]:
 
 
 def _mixed_warnings(directory: pathlib.Path, voters: VoterSet) -> list[str]:
-    kafka_voters = registered_as_kafkas(LogFiles.at(directory).image().cluster, voters)
+    kafka_voters = registered_as_kafka(LogFiles.at(directory).image().cluster, voters)
     if not kafka_voters:
         return []
     warning = (

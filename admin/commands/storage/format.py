@@ -18,7 +18,7 @@ from quorate.admin.text import parsing
 from quorate.admin.text.scram_text import password_warnings, salt_and_hash, scram_text
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.credentials import scram_record
-from quorate.controller.mixed.scram_login import check_voters_login
+from quorate.controller.mixed.scram_login import check_voter_authentication
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.raft.log.directory import FormatPlan, Quorum, format_directory
 from quorate.metadata.records import UserScramCredentialRecord
@@ -135,7 +135,7 @@ def format_storage(
         ignore_formatted=ignore_formatted,
     )
     if isinstance(node, ControllerConfig) and plan.quorum is not Quorum.NONE:
-        check_voters_login(node)
+        check_voter_authentication(node)
     formatted = format_directory(plan, random.SystemRandom())
     if not formatted.already:
         warn_about_voters(plan.initial, node)

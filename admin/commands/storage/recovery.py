@@ -8,7 +8,7 @@ from typing import Annotated, Any
 import attrs
 import typer
 
-from quorate.admin.cli.command import login_from
+from quorate.admin.cli.command import credentials_from
 from quorate.admin.cli.first_voters import (
     InitialControllersOption,
     LostClusterIdOption,
@@ -37,7 +37,7 @@ from quorate.admin.errors import WrongUsage
 from quorate.admin.kafka_disks.checked_files import begins_as
 from quorate.admin.kafka_disks.inventory import read_inventory
 from quorate.admin.recovery import old_voters, plan, recover, recovered_controller, restore, sources
-from quorate.admin.recovery.beginning import Beginning, Uncompared
+from quorate.admin.recovery.beginning import InitialMetadata, Uncompared
 from quorate.admin.recovery.disks import Disks
 from quorate.admin.recovery.member_backup import (
     check_peers,
@@ -236,7 +236,7 @@ def _approve(choice: recover.Choice, order: _Order, report: Sequence[str | Table
     """Checks that the old nodes are stopped, and asks for confirmation. Returns the report unless it was shown."""
     sources.check_all_stopped(choice.shown)
     if order.asks_voters:
-        old_voters.check_no_voter_responds(choice, login_from(order.command_config))
+        old_voters.check_no_voter_responds(choice, credentials_from(order.command_config))
     if order.yes:
         return report
     confirm(report, f"Create a new quorum from {choice.chosen.directory}?")
@@ -357,7 +357,7 @@ def _not_for_an_ensemble() -> WrongUsage:
 def _restore_controller(
     printer: Printer,
     backup: Backup,
-    beginning: Beginning,
+    beginning: InitialMetadata,
     takeover: TakeoverCheck,
     initial: Sequence[InitialVoter],
     *,

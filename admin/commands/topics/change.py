@@ -10,7 +10,7 @@ from quorate.admin.cli import completion
 from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_options import MoveOptions
 from quorate.admin.cli.options import ValidateOnly, YesOption
-from quorate.admin.cli.reach import DryRunOption, show_reach
+from quorate.admin.cli.reach import DryRunOption, show_impact
 from quorate.admin.cli.topic_names import ABSENT, IfExists, TopicsOption, literal, required
 from quorate.admin.client import reach
 from quorate.admin.client.results import ItemError, check_items, error_document
@@ -212,7 +212,7 @@ async def _add_partitions(
             for brokers in parsing.replica_assignment("--replica-assignment", replica_assignment)
         )
     )
-    await show_reach(session, partial(reach.of_added_partitions, session, names, partitions))
+    await show_impact(session, partial(reach.of_added_partitions, session, names, partitions))
     request = CreatePartitionsRequest(
         topics=tuple(CreatePartitionsTopic(name=name, count=partitions, assignments=added) for name in names),
         timeout_ms=session.timeout_ms,
@@ -253,7 +253,7 @@ async def delete_topics(
     """Deletes topics and their data. Names are taken literally, never as patterns."""
     names = await literal(session, "delete", topic, if_exists=if_exists)
     read = partial(reach.of_topic_deletion, session, names, if_exists=if_exists)
-    await show_reach(session, read, dry_run=dry_run)
+    await show_impact(session, read, dry_run=dry_run)
     if dry_run:
         return
     request = DeleteTopicsRequest(

@@ -35,7 +35,7 @@ from quorate.admin.text.wording import plural
 
 
 @attrs.frozen(kw_only=True)
-class RepairOrder:
+class RepairRequest:
     """The operator's inputs and options for a repair."""
 
     configs: Sequence[pathlib.Path]
@@ -100,7 +100,7 @@ def first_kraft_epochs(manifest: Manifest, backup: pathlib.Path) -> Mapping[str,
     return epochs
 
 
-def repair_brokers(order: RepairOrder, *, dry_run: bool, progress: Progress) -> Repair:
+def repair_brokers(order: RepairRequest, *, dry_run: bool, progress: Progress) -> Repair:
     """Repairs the brokers on this host. Raises `Blocked`, `InvalidSettings`, `Refused` or `WrongUsage`."""
     brokers = [_read_broker(config) for config in order.configs]
     _check_order(order, brokers)
@@ -133,7 +133,7 @@ def _read_broker(config: pathlib.Path) -> Broker:
     return log_dirs.read_broker(config, settings)
 
 
-def _check_order(order: RepairOrder, brokers: Sequence[Broker]) -> None:
+def _check_order(order: RepairRequest, brokers: Sequence[Broker]) -> None:
     named = Counter([*(broker.id for broker in brokers), *set(order.lost)])
     if twice := [id for id, count in named.items() if count > 1]:
         raise WrongUsage(f"Broker {twice[0]} is named twice.")
@@ -150,7 +150,7 @@ def _check_order(order: RepairOrder, brokers: Sequence[Broker]) -> None:
             raise WrongUsage(f"{folder} is in a log directory.", why="Kafka would not start with it")
 
 
-def _decide(order: RepairOrder, exchange: Exchange | None, progress: Progress) -> list[BrokerRepair]:
+def _decide(order: RepairRequest, exchange: Exchange | None, progress: Progress) -> list[BrokerRepair]:
     examined = [_examine(_read_broker(config), order, progress) for config in order.configs]
     local = {
         holding.name: holding.source
@@ -164,7 +164,7 @@ def _decide(order: RepairOrder, exchange: Exchange | None, progress: Progress) -
     return repairs
 
 
-def _examine(broker: Broker, order: RepairOrder, progress: Progress) -> BrokerRepair:
+def _examine(broker: Broker, order: RepairRequest, progress: Progress) -> BrokerRepair:
     plan, digest = order.manifest.broker(broker.id), content_digest(order.manifest)
     if (
         plan is None
@@ -210,7 +210,7 @@ def _with_sources(repair: BrokerRepair, local: Mapping[str, Log], exchange: Exch
     return attrs.evolve(repair, replacements=replacements, lacks=lacks)
 
 
-def _obstacles(repair: BrokerRepair, order: RepairOrder) -> Iterator[Blocker]:
+def _obstacles(repair: BrokerRepair, order: RepairRequest) -> Iterator[Blocker]:
     for planned in repair.replacements:
         if planned.new_messages and not order.sets_aside_new_messages:
             yield Blocker(
@@ -233,7 +233,7 @@ def _obstacles(repair: BrokerRepair, order: RepairOrder) -> Iterator[Blocker]:
 
 
 def _apply(
-    repairs: Sequence[BrokerRepair], order: RepairOrder, exchange: Exchange | None, progress: Progress
+    repairs: Sequence[BrokerRepair], order: RepairRequest, exchange: Exchange | None, progress: Progress
 ) -> None:
     # A stray may be the source of another broker's copy, so it keeps its name until all copies are made.
     for repair in repairs:
@@ -259,7 +259,7 @@ def _apply(
 
 
 def _replace(
-    broker: Broker, replacements: Sequence[Replacement], order: RepairOrder, progress: Progress
+    broker: Broker, replacements: Sequence[Replacement], order: RepairRequest, progress: Progress
 ) -> None:
     for directory in broker.directories:
         if here := [planned for planned in replacements if planned.directory == directory.path]:
@@ -287,7 +287,7 @@ def _lower_start_offsets(broker: Broker, manifest: Manifest) -> None:
             host_files.update_checkpoint(directory, log_dirs.START_OFFSETS, starts)
 
 
-def _finish(repair: BrokerRepair, order: RepairOrder, progress: Progress) -> None:
+def _finish(repair: BrokerRepair, order: RepairRequest, progress: Progress) -> None:
     """Completes a repair. An unprepared broker's metadata log is moved last, because it blocks `prepare` until
     then.
     """

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from quorate.ensemble.leases import grace_ms
-from quorate.lab.sim.ensemble.laws import EnsembleLaws
+from quorate.lab.sim.ensemble.laws import EnsembleInvariants
 from quorate.lab.sim.ensemble.pipes import Pipe
 from quorate.lab.sim.ensemble.requests import Op, draw_ops, ephemeral, set_watches
 from quorate.lab.sim.ensemble.timeliness import LATE_MS, Timeliness
@@ -50,7 +50,7 @@ class Client:
         client_id: NodeId,
         workload: Workload,
         nodes: Sequence[SimNode],
-        laws: EnsembleLaws,
+        laws: EnsembleInvariants,
         timeliness: Timeliness,
         rng: random.Random,
     ) -> None:
@@ -62,7 +62,7 @@ class Client:
         """Whether it leaves connections and sessions of its own accord."""
         self.acknowledged: Final[list[int]] = []
         """The zxids of its writes."""
-        self._workload, self._nodes, self._laws, self._timeliness, self._rng = (
+        self._workload, self._nodes, self._invariants, self._timeliness, self._rng = (
             workload,
             nodes,
             laws,
@@ -185,7 +185,7 @@ class Client:
         if op.kind in THROUGH_LOG:
             self._writes.append(frame)
         self._pending.append(
-            _Pending(self._xid, op, len(self._writes), self._laws.seen_zxid, self._schedule.now_ms)
+            _Pending(self._xid, op, len(self._writes), self._invariants.seen_zxid, self._schedule.now_ms)
         )
         self._write(pipe, frame)
 
@@ -231,7 +231,7 @@ class Client:
     def _on_connected(self, pipe: Pipe, response: Reader) -> None:
         _version, _timeout_ms, session = response.i32(), response.i32(), response.i64()
         if not session:
-            is_alive = self.session in self._laws.reference.sessions
+            is_alive = self.session in self._invariants.reference.sessions
             check(not is_alive, f"{self._name} is told that its session has expired, and it has not")
             self._marks["client learns of its expiry"] += 1
             self._forget_session()
@@ -240,9 +240,9 @@ class Client:
         check(self.session in (0, session), f"{self._name} gets a new session in place of its own")
         self._marks["session resumed" if self.session else "session opened"] += 1
         self.session, self._password, self.is_connected = session, response.buffer() or b"", True
-        self._laws.writes[pipe.connection.attachment] = self._writes
+        self._invariants.writes[pipe.connection.attachment] = self._writes
         if self._watches:
-            view = self._laws.views[self._last_zxid]
+            view = self._invariants.views[self._last_zxid]
             watched = [path for kind, path in self._watches if kind is WatchKind.DATA]
             children = [path for kind, path in self._watches if kind is WatchKind.CHILDREN]
             lists = (
@@ -263,7 +263,7 @@ class Client:
         )
 
     def _on_response(self, pipe: Pipe, pending: _Pending, zxid: int, error: ErrorCode, body: Reader) -> None:
-        laws, op = self._laws, pending.op
+        laws, op = self._invariants, pending.op
         if op.kind not in THROUGH_LOG:
             laws.on_read(self._name, pipe.connection.attachment, pending.number, zxid)
         check(zxid >= self._last_zxid, f"{self._name} sees zxid {zxid:#x} after {self._last_zxid:#x}")
@@ -301,13 +301,13 @@ class Client:
 
         As in ZooKeeper, a znode that was created and deleted while the client was disconnected is not reported.
         """
-        before, after = self._laws.views[self._last_zxid], self._laws.views[zxid]
+        before, after = self._invariants.views[self._last_zxid], self._invariants.views[zxid]
         for kind, path in self._watches:
             if path not in before and path not in after:
                 self._watches[kind, path] = zxid
 
     def _check_read(self, op: Op, zxid: int, error: ErrorCode, body: Reader) -> None:
-        node = self._laws.views[zxid].get(op.path)
+        node = self._invariants.views[zxid].get(op.path)
         if node is None or error is not ErrorCode.OK:
             is_right = node is None and error is ErrorCode.NO_NODE
         elif op.kind is Kind.GET_CHILDREN:

@@ -8,7 +8,7 @@ from typing import Final
 from quorate.ensemble.limits import ServerLimits
 from quorate.ensemble.settings import MemberSettings
 from quorate.lab.sim.ensemble.clients import Client
-from quorate.lab.sim.ensemble.laws import EnsembleLaws
+from quorate.lab.sim.ensemble.laws import EnsembleInvariants
 from quorate.lab.sim.ensemble.members import SimMember
 from quorate.lab.sim.ensemble.timeliness import Timeliness
 from quorate.lab.sim.ensemble.workloads import draw_workloads
@@ -16,7 +16,7 @@ from quorate.lab.sim.network import Network
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.schedule import Schedule
-from quorate.lab.sim.wires import Wires
+from quorate.lab.sim.wires import RpcConnections
 from quorate.metadata.errors import check
 from quorate.metadata.ids import NodeId
 
@@ -42,10 +42,10 @@ class Ensemble:
         marks: Counter[str],
         rng: random.Random,
     ) -> None:
-        self.laws: Final = EnsembleLaws(marks)
+        self.laws: Final = EnsembleInvariants(marks)
         self.clients: list[Client] = []
         self._options, self._marks, self._rng = options, marks, rng
-        self._wires = Wires(network, schedule, marks, random.Random(rng.getrandbits(64)))
+        self._wires = RpcConnections(network, schedule, marks, random.Random(rng.getrandbits(64)))
         self.timeliness: Final = Timeliness(self.laws, schedule, marks, applies=options.is_undisturbed)
         limits = _LOADED_LIMITS if options.work_ms else ServerLimits()
         self._settings = MemberSettings(

@@ -50,7 +50,7 @@ def _sessions_of(state: ServerState[Any]) -> dict[int, tuple[int, int, int]]:
     }
 
 
-class EnsembleLaws:
+class EnsembleInvariants:
     def __init__(self, marks: Counter[str]) -> None:
         self.reference: Final[ServerState[Any]] = ServerState()
         self.entries: Final[dict[int, Entry]] = {}

@@ -9,10 +9,10 @@ from quorate.ensemble.forward import Forward, NotTaken, OnResult, read_forward, 
 from quorate.ensemble.member import Member
 from quorate.ensemble.records import Entry
 from quorate.ensemble.settings import MemberSettings
-from quorate.lab.sim.ensemble.laws import EnsembleLaws
+from quorate.lab.sim.ensemble.laws import EnsembleInvariants
 from quorate.lab.sim.network import FIRST_PORT
 from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.wires import NoResponse, Wires
+from quorate.lab.sim.wires import NoResponse, RpcConnections
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.raft.replica import Replica
@@ -25,7 +25,7 @@ _FAILURES: Final = {NoResponse.NOT_WRITTEN: NotTaken.REFUSED, NoResponse.LOST: N
 
 
 class _Party:
-    """A node for `Wires`. Unlike `SimNode.act` it asks for no turn: the member must do that itself."""
+    """A node for `RpcConnections`. Unlike `SimNode.act` it asks for no turn: the member must do that itself."""
 
     def __init__(self, node: SimNode) -> None:
         self._node, self.id = node, node.id
@@ -50,10 +50,15 @@ class SimMember(Member):
     """An ensemble member that implements `SimMachine`, and reports its entries and state to the invariants."""
 
     def __init__(
-        self, node: SimNode, settings: MemberSettings, laws: EnsembleLaws, wires: Wires, rng: random.Random
+        self,
+        node: SimNode,
+        settings: MemberSettings,
+        laws: EnsembleInvariants,
+        wires: RpcConnections,
+        rng: random.Random,
     ) -> None:
         super().__init__(settings, send=self._ask_leader, warn=lambda event, **_: node.note(event), rng=rng)
-        self._node, self._laws, self._wires = node, laws, wires
+        self._node, self._invariants, self._wires = node, laws, wires
         self._paid_steps = 0
 
     @property
@@ -84,7 +89,7 @@ class SimMember(Member):
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         if self.leader is not None and self._node.replica.disk_low:
-            self._laws.full_epochs.add(self.leader.epoch)
+            self._invariants.full_epochs.add(self.leader.epoch)
         before = 0 if self.leader is None else self.leader.overlay.changes
         batches = super().take_turn(log_end, now_ms)
         if self.leader is not None:
@@ -103,12 +108,12 @@ class SimMember(Member):
         self._node.spend(work * self._node.options.work_ms)
 
     def _apply_at_once(self, entry: Entry) -> None:
-        self._laws.on_entry(self._node.name, entry)
+        self._invariants.on_entry(self._node.name, entry)
         super()._apply_at_once(entry)
         self._spend(len(entry.transaction.changes))
 
     def _apply(self, entry: Entry) -> Steps[None]:
-        self._laws.on_entry(self._node.name, entry)
+        self._invariants.on_entry(self._node.name, entry)
         for _ in super()._apply(entry):
             self._spend(0)
             yield
@@ -116,8 +121,8 @@ class SimMember(Member):
 
     def on_committed(self, batches: Sequence[RecordBatch], high_watermark: Offset) -> None:
         super().on_committed(batches, high_watermark)
-        self._laws.on_state(self._node.name, self.state)
+        self._invariants.on_state(self._node.name, self.state)
 
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> Iterator[None]:
         yield from super().load_snapshot(snapshot_id, batches)
-        self._laws.on_state(self._node.name, self.state)
+        self._invariants.on_state(self._node.name, self.state)

@@ -5,7 +5,7 @@ from typing import Final
 
 from quorate.ensemble.connection import Connection
 from quorate.ensemble.leases import grace_ms
-from quorate.lab.sim.ensemble.laws import EnsembleLaws
+from quorate.lab.sim.ensemble.laws import EnsembleInvariants
 from quorate.lab.sim.schedule import Schedule
 from quorate.metadata.errors import check
 
@@ -18,8 +18,10 @@ CONFIRMATION_MS: Final = 1500
 
 
 class Timeliness:
-    def __init__(self, laws: EnsembleLaws, schedule: Schedule, marks: Counter[str], *, applies: bool) -> None:
-        self._laws, self._schedule, self._marks, self._applies = laws, schedule, marks, applies
+    def __init__(
+        self, laws: EnsembleInvariants, schedule: Schedule, marks: Counter[str], *, applies: bool
+    ) -> None:
+        self._invariants, self._schedule, self._marks, self._applies = laws, schedule, marks, applies
         self._committed_ms: dict[int, int] = {}
         """When the first member applied each zxid."""
         laws.on_apply = self._on_apply
@@ -47,7 +49,7 @@ class Timeliness:
         def check_end() -> None:
             self._marks["dead client's session ends in time"] += 1
             check(
-                session not in self._laws.reference.sessions,
+                session not in self._invariants.reference.sessions,
                 f"the session of the dead {client} outlasts its bound",
             )
 

@@ -24,7 +24,7 @@ from quorate.metadata.server.voter_kinds import Fetchers
 
 _REGISTER_EVERY_MS: Final = 2_000
 _NEVER_MS: Final = 1 << 60
-_KAFKAS_RANGES: Final = tuple(
+_KAFKA_RANGES: Final = tuple(
     attrs.evolve(levels, min_supported_version=7) if levels.name == METADATA_VERSION else levels
     for levels in supported_ranges()
 )
@@ -36,8 +36,8 @@ class MixedController(SimController):
 
     def attach(self, replica: Replica) -> None:
         super().attach(replica)
-        self._fetch_in_kafkas_form: set[ReplicaKey] = set()
-        self.kafkas_replicas = lambda: self._fetch_in_kafkas_form
+        self._fetch_in_kafka_format: set[ReplicaKey] = set()
+        self.kafkas_replicas = lambda: self._fetch_in_kafka_format
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         if self._node.core.fitness in (Fitness.UNFIT, Fitness.UNDECIDED):
@@ -46,8 +46,8 @@ class MixedController(SimController):
 
     def may_fetch(self, replica: ReplicaKey) -> bool:
         """Records a Fetch in Kafka's record format, and returns whether it is passed on to Raft."""
-        self._fetch_in_kafkas_form.add(replica)
-        return self.on_fetch_in_kafkas_form(replica) is None
+        self._fetch_in_kafka_format.add(replica)
+        return self.on_kafka_format_fetch(replica) is None
 
     def _register_voters(self) -> None:
         """Registers each running controller whose registration is missing, or is that of the other kind."""
@@ -63,7 +63,7 @@ class MixedController(SimController):
                 and registration.incarnation_id == incarnation_id
             )
             if node.up and not node.is_broker and not is_current:
-                ranges = _KAFKAS_RANGES if node.is_kafka else (*supported_ranges(), SNAPSHOT_FORMATS)
+                ranges = _KAFKA_RANGES if node.is_kafka else (*supported_ranges(), SNAPSHOT_FORMATS)
                 request = ControllerRegistrationRequest(
                     controller_id=node.id,
                     incarnation_id=incarnation_id,
@@ -78,7 +78,7 @@ class MixedController(SimController):
         self._node.replica.after(_REGISTER_EVERY_MS, again)
 
 
-class _KafkasEngine(ActiveController):
+class _KafkaEngine(ActiveController):
     """A new leader that does not look for partitions which its predecessor has left unchanged.
 
     It finishes a controlled shutdown, as Kafka's does at the broker's next heartbeat. It elects leaders for leaderless
@@ -109,7 +109,7 @@ class _KafkasEngine(ActiveController):
 class KafkaController(MixedController):
     """A controller that suspects no leader, repairs nothing, and always changes a broker's partitions first."""
 
-    engine_class = _KafkasEngine
+    engine_class = _KafkaEngine
 
     def attach(self, replica: Replica) -> None:
         super().attach(replica)

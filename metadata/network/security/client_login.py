@@ -40,7 +40,7 @@ _Ask = Callable[[Any], Awaitable[Any]]
 
 
 @attrs.frozen(kw_only=True)
-class LoginAdvice:
+class AuthenticationAdvice:
     """The remedy for each kind of authentication failure, naming the keys of the operator's configuration."""
 
     closed: str
@@ -59,12 +59,12 @@ class Account:
     """The name for messages."""
     begin: Callable[[Address], Awaitable[ClientMechanism]]
     """Prepares one SASL exchange with a server. It raises AuthenticationFailed."""
-    advice: LoginAdvice
+    advice: AuthenticationAdvice
     on_rejected: Callable[[], None] | None = None
     """Called when a server has rejected the credentials. It must not block."""
 
 
-_CLIENT_ADVICE: Final = LoginAdvice(
+_CLIENT_ADVICE: Final = AuthenticationAdvice(
     closed="The listener may not use SASL, or the node has not loaded its SCRAM credentials yet. Check the port and "
     "security.protocol",
     unsupported="Change sasl.mechanism",
@@ -150,7 +150,7 @@ async def _secure(stream: trio.abc.Stream, tls: TlsContexts, address: Address) -
     return secured
 
 
-def _broken(error: BaseException, address: Address, advice: LoginAdvice) -> AuthenticationFailed:
+def _broken(error: BaseException, address: Address, advice: AuthenticationAdvice) -> AuthenticationFailed:
     summary = f"{address} closed the connection during authentication"
     if is_tls_refusal(error):  # TLS 1.3 rejects a client's certificate late
         return AuthenticationFailed(
@@ -191,7 +191,7 @@ async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
     return lifetime_ms
 
 
-def password_account(sasl: SaslClientSettings, advice: LoginAdvice = _CLIENT_ADVICE) -> Account:
+def password_account(sasl: SaslClientSettings, advice: AuthenticationAdvice = _CLIENT_ADVICE) -> Account:
     """Returns the account that authenticates with PLAIN or SCRAM."""
     jaas_entry = sasl.login
     user = jaas_entry.username or ""

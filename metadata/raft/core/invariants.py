@@ -49,7 +49,7 @@ def check_state(core: CoreState) -> None:
     Raises:
         InvariantViolated: an invariant is violated.
     """
-    for invariant in LAWS_OF_A_STATE:
+    for invariant in STATE_INVARIANTS:
         invariant(core)
 
 
@@ -59,7 +59,7 @@ def check_step(before: Summary, after: Summary) -> None:
     Raises:
         InvariantViolated: an invariant is violated.
     """
-    for invariant in LAWS_OF_A_STEP:
+    for invariant in STEP_INVARIANTS:
         invariant(before, after)
 
 
@@ -133,7 +133,7 @@ def observer_never_stands_for_election(core: CoreState) -> None:
             check(core.is_electable, "a replica without a vote stands for election")
 
 
-LAWS_OF_A_STATE: Final[tuple[Callable[[CoreState], None], ...]] = (
+STATE_INVARIANTS: Final[tuple[Callable[[CoreState], None], ...]] = (
     high_watermark_is_in_the_log,
     snapshot_covers_the_deleted_log,
     epochs_rise_along_the_log,
@@ -199,7 +199,7 @@ def truncation_invalidates_running_flushes(before: Summary, after: Summary) -> N
     )
 
 
-LAWS_OF_A_STEP: Final[tuple[Callable[[Summary, Summary], None], ...]] = (
+STEP_INVARIANTS: Final[tuple[Callable[[Summary, Summary], None], ...]] = (
     epoch_never_decreases,
     one_vote_per_epoch,
     one_leader_per_epoch,

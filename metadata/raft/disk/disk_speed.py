@@ -12,7 +12,7 @@ from typing import Final
 SLOW_FLUSH: Final = "quorate.slow.flush.ms"
 OBSERVED_FLUSH: Final = "quorate.observed.flush.median.ms"
 OBSERVED_OVERDUE: Final = "quorate.observed.flush.overdue.ms"
-LOOKS_AT: Final = 20
+LATENCY_WINDOW: Final = 20
 """Number of flushes: one slow flush changes nothing, and a recovery is soon visible."""
 _NEEDS: Final = 5
 _REPORT_EVERY_MS: Final = 60_000
@@ -30,11 +30,11 @@ class DiskSpeed:
         self._report_at_ms = 0
 
     def add(self, seconds: float) -> None:
-        if len(self._spent_ms) < LOOKS_AT:
+        if len(self._spent_ms) < LATENCY_WINDOW:
             self._spent_ms.append(seconds * 1000)
         else:
             self._spent_ms[self._at] = seconds * 1000
-            self._at = (self._at + 1) % LOOKS_AT
+            self._at = (self._at + 1) % LATENCY_WINDOW
 
     @property
     def median_ms(self) -> int | None:
@@ -75,7 +75,7 @@ def is_slow(median_ms: int | None, slow_ms: int) -> bool:
 
 def verdict(median_ms: int, slow_ms: int) -> str:
     """Describes a slow disk for operators."""
-    return f"it takes {median_ms} ms for a flush (median of the last {LOOKS_AT}; more than {slow_ms})"
+    return f"it takes {median_ms} ms for a flush (median of the last {LATENCY_WINDOW}; more than {slow_ms})"
 
 
 def overdue(waited_ms: int) -> str:

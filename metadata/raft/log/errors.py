@@ -35,7 +35,7 @@ class StorageRefused(ExplainedError):
 
 
 @contextlib.contextmanager
-def in_members_words() -> Iterator[None]:
+def with_ensemble_remedies() -> Iterator[None]:
     """Adapts the remedies of storage errors, which are written for controllers, to a ZooKeeper ensemble member."""
     try:
         yield

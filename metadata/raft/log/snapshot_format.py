@@ -22,7 +22,7 @@ import attrs
 from quorate.metadata.errors import UnreadableLog, check
 from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, RecordBatch
-from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit, cut_into_batches
+from quorate.metadata.records.batching import SNAPSHOT_BATCH, BatchLimit, split_into_batches
 from quorate.metadata.records.codec import EncodedRecords, MalformedRecord, encode_payload
 from quorate.metadata.records.control import (
     KRaftVersionRecord,
@@ -81,7 +81,7 @@ class SnapshotComposer:
     ) -> Iterator[RecordBatch]:
         """Cuts the records into batches, and seals each when it is taken."""
         check(self._next > 0, "a snapshot begins with its header")
-        for part in cut_into_batches(records, limit):
+        for part in split_into_batches(records, limit):
             self._data_records += part.record_count
             yield self._seal(part.record_count, part.payload, is_control=False)
 

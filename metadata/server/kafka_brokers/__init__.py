@@ -15,7 +15,7 @@ log. Each was tested on real brokers, 3.9 and 4.x:
   does not support the level is not registered, and Quorate's own records are NoOps.
 - LeaderChange of version 1: exit, since it is always parsed as version 0. It always has version 0 here.
 - INVALID_REQUEST or CLUSTER_AUTHORIZATION_FAILED for a Fetch: exit. Both are UNKNOWN_SERVER_ERROR here
-  (`error_responses.code_for_kafkas_raft`). A request that cannot be decided now gets BROKER_NOT_AVAILABLE.
+  (`error_responses.code_for_kafka_raft`). A request that cannot be decided now gets BROKER_NOT_AVAILABLE.
 - A leader without an endpoint, the broker itself as leader, or another leader for a known epoch: exit. The first two
   are not reported; the endpoint is that of the listener that the broker uses.
 - No Voters record, or one with another listener's name: it never registers, and exits after 60 s. The record is the

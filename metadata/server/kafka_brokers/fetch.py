@@ -33,7 +33,7 @@ from quorate.metadata.ids import (
 from quorate.metadata.image.kafka_runs import RecentBatches, encode_in_steps
 from quorate.metadata.image.runs import read_in_steps
 from quorate.metadata.protocol import raft as wire
-from quorate.metadata.protocol.error_responses import code_for_kafkas_raft
+from quorate.metadata.protocol.error_responses import code_for_kafka_raft
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.raft.messages_codec import (
     fetch_from_wire,
@@ -64,7 +64,7 @@ def fetch_from_kafka(request: wire.FetchRequest) -> raft.FetchRequest:
     try:
         return fetch_from_wire(request, METADATA_TOPIC_ID)
     except RequestRejected as rejection:
-        raise RequestRejected(code_for_kafkas_raft(rejection.code), rejection.message) from None
+        raise RequestRejected(code_for_kafka_raft(rejection.code), rejection.message) from None
 
 
 def fetch_snapshot_from_kafka(request: wire.FetchSnapshotRequest) -> raft.FetchSnapshotRequest:
@@ -77,7 +77,7 @@ def fetch_snapshot_from_kafka(request: wire.FetchSnapshotRequest) -> raft.FetchS
     try:
         converted = request_from_wire(attrs.evolve(request, topics=topics))
     except RequestRejected as rejection:
-        raise RequestRejected(code_for_kafkas_raft(rejection.code), rejection.message) from None
+        raise RequestRejected(code_for_kafka_raft(rejection.code), rejection.message) from None
     if not isinstance(converted, raft.FetchSnapshotRequest):
         raise InvariantViolated("a FetchSnapshot was decoded as another request")
     return converted
@@ -180,7 +180,7 @@ def fetched_to_kafka(
     response: raft.FetchResponse, request: raft.FetchRequest, batches: KafkaBatches
 ) -> wire.FetchResponse:
     """Converts the Raft core's Fetch response for a Kafka broker."""
-    fetched, error = response.batches, code_for_kafkas_raft(response.error)
+    fetched, error = response.batches, code_for_kafka_raft(response.error)
     if fetched and fetched[0].base_offset != request.offset:
         # The offset is inside a batch: the broker's log is not a copy of this one, whatever its epochs are.
         fetched, error = (), ErrorCode.offset_out_of_range
@@ -192,7 +192,7 @@ def fetched_to_kafka(
 def snapshot_to_kafka(response: raft.FetchSnapshotResponse, replica: NodeId) -> wire.FetchSnapshotResponse:
     """Converts the core's FetchSnapshot response for a Kafka broker. Its size and data must be converted already."""
     response = attrs.evolve(
-        response, leader=response.leader.for_kafka(replica), error=code_for_kafkas_raft(response.error)
+        response, leader=response.leader.for_kafka(replica), error=code_for_kafka_raft(response.error)
     )
     converted = response_to_wire(response)
     if not isinstance(converted, wire.FetchSnapshotResponse):

@@ -104,7 +104,7 @@ class KafkaBrokerService:
 
     def handles(self, request: Any) -> bool:
         """Whether this class handles the request."""
-        return raft.is_in_kafkas_form(request)
+        return raft.is_in_kafka_format(request)
 
     def handle(self, call: Call) -> None:
         """Passes the request to the core. Requests that may get a later response keep their connection."""

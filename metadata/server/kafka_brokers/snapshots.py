@@ -13,7 +13,7 @@ from quorate.metadata.image.kafka_runs import kafka_values
 from quorate.metadata.image.packed import RECORDS_FORMAT, Block
 from quorate.metadata.image.patterns import Pattern
 from quorate.metadata.image.runs import Run, in_version
-from quorate.metadata.image.stencils import RowStencils, topic_stencil
+from quorate.metadata.image.stencils import RowTemplates, topic_template
 from quorate.metadata.image.table import Page
 from quorate.metadata.memo import Memo, small_entry
 from quorate.metadata.raft.core.log_interface import Log
@@ -33,10 +33,10 @@ class KafkaSnapshots(ConvertedSnapshots):
     """The stored snapshots in Kafka's format."""
 
     def __init__(self, log: Log, directory: Path, space: FreeSpace) -> None:
-        super().__init__(log, directory, space, snapshot_in_kafkas_form, "Kafka's brokers")
+        super().__init__(log, directory, space, snapshot_in_kafka_format, "Kafka's brokers")
 
 
-def snapshot_in_kafkas_form(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
+def snapshot_in_kafka_format(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
     """The batches of a snapshot in Kafka's format. Formats 2 and 3 are converted straight from their rows."""
     rest = iter(batches)
     first = [*islice(rest, 2)]
@@ -61,8 +61,8 @@ class _Values:
     def __init__(self, content: PackedContent) -> None:
         self._content = content
         self._topic: str | None = None
-        self._row_stencils = RowStencils[Pattern](has_directories=True)
-        self._topic_stencils = Memo(partial(topic_stencil, encode=_encode_topic), small_entry)
+        self._row_templates = RowTemplates[Pattern](has_directories=True)
+        self._topic_templates = Memo(partial(topic_template, encode=_encode_topic), small_entry)
 
     def of(self, batch: RecordBatch) -> Iterator[bytes]:
         """The values of the next batch. Each is encoded when it is taken."""
@@ -78,13 +78,13 @@ class _Values:
                 if name != self._topic:
                     self._topic = name
                     text = name.encode()
-                    before, _, between, _ = self._topic_stencils[len(text)]
+                    before, _, between, _ = self._topic_templates[len(text)]
                     yield (before + text + key + between,)
                 yield islice(rows, size)
 
     def _rows(self, page: Page) -> Iterator[bytes]:
         encode = partial(_encode_row, record_version(PartitionRecord, self._content.metadata_version))
-        return self._row_stencils.write(page, page.patterns, encode, lambda made_up, _: encode(made_up, 0))
+        return self._row_templates.write(page, page.patterns, encode, lambda made_up, _: encode(made_up, 0))
 
 
 def _encode_topic(name: str, key: bytes, rows: bytes) -> bytes:

@@ -15,7 +15,7 @@ from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image.gathering import gathered
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patterns import Pattern
-from quorate.metadata.image.stencils import RowStencils, TopicStencil, by_row, fits_a_source, topic_stencil
+from quorate.metadata.image.stencils import RowTemplates, TopicTemplate, by_row, fits_a_source, topic_template
 from quorate.metadata.image.table import NO_ROW, PAGE_ROWS, Page, Table
 from quorate.metadata.image.topics import Topic
 from quorate.metadata.memo import Memo, small_entry
@@ -49,8 +49,8 @@ class TopicListFormat(Generic[_T]):
         self._make_partition = make_partition
         self._topic_plan = _nested(message_plan(response, version, is_request=False), "topics")
         self._partition_plan = _nested(self._topic_plan, "partitions")
-        self._row_stencils = RowStencils[_RowKind](has_directories=False)
-        self._topic_stencils = Memo(self._learn_topic, small_entry)
+        self._row_templates = RowTemplates[_RowKind](has_directories=False)
+        self._topic_templates = Memo(self._learn_topic, small_entry)
 
     def listed(
         self,
@@ -109,7 +109,7 @@ class TopicListFormat(Generic[_T]):
                 continue
             name = entry.name.encode()
             kind = len(name), entry.name in INTERNAL_TOPICS, entry.count, operations(entry.name)
-            before, id_bytes, between, after = self._topic_stencils[kind]
+            before, id_bytes, between, after = self._topic_templates[kind]
             yield before + name + entry.key[:id_bytes] + between
             rows_left = entry.count
             while rows_left > PAGE_ROWS:
@@ -118,7 +118,7 @@ class TopicListFormat(Generic[_T]):
             yield b"".join(islice(rows, rows_left)) + after
 
     def _rows(self, view: PartitionView, page: Page) -> Iterator[bytes]:
-        def teach(made_up: Page, kind: _RowKind) -> bytes:
+        def encode_sample(made_up: Page, kind: _RowKind) -> bytes:
             _, statuses = kind
             return self._encode_row(view.assuming(made_up.partition(0), statuses), made_up, 0)
 
@@ -126,19 +126,19 @@ class TopicListFormat(Generic[_T]):
         if not any(map(fits_a_source, page.patterns)):  # the statuses of wide rows would only cost time
             return map(partial(encode, page), range(len(page.patterns)))
         kinds = [*zip(page.patterns, by_row(page, view.statuses(page), 1), strict=True)]
-        return self._row_stencils.write(page, kinds, encode, teach)
+        return self._row_templates.write(page, kinds, encode, encode_sample)
 
     def _encode_row(self, view: PartitionView, page: Page, slot: int) -> bytes:
         return _encode(self._partition_plan, self._partition(view, page, slot))
 
-    def _learn_topic(self, kind: _TopicKind) -> TopicStencil:
+    def _learn_topic(self, kind: _TopicKind) -> TopicTemplate:
         name_bytes, is_internal, count, operations = kind
 
         def encode(name: str, key: bytes, rows: bytes) -> bytes:
             partitions = Encoded(count, lambda: [rows])
             return _encode(self._topic_plan, self._topic(name, key, is_internal, partitions, operations))
 
-        return topic_stencil(name_bytes, encode)
+        return topic_template(name_bytes, encode)
 
 
 def _nested(plan: StructPlan, name: str) -> StructPlan:

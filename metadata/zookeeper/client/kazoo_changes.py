@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
 _SHORTEST_ATTEMPT_S: Final = 0.5
 _MAX_DOUBLINGS: Final = 16
-_MAX_LOGIN_STEPS: Final = 16
+_MAX_SASL_STEPS: Final = 16
 """The most SASL round trips. A server without SASL sends empty responses, and kazoo would continue forever."""
 _MISSED_PING_SHARE: Final = 0.35
 """An idle client pings within a third of its session timeout, unless its process is paused."""
@@ -200,9 +200,9 @@ class Client(KazooClient):  # type: ignore[misc]
         self.known_generation = 0
         """The latest generation that the event loop has been told of."""
         self._last_xid = 0
-        self._has_logged_in = False
-        self._was_login_cut = False
-        self._login_steps = 0
+        self._has_authenticated = False
+        self._was_auth_interrupted = False
+        self._sasl_steps = 0
         self.waits_for_kdc = False
         """Whether even the first authentication is retried while the KDC is unreachable."""
         self.is_logging_in = False
@@ -367,7 +367,7 @@ class Client(KazooClient):  # type: ignore[misc]
         """
         self.kerberos_problem = None
         self.is_logging_in = True
-        self._login_steps = 0
+        self._sasl_steps = 0
         try:
             log_in(*arguments)
         except SessionClosedRequireSaslError as error:  # the refusal of a server that requires a login
@@ -376,21 +376,21 @@ class Client(KazooClient):  # type: ignore[misc]
             if isinstance(error.__cause__, KerberosError):
                 self.kerberos_problem = error.__cause__
                 may_be_back = self.waits_for_kdc and isinstance(error.__cause__, KdcUnreachable)
-                if self._has_logged_in or may_be_back:
+                if self._has_authenticated or may_be_back:
                     raise ConnectionDropped(str(self.kerberos_problem)) from None
-            may_pass = self._has_logged_in or not self._was_login_cut
+            may_pass = self._has_authenticated or not self._was_auth_interrupted
             if may_pass and isinstance(error.__cause__, ConnectionDropped):
-                self._was_login_cut = True
+                self._was_auth_interrupted = True
                 raise error.__cause__ from None
             raise
         finally:
             self.is_logging_in = False
-        self._has_logged_in = True
+        self._has_authenticated = True
 
     def _limit_login(self, submit: Callable[..., None], *arguments: Any) -> None:
         if self.is_logging_in:
-            self._login_steps += 1
-            if self._login_steps > _MAX_LOGIN_STEPS:
+            self._sasl_steps += 1
+            if self._sasl_steps > _MAX_SASL_STEPS:
                 raise AuthFailedError from ConnectionDropped("the server does not offer SASL")
         submit(*arguments)
 

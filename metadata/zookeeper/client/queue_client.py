@@ -144,5 +144,5 @@ class QueueClient(KazooZooKeeper):
         waiting.
         """
         super()._on_thread_end(ended)
-        if self.has_failed_login or self.why_set_back is not None:
+        if self.has_failed_auth or self.why_set_back is not None:
             self._tell_listeners(SessionState.LOST)

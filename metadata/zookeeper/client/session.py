@@ -219,7 +219,7 @@ class KazooZooKeeper:
                 kind=Kind.SETTINGS,
             ) from None
 
-    def _failed_login(self) -> CannotConnect:
+    def _failed_auth(self) -> CannotConnect:
         problem = self._client.kerberos_problem
         kind, remedy = Kind.REFUSED, "check user, password and mechanism"
         if isinstance(problem, KdcUnreachable):
@@ -248,7 +248,7 @@ class KazooZooKeeper:
     def _wake_start(self) -> None:
         self._state_changed.set()
 
-    def _raise_if_login_required(self, error: ZooKeeperError) -> None:
+    def _raise_if_auth_required(self, error: ZooKeeperError) -> None:
         if error.code is ErrorCode.SESSION_CLOSED_REQUIRE_SASL:
             raise CannotConnect(
                 f"No ZooKeeper session at {self._settings.hosts}.",
@@ -278,7 +278,7 @@ class KazooZooKeeper:
         while True:
             changed = self._state_changed = trio.Event()
             if self._auth_failed:
-                raise self._failed_login()
+                raise self._failed_auth()
             if self._client.is_tls_refused_everywhere:
                 raise self._refused_tls()
             if self._state is SessionState.CONNECTED:
@@ -287,7 +287,7 @@ class KazooZooKeeper:
                 try:
                     await self.exists("/")
                 except ZooKeeperError as error:
-                    self._raise_if_login_required(error)
+                    self._raise_if_auth_required(error)
                 else:
                     return
             await changed.wait()
@@ -307,7 +307,7 @@ class KazooZooKeeper:
                 if not isinstance(config, int):
                     self._client.guard.note_config(config[0])
         except ZooKeeperError as error:
-            self._raise_if_login_required(error)
+            self._raise_if_auth_required(error)
             await self._authenticated(confirm=True)
             with contextlib.suppress(ZooKeeperError):  # the guard then goes by zxids alone
                 data, _ = await self._call(CONFIG, self._client.call_async, GetData(CONFIG, None))
@@ -400,7 +400,7 @@ class KazooZooKeeper:
         return self._client.granted_timeout_ms
 
     @property
-    def has_failed_login(self) -> bool:
+    def has_failed_auth(self) -> bool:
         """Whether a server has rejected the credentials. The client then stops connecting."""
         return self._auth_failed
 

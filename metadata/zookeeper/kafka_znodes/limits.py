@@ -43,7 +43,7 @@ _JSON_NUMBER_BYTES: Final = 14
 """The most that a broker id or a partition's key takes, with its punctuation."""
 _PATH_COPIES: Final = 4
 """A request has the path of a znode, those of two missing parents, and a notification."""
-_KAFKAS_LISTING_BYTES: Final = 4 * 1024 * 1024
+_KAFKA_LISTING_BYTES: Final = 4 * 1024 * 1024
 """The largest response that Kafka's brokers take from ZooKeeper, unless jute.maxbuffer is set."""
 _NAME_OVERHEAD: Final = 4
 _PASSWORD_OVERHEAD: Final = 1_024
@@ -71,7 +71,7 @@ class ZnodeLimits:
 
     @property
     def listing_bytes(self) -> int:
-        return max(self.jute_maxbuffer, _KAFKAS_LISTING_BYTES) - REQUEST_OVERHEAD
+        return max(self.jute_maxbuffer, _KAFKA_LISTING_BYTES) - REQUEST_OVERHEAD
 
 
 def reject_unwritable(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.admin.cli.command import login_from
+from quorate.admin.cli.command import credentials_from
 from quorate.admin.cli.output import warn
 from quorate.admin.client.zookeeper_settings import load_zookeeper_settings
 from quorate.admin.text import value_warnings
@@ -30,7 +30,7 @@ def login(mechanism, password):
 def test_a_placeholder_in_a_command_config_gets_a_warning(tmp_path, capsys):
     file = written(tmp_path, *login("PLAIN", "${env:HUSH}"), "group.id=${ignored}")
 
-    login_from(file)
+    credentials_from(file)
 
     (line,) = capsys.readouterr().err.splitlines()
     assert line.startswith(f"warning: {file}:3: sasl.jaas.config: its ${{…}} is taken as plain text")
@@ -41,7 +41,7 @@ def test_the_error_for_a_hidden_value_mentions_its_placeholder(tmp_path):
     file = written(tmp_path, *login("PLAIN", "")[:2], "sasl.jaas.config=${env:HUSH}")
 
     with pytest.raises(InvalidSettings, match="that no provider") as caught:
-        login_from(file)
+        credentials_from(file)
     assert "HUSH" not in str(caught.value)
 
 
@@ -75,7 +75,7 @@ def test_a_placeholder_in_an_option_gets_a_warning():
 def test_a_client_password_that_saslprep_changes_gets_a_warning(
     tmp_path, capsys, mechanism, password, warned
 ):
-    login_from(written(tmp_path, *login(mechanism, password)))
+    credentials_from(written(tmp_path, *login(mechanism, password)))
 
     printed = capsys.readouterr().err
     assert ("SASLprep" in printed, "hush" in printed) == (warned, False)
@@ -104,6 +104,6 @@ def test_an_expired_client_certificate_gets_a_warning(tmp_path, capsys, days, wa
     (tmp_path / "jo.pem").write_text(issue("jo", authority("ca"), days=days).keystore())
     lines = ("security.protocol=SSL", "ssl.keystore.type=PEM", f"ssl.keystore.location={tmp_path}/jo.pem")
 
-    login_from(written(tmp_path, *lines))
+    credentials_from(written(tmp_path, *lines))
 
     assert ("warning: the certificate CN=jo expired at" in capsys.readouterr().err) == warned

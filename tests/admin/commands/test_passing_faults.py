@@ -9,13 +9,13 @@ import pytest
 
 import quorate
 from quorate.metadata.zookeeper.jute import Writer
-from tests.rigs.secured import login_entry
+from tests.rigs.secured import jaas_config_entry
 
 KAFKA_TLS = {"security.protocol": "SSL"}
 KAFKA_LOGIN = {
     "security.protocol": "SASL_PLAINTEXT",
     "sasl.mechanism": "PLAIN",
-    "sasl.jaas.config": login_entry("a", "b"),
+    "sasl.jaas.config": jaas_config_entry("a", "b"),
 }
 ZOOKEEPER_TLS = {"zookeeper.ssl.client.enable": "true"}
 ZOOKEEPER_LOGIN = {"quorate.zookeeper.sasl.username": "a", "quorate.zookeeper.sasl.password": "b"}

@@ -12,7 +12,7 @@ from quorate.testing import ensemble
 from tests.admin.command import dev_cluster
 from tests.rigs.commands import quorate as run_process
 from tests.rigs.ports import free_port
-from tests.rigs.secured import ADMIN, Certificates, login_entry, secured
+from tests.rigs.secured import ADMIN, Certificates, jaas_config_entry, secured
 from tools.pages.commands import commands
 
 pytestmark = [pytest.mark.e2e, pytest.mark.slow]
@@ -120,7 +120,7 @@ def check_raises(connection, expected, reason):
 # --- Kafka's protocol
 
 KAFKA_MISTAKES = [
-    ({"sasl.jaas.config": login_entry(ADMIN, "wrong")}, quorate.Rejected, "password"),
+    ({"sasl.jaas.config": jaas_config_entry(ADMIN, "wrong")}, quorate.Rejected, "password"),
     ({"ssl.truststore.location": "stranger/authority.pem"}, quorate.Rejected, "not trusted"),
     ({"ssl.truststore.location": "missing.pem"}, quorate.InvalidArgument, "No such file"),
 ]

@@ -10,7 +10,7 @@ import urllib.parse
 import pytest
 from playwright.sync_api import Page, expect
 
-from quorate.admin.client.quorum_health import SHOWN_WORDS
+from quorate.admin.client.quorum_health import DISPLAY_NAMES
 from quorate.admin.clusters.cluster_files import ClusterSpec
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
@@ -180,7 +180,7 @@ def test_no_page_shows_a_word_that_only_the_json_of_quorum_status_has(page, live
         page.goto("about:blank")
         page.goto(live.entry_url(f"view={view.lower()}"))
         page.locator("#content .card").first.wait_for()
-        assert not re.search(rf"\b({'|'.join(SHOWN_WORDS)})\b", page.inner_html("main")), view
+        assert not re.search(rf"\b({'|'.join(DISPLAY_NAMES)})\b", page.inner_html("main")), view
     page.unroute_all(behavior="ignoreErrors")
 
 

@@ -4,7 +4,7 @@ import functools
 
 import trio
 
-from quorate.admin.cli.command import login_from
+from quorate.admin.cli.command import credentials_from
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.library.cluster.node_client import API_VERSIONS, RequestOptions, call_node
@@ -64,7 +64,7 @@ async def test_a_standby_follows_by_scram_and_is_not_added(run, tmp_path):
             )
         await until(is_refused, within_s=60)
         code, document = await json_beside(run, "quorum", "check-controller", standby, *reach)
-        options = RequestOptions(timeout_ms=60_000, security=login_from(client))
+        options = RequestOptions(timeout_ms=60_000, security=credentials_from(client))
         versions = await call_node(Address("127.0.0.1", own_port), API_VERSIONS, options)
         stop.set()
 

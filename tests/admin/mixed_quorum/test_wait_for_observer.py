@@ -7,7 +7,7 @@ import attrs
 
 from quorate.admin.client.quorum_voters import VoterReport
 from quorate.admin.mixed_quorum import voter_check
-from quorate.admin.mixed_quorum.nodes import AskedNode
+from quorate.admin.mixed_quorum.nodes import DescribedNode
 from quorate.metadata.ids import Endpoint, NodeId, ReplicaKey
 from quorate.metadata.network.addresses import Address
 
@@ -18,7 +18,7 @@ async def test_the_wait_returns_a_new_report_if_the_successor_of_kafkas_last_vot
     endpoints = {1: Endpoint("CONTROLLER", "controller-1", 9093)}
     before = VoterReport(leader_id=2, voters={1: former}, observers=(), endpoints=endpoints)
     after = attrs.evolve(before, observers=(successor,), fetching=frozenset({successor}))
-    without_kafka = [AskedNode(node_id=1, address=Address("controller-1", 9093))]
+    without_kafka = [DescribedNode(node_id=1, address=Address("controller-1", 9093))]
 
     with mock.patch.multiple(
         voter_check,

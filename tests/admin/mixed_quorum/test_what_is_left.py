@@ -6,7 +6,7 @@ import attrs
 import pytest
 
 from quorate.admin.mixed_quorum import file_check
-from quorate.admin.mixed_quorum.nodes import AskedNode, ask_voters
+from quorate.admin.mixed_quorum.nodes import DescribedNode, ask_voters
 from quorate.controller.mixed.compared_settings import ComparedSettings, NodeReport
 from quorate.metadata.protocol import cluster
 from tests.admin.mixed_quorum.described_kafka import (
@@ -86,7 +86,7 @@ async def test_the_check_refuses_the_stop_of_the_last_fit_voter(run, tmp_path, m
         for node_id, deletes in ((71, "true"), (72, second)):
             texts = kafka.file | {"delete.topic.enable": deletes, "max.connections.per.ip": "99"}
             own = NodeReport(settings=ComparedSettings.of(node_id, texts, is_kafka=False), findings=())
-            voters.append(AskedNode(node_id=node_id, address=voters[0].address, report=own))
+            voters.append(DescribedNode(node_id=node_id, address=voters[0].address, report=own))
         return voters
 
     monkeypatch.setattr(file_check, "ask_voters", with_followers_reports)

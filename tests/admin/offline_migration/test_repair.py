@@ -12,7 +12,7 @@ import pytest
 from quorate.admin.entry import main
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.offline_migration.repairs.early_start import (
-    RepairOrder,
+    RepairRequest,
     first_kraft_epochs,
     repair_brokers,
 )
@@ -52,7 +52,7 @@ def site(tmp_path):
 
 def repair(site, ids=BROKERS, *, dry_run=False, **options):
     manifest = site.attempts[0].manifest
-    order = RepairOrder(
+    order = RepairRequest(
         configs=[site.hosts[id].config for id in ids],
         manifest=manifest,
         epochs=first_kraft_epochs(manifest, site.root / "no backup"),

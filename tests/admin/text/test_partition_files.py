@@ -7,7 +7,7 @@ import pytest
 from quorate.admin.errors import WrongUsage
 from quorate.admin.text.partition_files import (
     assignments_document,
-    read_places,
+    read_partitions_file,
     read_plan,
     read_topics,
 )
@@ -41,7 +41,7 @@ def test_repeated_topics_and_partitions_are_read_once(write):
         "a",
     ]
     place = {"topic": "t", "partition": 3}
-    assert read_places(write({"partitions": [place, place]})) == [("t", 3)]
+    assert read_partitions_file(write({"partitions": [place, place]})) == [("t", 3)]
 
 
 ONE = {"topic": "t", "partition": 0, "replicas": [1, 2]}

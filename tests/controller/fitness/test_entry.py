@@ -13,8 +13,8 @@ LOOPBACK = Endpoint("CONTROLLER", "127.0.0.1", 1)
 def approved(*advertised, works, is_mixed, rounds=FAILURES_OF_DEAD_ADDRESS, in_use=True):
     entry = OwnEntry(advertised)
     for _ in range(rounds):
-        for endpoint in entry.to_dial(LOGGED, is_mixed=is_mixed):
-            entry.on_dialled(endpoint, is_reached=endpoint in works)
+        for endpoint in entry.endpoints_to_probe(LOGGED, is_mixed=is_mixed):
+            entry.on_endpoint_probed(endpoint, is_reached=endpoint in works)
     return entry.approved(LOGGED, lambda name: in_use, is_mixed=is_mixed)
 
 

@@ -83,9 +83,9 @@ def test_a_replica_that_shows_its_kind_only_after_the_request_cannot_fetch_befor
     admission = VoterAdmission(node.controller)
     admission.on_request(NEW, 1_000, [], now_ms=0)
 
-    assert "would not finish" in admission.on_fetch_in_kafkas_form(NEW, now_ms=1)
+    assert "would not finish" in admission.on_kafka_format_fetch(NEW, now_ms=1)
     images_until_idle(node)
-    assert admission.on_fetch_in_kafkas_form(NEW, now_ms=2) is None
+    assert admission.on_kafka_format_fetch(NEW, now_ms=2) is None
     assert admission.joining([NEW], now_ms=2) == {NEW.id}
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.admin.cli.command import login_from
+from quorate.admin.cli.command import credentials_from
 from quorate.metadata.network.connection import ClientSecurity
 from tests.e2e.java.jvm import Jvm
 from tests.rigs.cluster import Cluster, Layout
@@ -51,8 +51,8 @@ class Kraft(Cluster):
         """Returns the options with which a command logs in."""
         return ["--command-config", str(self.client_config(user))] if self._has_logins else []
 
-    def login_at(self, node: Node) -> ClientSecurity | None:
-        return login_from(self.client_config()) if self._has_logins else None
+    def credentials_at(self, node: Node) -> ClientSecurity | None:
+        return credentials_from(self.client_config()) if self._has_logins else None
 
 
 @contextlib.contextmanager

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.admin.cli.command import login_from
+from quorate.admin.cli.command import credentials_from
 from quorate.admin.ports import LOOPBACK
 from quorate.admin.text.config_text import properties_text
 from quorate.metadata.network.connection import ClientSecurity
@@ -19,7 +19,7 @@ from tests.e2e.kafka.messages import produce
 from tests.rigs.cluster import Cluster, Layout
 from tests.rigs.commands import Ran
 from tests.rigs.nodes import Kind, Node
-from tests.rigs.secured import ADMIN, NODE_PASSWORD, PASSWORD, USER, login_entry, secured
+from tests.rigs.secured import ADMIN, NODE_PASSWORD, PASSWORD, USER, jaas_config_entry, secured
 
 pytestmark = [pytest.mark.e2e, pytest.mark.full]
 
@@ -31,7 +31,7 @@ class SecuredCluster(Cluster):
         super().__init__(directory, layout)
         self._security = secured("sasl_ssl", directory / "certificates")
         for user in (ADMIN, USER):
-            settings = {**self._security.client_settings, "sasl.jaas.config": login_entry(user)}
+            settings = {**self._security.client_settings, "sasl.jaas.config": jaas_config_entry(user)}
             self.client_config(user).write_text(properties_text(settings))
 
     def client_config(self, user: str) -> pathlib.Path:
@@ -47,8 +47,8 @@ class SecuredCluster(Cluster):
             "sasl.mechanism.inter.broker.protocol": "PLAIN",
         }
 
-    def login_at(self, node: Node) -> ClientSecurity | None:
-        return login_from(self.client_config(USER if node.kind is Kind.BROKER else ADMIN))
+    def credentials_at(self, node: Node) -> ClientSecurity | None:
+        return credentials_from(self.client_config(USER if node.kind is Kind.BROKER else ADMIN))
 
     async def run_as(self, user: str, line: str) -> Ran:
         """Runs a command against the nodes that accept the user."""

@@ -12,7 +12,7 @@ from quorate.metadata.raft.log.layout import segment_name, snapshot_name
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from tests.controller.model import histories
 
 _WRITERS: Final = (snapshot_records, packed_snapshot_records, snapshot_records)
@@ -54,7 +54,7 @@ def save_log(batches: Iterable[RecordBatch], folder: pathlib.Path) -> None:
 
 
 def save_snapshot(snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch], folder: pathlib.Path) -> None:
-    (folder / snapshot_name(snapshot_id)).write_bytes(b"".join(snapshot_in_kafkas_form(batches)))
+    (folder / snapshot_name(snapshot_id)).write_bytes(b"".join(snapshot_in_kafka_format(batches)))
 
 
 def _snapshots(batches: Sequence[RecordBatch]) -> Iterator[tuple[OffsetAndEpoch, list[RecordBatch]]]:

@@ -9,7 +9,7 @@ from typing import Final
 import attrs
 import trio
 
-from quorate.admin.cli.command import login_from
+from quorate.admin.cli.command import credentials_from
 from quorate.admin.clusters.proxy import Network, Party
 from quorate.admin.text.config_text import properties_text
 from quorate.metadata.network.connection import ClientSecurity
@@ -53,7 +53,7 @@ class MixedCluster(Cluster):
         self._security = secured("sasl_ssl" if cell.is_secured else "plaintext", directory / "certificates")
         self.client_config = directory / "client.properties"
         self.client_config.write_text(properties_text(self._security.client_settings))
-        self._login = login_from(self.client_config)
+        self._login = credentials_from(self.client_config)
 
     def settings(self, node: Node) -> dict[str, str]:
         listener = "PLAINTEXT" if node.kind is Kind.BROKER else "CONTROLLER"
@@ -78,7 +78,7 @@ class MixedCluster(Cluster):
     def login_options(self) -> tuple[str, ...]:
         return ("--command-config", str(self.client_config)) if self.cell.is_secured else ()
 
-    def login_at(self, node: Node) -> ClientSecurity | None:
+    def credentials_at(self, node: Node) -> ClientSecurity | None:
         return None if node.kind is Kind.BROKER else self._login
 
     def may_exit(self, node: Node) -> bool:

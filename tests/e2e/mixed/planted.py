@@ -27,7 +27,7 @@ BUGS: Final = {
     ),
     "keeps-denied-brokers": mock.patch.object(server, "_ONLY_FOR_ACTIVE", frozenset()),
     "slices": mock.patch.object(Context, "is_quorum_mixed", return_value=False),
-    "fatal-codes": mock.patch.object(error_responses, "_FATAL_TO_KAFKAS_RAFT", ()),
+    "fatal-codes": mock.patch.object(error_responses, "_FATAL_TO_KAFKA_RAFT", ()),
     "needs-pre-votes": mock.patch.object(elections, "on_vote_failure", _ignoring_unsupported),
     "diff-in-own-form": mock.patch.object(diff, "in_kafkas_form", lambda batch: batch.data),
 }

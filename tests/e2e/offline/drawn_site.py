@@ -17,7 +17,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from quorate.admin.clusters.moving_kafka import MovingKafka, Release, moving_kafka, output_of
+from quorate.admin.clusters.moving_kafka import MigratingKafkaCluster, Release, moving_kafka, output_of
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.ports import LOOPBACK, HeldPorts
 from quorate.admin.text.config_text import properties_text
@@ -48,7 +48,7 @@ class DrawnSite(Site):
     def __init__(
         self,
         drawn: Drawn,
-        cluster: MovingKafka,
+        cluster: MigratingKafkaCluster,
         ports: Iterator[int],
         clients: trio.Process,
         classes: pathlib.Path,

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from kazoo.client import KazooClient
 
 from quorate.admin.clusters import certificates
-from quorate.admin.clusters.moving_kafka import MovingKafka, Release, moving_kafka, output_of
+from quorate.admin.clusters.moving_kafka import MigratingKafkaCluster, Release, moving_kafka, output_of
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.errors import Refused
 from quorate.admin.ports import LOOPBACK, HeldPorts
@@ -40,7 +40,7 @@ class Site:
     """Users log in with SCRAM on the listener CLIENT. `tls`: both listeners have TLS, and brokers log in too."""
 
     def __init__(
-        self, cluster: MovingKafka, old: Release, ports: list[int], clients: trio.Process, tls: bool
+        self, cluster: MigratingKafkaCluster, old: Release, ports: list[int], clients: trio.Process, tls: bool
     ) -> None:
         self.cluster, self.old, self.tls = cluster, old, tls
         self.directory = cluster.directory

@@ -8,7 +8,7 @@ PLAINTEXT    the broker's listener; its anonymous clients have rights on one top
 import pathlib
 from typing import Final
 
-from quorate.admin.cli.command import login_from
+from quorate.admin.cli.command import credentials_from
 from quorate.admin.ports import LOOPBACK
 from quorate.admin.text.config_text import properties_text
 from quorate.metadata.network.addresses import Address
@@ -16,7 +16,7 @@ from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.e2e.mixed import manual
 from tests.e2e.mixed.cluster import Cell, MixedCluster
 from tests.rigs.nodes import Kind, Node
-from tests.rigs.secured import Certificates, login_entry
+from tests.rigs.secured import Certificates, jaas_config_entry
 
 TOPIC: Final = "stream"
 SESSION_S: Final = 12
@@ -40,11 +40,11 @@ class SweptCluster(MixedCluster):
         self.foreign = Certificates(self.directory / "foreign")
         self._keystore = self.trusted.issue("controller.pem", LOOPBACK, common_name="controller")
         self.client_config = self._client_file(self.trusted, "admin")
-        self._login = login_from(self.client_config)
+        self._login = credentials_from(self.client_config)
         self.denied_logins = {
-            "no-acl": login_from(self._client_file(self.trusted, "stranger")),
-            "foreign-certificate": login_from(self._client_file(self.foreign, "admin")),
-            "no-certificate": login_from(self._client_file(self.trusted, None)),
+            "no-acl": credentials_from(self._client_file(self.trusted, "stranger")),
+            "foreign-certificate": credentials_from(self._client_file(self.foreign, "admin")),
+            "no-certificate": credentials_from(self._client_file(self.trusted, None)),
             "no-tls": None,
         }
 
@@ -111,7 +111,7 @@ class SweptCluster(MixedCluster):
             "controller.listener.names": "BROKERS",
             "controller.quorum.bootstrap.servers": servers,
             "sasl.mechanism.controller.protocol": "PLAIN",
-            LOGINS_KEY: login_entry("broker", _PASSWORD),
+            LOGINS_KEY: jaas_config_entry("broker", _PASSWORD),
             "broker.heartbeat.interval.ms": "1000",
         }
 

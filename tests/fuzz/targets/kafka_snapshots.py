@@ -13,7 +13,7 @@ from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.memory import MemoryLog
 from quorate.metadata.records import kafka_format
 from quorate.metadata.records.batch import CorruptBatch
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from quorate.metadata.server.kafka_controllers.snapshots import SnapshotFromKafka
 from tests.fuzz.target import Parser, Target
 from tests.fuzz.targets import samples
@@ -34,7 +34,7 @@ def raw_snapshot(data: bytes, _: Path) -> None:
     log = MemoryLog()
     log.write_snapshot_chunk(_ID, 0, b"".join(map(converter.convert, chunks)))
     log.install_snapshot(_ID)
-    assert b"".join(snapshot_in_kafkas_form(log.snapshot_records(_ID)))
+    assert b"".join(snapshot_in_kafka_format(log.snapshot_records(_ID)))
     load = SnapshotLoad(_ID)
     list(load.steps(log.snapshot_records(_ID)))
     batches = kafka_format.decode_batches(data)
@@ -47,11 +47,11 @@ def _snapshots() -> Iterator[bytes]:
         for path in sorted(directory.glob("*.checkpoint")):
             yield path.read_bytes()
     yield b"".join(
-        snapshot_in_kafkas_form(snapshots.snapshot([snapshots.LEVEL, *snapshots.topic(1, {0: 1})]))
+        snapshot_in_kafka_format(snapshots.snapshot([snapshots.LEVEL, *snapshots.topic(1, {0: 1})]))
     )
     topic, partition = snapshots.topic(1, {0: 2})
     alike = [attrs.evolve(partition, partition_id=index) for index in range(40)]  # enough to get a layout
-    yield b"".join(snapshot_in_kafkas_form(snapshots.snapshot([snapshots.LEVEL, topic, *alike])))
+    yield b"".join(snapshot_in_kafka_format(snapshots.snapshot([snapshots.LEVEL, topic, *alike])))
 
 
 def _pieces() -> list[bytes]:

@@ -9,7 +9,7 @@ from quorate.metadata.image.loading import SnapshotLoad
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records import FeatureLevelRecord, TopicRecord
 from quorate.metadata.records.kafka_format import decode_batches
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from tests.metadata.image.sample_records import varied
 from tests.metadata.records.building import image_of
 
@@ -40,7 +40,7 @@ def in_kafkas_form(batches):
     """(offset, epoch, record) as a Kafka broker reads them."""
     return [
         (offset, batch.epoch, one)
-        for batch in decode_batches(b"".join(snapshot_in_kafkas_form(batches)))
+        for batch in decode_batches(b"".join(snapshot_in_kafka_format(batches)))
         for offset, one in enumerate(batch.records, batch.base_offset)
     ]
 

@@ -16,7 +16,7 @@ from quorate.metadata.image.packed import BLOCK_BYTES, format_block, topic_block
 from quorate.metadata.image.writer import digest, image_records, packed_snapshot_records, snapshot_records
 from quorate.metadata.records import OpaqueRecord, RemoveTopicRecord
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
 from tests.metadata.image.format_2 import blocks_of_format_2, in_format_2
 from tests.metadata.image.sample_records import everything
@@ -68,7 +68,7 @@ def test_blocks_are_bounded_for_wide_rows_and_the_last_partition_number():
 def test_batches_for_kafkas_brokers_are_bounded(partitions):
     image = image_of([LEVEL, *topic(1, partitions)])
     packed = snapshot(packed_snapshot_records(image))
-    data = [*snapshot_in_kafkas_form(packed)][1:-1]
+    data = [*snapshot_in_kafka_format(packed)][1:-1]
     assert len(data) >= 3
     assert max(map(len, data)) <= SNAPSHOT_BATCH.max_bytes
     assert in_kafkas_form(packed) == in_kafkas_form(snapshot(snapshot_records(image)))

@@ -8,13 +8,13 @@ import pytest
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image import stencils
 from quorate.metadata.image.gathering import GATHERED_AT_ONCE, gathered
-from quorate.metadata.image.stencils import RowStencils, topic_stencil
+from quorate.metadata.image.stencils import RowTemplates, topic_template
 from quorate.metadata.image.table import Page
 from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
 from quorate.metadata.records.batching import SNAPSHOT_BATCH
 from quorate.metadata.records.kafka_format import seal_entries
 from quorate.metadata.records.kafka_records import encode_entries, encode_record
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from tests.metadata.image.format_2 import in_format_2
 from tests.metadata.image.odd_clusters import odd_cluster
 from tests.metadata.image.snapshots import LEVEL, snapshot, topic
@@ -41,7 +41,7 @@ def test_a_converted_snapshot_has_the_bytes_of_the_general_encoder(seed, metadat
     write = in_format_2 if seed < 2 else packed_snapshot_records
     packed = snapshot(write(image, 4_000 if seed % 2 else 100_000))
 
-    assert [*snapshot_in_kafkas_form(packed)][1:-1] == [*plainly_in_kafkas_form(image)]
+    assert [*snapshot_in_kafka_format(packed)][1:-1] == [*plainly_in_kafkas_form(image)]
 
 
 def healthy_page(rows):
@@ -55,7 +55,7 @@ class Teacher:
     """A format of a row's kind and index, which counts how it is asked."""
 
     def __init__(self):
-        self.stencils = RowStencils(has_directories=False)
+        self.stencils = RowTemplates(has_directories=False)
         self.encoded = self.taught = 0
 
     def write(self, kinds):
@@ -63,11 +63,11 @@ class Teacher:
             self.encoded += 1
             return b"%d" % kinds[slot] + page.indexes[slot].to_bytes(4)
 
-        def teach(page, kind):
+        def encode_sample(page, kind):
             self.taught += 1
             return b"%d" % kind + page.indexes[0].to_bytes(4)
 
-        return self.stencils.write(healthy_page(len(kinds)), kinds, encode, teach)
+        return self.stencils.write(healthy_page(len(kinds)), kinds, encode, encode_sample)
 
 
 def test_only_rare_rows_go_to_the_encoder_and_only_when_they_are_taken():
@@ -84,7 +84,7 @@ def test_a_page_teaches_few_stencils_and_the_next_one_goes_on():
     teacher = Teacher()
     for pages in 1, 2:
         teacher.write([*range(50)] * 16)
-        assert teacher.taught == 2 * pages * stencils.MAX_LESSONS_FOR_A_PAGE
+        assert teacher.taught == 2 * pages * stencils.MAX_TEMPLATES_PER_PAGE
 
 
 def test_too_many_kinds_are_forgotten():
@@ -100,9 +100,9 @@ def test_an_encoder_that_does_more_than_copy_is_noticed():
         return (2 * page.indexes[0]).to_bytes(4)
 
     with pytest.raises(InvariantViolated, match="computes"):
-        RowStencils(has_directories=False).write(healthy_page(16), [0] * 16, doubled, doubled)
+        RowTemplates(has_directories=False).write(healthy_page(16), [0] * 16, doubled, doubled)
     with pytest.raises(InvariantViolated, match="does not follow"):
-        topic_stencil(3, lambda name, key, rows: key + name.encode() + rows)
+        topic_template(3, lambda name, key, rows: key + name.encode() + rows)
 
 
 def test_gathered_pages_are_bounded_and_have_the_rows_in_the_wanted_order():

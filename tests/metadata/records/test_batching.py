@@ -12,9 +12,9 @@ from quorate.metadata.records.batching import (
     SNAPSHOT_BATCH,
     BatchLimit,
     cut_if_too_large,
-    cut_into_batches,
     cut_snapshot_batch,
     kafka_size,
+    split_into_batches,
 )
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 from quorate.metadata.records.kafka_records import encode_record
@@ -82,7 +82,7 @@ def config(size):
 def test_cutting_keeps_all_records_in_order_and_within_the_limit(runs, limit):
     given_ = [run[0] if len(run) == 1 else EncodedRecords(len(run), encode_records(run)) for run in runs]
 
-    parts = list(cut_into_batches(given_, limit))
+    parts = list(split_into_batches(given_, limit))
 
     assert b"".join(part.data for part in parts) == b"".join(map(encode_records, runs))
     for part in parts:
@@ -92,7 +92,7 @@ def test_cutting_keeps_all_records_in_order_and_within_the_limit(runs, limit):
 
 
 def test_small_records_fill_their_batches():
-    parts = cut_into_batches([config(10)] * 700, SNAPSHOT_BATCH)
+    parts = split_into_batches([config(10)] * 700, SNAPSHOT_BATCH)
 
     assert [part.record_count for part in parts] == [320, 320, 60]
 
@@ -100,7 +100,7 @@ def test_small_records_fill_their_batches():
 def test_cutting_reads_only_one_record_ahead():
     source = iter([config(32_767)] * 100)
 
-    first = next(cut_into_batches(source, SNAPSHOT_BATCH))
+    first = next(split_into_batches(source, SNAPSHOT_BATCH))
 
     assert first.record_count + 1 + len(list(source)) == 100
 

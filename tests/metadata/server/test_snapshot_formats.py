@@ -30,7 +30,7 @@ from quorate.metadata.records.batch import decode_batches
 from quorate.metadata.records.features import LIGHTWEIGHT, UNREGISTERED
 from quorate.metadata.server.converted_snapshots import OlderReaderService
 from quorate.metadata.server.image_machine import SNAPSHOT_FORMATS, nodes_without_packed_format
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from quorate.metadata.server.kafka_controllers.snapshots import SnapshotFromKafka
 from quorate.metadata.server.snapshot_formats import stored_format
 from tests.compatibility.releases import RELEASES, archive, since
@@ -212,7 +212,7 @@ def test_a_snapshot_is_converted_only_for_readers_of_an_earlier_format(
 
 
 def fetched_from_kafka(records):
-    kafkas = b"".join(snapshot_in_kafkas_form(snapshot(records)))
+    kafkas = b"".join(snapshot_in_kafka_format(snapshot(records)))
     return [*decode_batches(SnapshotFromKafka(ID).convert(kafkas))]
 
 

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Collection, Sequence
 
-from quorate.lab.sim.laws import Laws
+from quorate.lab.sim.laws import RaftInvariants
 from quorate.lab.sim.members import Voters
 from quorate.lab.sim.network import Network
 from quorate.lab.sim.node import SimNode
@@ -12,7 +12,7 @@ from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.records.batch import RecordBatch
 
 
-class QuorumInvariants(Laws):
+class QuorumInvariants(RaftInvariants):
     """Raft's invariants for one quorum, some of whose initial voters may not have been formatted yet."""
 
     def __init__(

@@ -15,7 +15,7 @@ from quorate.admin.offline_migration.formats import BACKUP_FILE, read_manifest
 from quorate.admin.offline_migration.repairs.early_start import (
     BrokerRepair,
     Repair,
-    RepairOrder,
+    RepairRequest,
     first_kraft_epochs,
     repair_brokers,
 )
@@ -68,7 +68,7 @@ def repair(
     is repaired.
     """
     decided = read_manifest(manifest)
-    order = RepairOrder(
+    order = RepairRequest(
         configs=[pathlib.Path(os.path.abspath(config)) for config in configs],
         manifest=decided,
         epochs=first_kraft_epochs(decided, manifest.with_name(BACKUP_FILE)),
@@ -97,7 +97,7 @@ def repair(
     )
 
 
-def _following(done: Repair, order: RepairOrder) -> str:
+def _following(done: Repair, order: RepairRequest) -> str:
     if not done.waits_for:
         return "run `prepare` for each broker that is not prepared. Then start the brokers, and verify"
     from_snapshot = (
@@ -111,7 +111,7 @@ def _following(done: Repair, order: RepairOrder) -> str:
     )
 
 
-def _kept_in(broker_repair: BrokerRepair, order: RepairOrder) -> list[str]:
+def _kept_in(broker_repair: BrokerRepair, order: RepairRequest) -> list[str]:
     return [
         path
         for directory in broker_repair.broker.directories
@@ -119,7 +119,7 @@ def _kept_in(broker_repair: BrokerRepair, order: RepairOrder) -> list[str]:
     ]
 
 
-def _document(broker_repair: BrokerRepair, order: RepairOrder) -> Document:
+def _document(broker_repair: BrokerRepair, order: RepairRequest) -> Document:
     return {
         "broker": broker_repair.broker.id,
         "replaced": [
@@ -136,7 +136,7 @@ def _document(broker_repair: BrokerRepair, order: RepairOrder) -> Document:
     }
 
 
-def _lines(broker_repair: BrokerRepair, order: RepairOrder, dry_run: bool) -> Iterator[str | Table]:
+def _lines(broker_repair: BrokerRepair, order: RepairRequest, dry_run: bool) -> Iterator[str | Table]:
     count = plural(len(broker_repair.replacements), "replica")
     yield f"Broker {broker_repair.broker.id} {'would get' if dry_run else 'got'} {count} back."
     if broker_repair.replacements:

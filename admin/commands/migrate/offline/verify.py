@@ -10,7 +10,7 @@ import attrs
 import trio
 import typer
 
-from quorate.admin.cli.command import CommandSession, cluster_command, login_from
+from quorate.admin.cli.command import CommandSession, cluster_command, credentials_from
 from quorate.admin.commands.migrate.offline_options import ManifestOption
 from quorate.admin.errors import Refused, Unhealthy
 from quorate.admin.kafka_disks.effective import HOLD, UNSEEN
@@ -140,7 +140,7 @@ async def verify(
 def _ways_to_controllers(session: CommandSession, config: pathlib.Path | None) -> list[RequestOptions]:
     own = session.request_options
     if config is not None:
-        return [attrs.evolve(own, security=login_from(config))]
+        return [attrs.evolve(own, security=credentials_from(config))]
     return [own, attrs.evolve(own, security=None)]
 
 

@@ -11,7 +11,7 @@ import trio
 
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import AuthenticationFailed
-from quorate.metadata.network.security.client_login import Account, LoginAdvice
+from quorate.metadata.network.security.client_login import Account, AuthenticationAdvice
 from quorate.metadata.network.security.kerberos import sasl
 from quorate.metadata.network.security.kerberos.library import ClientKey
 from quorate.metadata.network.security.kerberos.names import NameMapping
@@ -26,7 +26,7 @@ _COMMAND_WAIT_S: Final = 10.0
 _WHOLE_NAMES: Final = NameMapping(default_realm="", rules=())
 """Without a rule, the identity of a principal is its whole name."""
 _CHECK_KDC: Final = "Check that the KDC runs, and its address in krb5.conf"
-_CLIENT_ADVICE: Final = LoginAdvice(
+_CLIENT_ADVICE: Final = AuthenticationAdvice(
     closed="The listener may not use SASL. Check the port and security.protocol",
     unsupported="Change sasl.mechanism",
     rejected="Check the principal and the keytab in sasl.jaas.config, and sasl.kerberos.service.name",
@@ -83,7 +83,7 @@ class _KerberosClient:
 
 
 def kerberos_account(
-    key: ClientKey, advice: LoginAdvice, patience_s: float, threads: int = THREADS
+    key: ClientKey, advice: AuthenticationAdvice, patience_s: float, threads: int = THREADS
 ) -> Account:
     """Returns the account that authenticates with this key. A ticket that arrives too late serves the next attempt."""
     limiter = trio.CapacityLimiter(threads)

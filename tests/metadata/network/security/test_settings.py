@@ -4,7 +4,7 @@ import pathlib
 
 import pytest
 
-from quorate.admin.cli.command import login_from
+from quorate.admin.cli.command import credentials_from
 from quorate.controller.config import ControllerConfig
 from quorate.library.cluster.client_settings import load_client_settings
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
@@ -330,7 +330,7 @@ def test_key_that_loses_against_another_gets_one_warning(more: dict[str, str], k
     ],
 )
 def test_client_file_warns_of_a_security_key_that_is_dropped(tmp_path, capsys, lines, words) -> None:
-    login_from(client(tmp_path, *lines))
+    credentials_from(client(tmp_path, *lines))
 
     shown = " ".join(capsys.readouterr().err.split())
     assert words in shown

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.metadata.raft.disk.disk_speed import LOOKS_AT, OBSERVED_FLUSH, DiskSpeed
+from quorate.metadata.raft.disk.disk_speed import LATENCY_WINDOW, OBSERVED_FLUSH, DiskSpeed
 
 
 def after(*spent_ms: float, slow_ms: int = 100) -> DiskSpeed:
@@ -28,7 +28,7 @@ def test_a_disk_is_slow_if_the_median_of_recent_flushes_is_high(spent_ms: list[f
 
 
 def test_the_median_ignores_older_flushes() -> None:
-    assert after(*[900] * 1000, *[3] * LOOKS_AT).median_ms == 3
+    assert after(*[900] * 1000, *[3] * LATENCY_WINDOW).median_ms == 3
 
 
 def test_a_slow_disk_is_reported_at_once_then_every_minute_and_on_recovery() -> None:
@@ -37,7 +37,7 @@ def test_a_slow_disk_is_reported_at_once_then_every_minute_and_on_recovery() -> 
     assert speed.status_change(1_000) == text
     assert [speed.status_change(now) for now in (1_001, 60_999)] == [None, None]
     assert speed.status_change(61_000) == text
-    for _ in range(LOOKS_AT):
+    for _ in range(LATENCY_WINDOW):
         speed.add(0.002)
     assert speed.status_change(61_001) == "the disk is fast again: a flush takes 2 ms"
     assert speed.status_change(200_000) is None

@@ -17,7 +17,7 @@ from quorate.metadata.ids import (
     OffsetAndEpoch,
 )
 from quorate.metadata.protocol import raft as wire
-from quorate.metadata.protocol.raft import is_in_kafkas_form
+from quorate.metadata.protocol.raft import is_in_kafka_format
 from quorate.metadata.raft.core import messages as raft
 from quorate.metadata.records import (
     AbortTransactionRecord,
@@ -56,7 +56,7 @@ def told(
 
 
 def test_a_kafka_brokers_fetch_converts_to_an_observer_fetch() -> None:
-    assert is_in_kafkas_form(asking())
+    assert is_in_kafka_format(asking())
     assert fetch_from_kafka(asking()) == raft.FetchRequest(
         replica=BROKER,
         epoch=Epoch(4),
@@ -76,8 +76,8 @@ def test_fetch_version_17_converts_without_a_high_watermark() -> None:
 
 
 def test_fetch_snapshot_selects_kafkas_form_by_topic_name() -> None:
-    assert is_in_kafkas_form(asking_for_snapshot())
-    assert not is_in_kafkas_form(asking_for_snapshot("__quorate_metadata"))
+    assert is_in_kafka_format(asking_for_snapshot())
+    assert not is_in_kafka_format(asking_for_snapshot("__quorate_metadata"))
     assert fetch_snapshot_from_kafka(asking_for_snapshot()) == raft.FetchSnapshotRequest(
         replica=BROKER, epoch=Epoch(4), snapshot_id=point(8, 3), position=100, max_bytes=7
     )
@@ -85,8 +85,8 @@ def test_fetch_snapshot_selects_kafkas_form_by_topic_name() -> None:
 
 def test_a_fetch_of_another_topic_does_not_select_kafkas_form() -> None:
     topic = attrs.evolve(asking().topics[0], topic_id=KEYS[1].directory_id)
-    assert not is_in_kafkas_form(attrs.evolve(asking(), topics=(topic,)))
-    assert not is_in_kafkas_form(attrs.evolve(asking(), topics=()))
+    assert not is_in_kafka_format(attrs.evolve(asking(), topics=(topic,)))
+    assert not is_in_kafka_format(attrs.evolve(asking(), topics=()))
 
 
 def test_a_malformed_fetch_is_rejected_with_an_error_that_brokers_survive() -> None:

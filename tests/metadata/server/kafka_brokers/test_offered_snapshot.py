@@ -15,7 +15,7 @@ from quorate.metadata.raft.state_machine import SnapshotSource
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.server import converted_snapshots
 from quorate.metadata.server.kafka_brokers.service import KafkaBrokerService
-from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots, snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import KafkaSnapshots, snapshot_in_kafka_format
 from tests.metadata.raft.log.building import point
 from tests.metadata.raft.node_rig import Clock, NodeRig, in_real_time, running
 from tests.metadata.server.kafka_brokers.fetch_rig import Sent, asking, asking_for_snapshot
@@ -100,7 +100,7 @@ async def test_the_first_offer_is_delivered_despite_a_timeout_and_newer_snapshot
         nursery.start_soon(service.run)
         broker = NewBroker(rig, service)
         first = await write_snapshot(rig)
-        expected = b"".join(snapshot_in_kafkas_form(rig.log.snapshot_records(first)))
+        expected = b"".join(snapshot_in_kafka_format(rig.log.snapshot_records(first)))
 
         offer = await broker.fetch_offer()
         timed_out = broker.ask_for_chunk(offer, 0)

@@ -14,7 +14,7 @@ from quorate.metadata.records import kafka_records
 from quorate.metadata.records.batch import MAX_BATCH_BYTES, CorruptBatch, decode_batches
 from quorate.metadata.records.kafka_format import HEADER_BYTES, read_batches, seal_entries
 from quorate.metadata.records.kafka_records import encode_entries
-from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafkas_form
+from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from quorate.metadata.server.kafka_controllers.snapshots import choose_converter
 from tests.metadata.raft.log.building import snapshot_bytes
 from tests.metadata.records.kafka_logs import ARTEFACTS, load
@@ -47,7 +47,7 @@ def test_a_snapshot_has_the_same_image_in_chunks_of_any_size(chunk_bytes):
     log = installed(KAFKAS, chunk_bytes=chunk_bytes)
 
     assert digest(image_of(log)) == digest(load(PATH, ID.offset))
-    assert list(snapshot_in_kafkas_form(log.snapshot_records(ID)))[1:-1] == [DATA.data]
+    assert list(snapshot_in_kafka_format(log.snapshot_records(ID)))[1:-1] == [DATA.data]
 
 
 def test_a_batch_of_another_epoch_gets_that_of_the_snapshot():
@@ -88,7 +88,7 @@ def test_a_batch_with_an_unknown_record_is_stored_and_served_unchanged_but_not_r
     )
     log = installed(HEADER.data + unknown + FOOTER.data)
 
-    assert unknown in list(snapshot_in_kafkas_form(log.snapshot_records(ID)))
+    assert unknown in list(snapshot_in_kafka_format(log.snapshot_records(ID)))
     with pytest.raises(CannotReplay, match="api key 127"):
         image_of(log)
 
@@ -122,4 +122,4 @@ def test_kafkas_largest_batch_is_stored_and_served():
 
     log = installed(HEADER.data + largest + FOOTER.data, chunk_bytes=2**20)
 
-    assert largest in snapshot_in_kafkas_form(log.snapshot_records(ID))
+    assert largest in snapshot_in_kafka_format(log.snapshot_records(ID))

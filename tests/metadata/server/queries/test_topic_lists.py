@@ -35,8 +35,8 @@ def permits(operation, _resource, name, **_):
 
 @pytest.fixture
 def check_twins(monkeypatch):
-    monkeypatch.setattr(stencils, "ROWS_BEFORE_A_STENCIL", 2)
-    monkeypatch.setattr(stencils, "MAX_LESSONS_FOR_A_PAGE", 50)
+    monkeypatch.setattr(stencils, "ROWS_BEFORE_A_TEMPLATE", 2)
+    monkeypatch.setattr(stencils, "MAX_TEMPLATES_PER_PAGE", 50)
 
     def check(api_key, version, respond):
         monkeypatch.setattr(topic_lists, "LONG_LIST_PARTITIONS", -1)

@@ -133,7 +133,7 @@ async def test_authenticate_with_sasl_is_repeated_if_the_connection_breaks_in_a_
     monkeypatch.setattr(ConnectionHandler, "_authenticate_with_sasl", break_the_second)
     async with connected(attrs.evolve(settings, sasl=LOGIN)) as zookeeper:
         zookeeper.reconnect()
-        await until(lambda: len(outcomes) == 3 or zookeeper.has_failed_login, "no further login")
+        await until(lambda: len(outcomes) == 3 or zookeeper.has_failed_auth, "no further login")
 
         assert outcomes == ["done", "broken", "done"]
 
