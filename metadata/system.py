@@ -156,6 +156,14 @@ def try_lock(fd: int, *, shared: bool) -> bool:
     return True
 
 
+def is_file_at(fd: int, path: str | pathlib.Path) -> bool:
+    """Whether the path still names this open file. A lock on a deleted or replaced file excludes nobody."""
+    try:
+        return os.path.samestat(os.fstat(fd), os.stat(path))
+    except FileNotFoundError:
+        return False
+
+
 def lock_holder(fd: int) -> int | None:
     """The process that holds lockf's lock, without taking it; None if it is free, 0 if its id is unknown."""
     # The kernel defines the order of the fields of `struct flock`.

@@ -20,8 +20,9 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
-from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, Tree, Znode, ZooKeeperError
+from quorate.metadata.zookeeper.znodes import SessionState, Tree, Znode, ZooKeeperError
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
+from quorate.zookeeper_mode.child_watch import event_setter, watch_children
 
 GATHER_S: Final = 0.05
 RETRY_S: Final = 0.5
@@ -59,7 +60,7 @@ class UserFollower:
             if self._zookeeper.state is SessionState.CONNECTED:
                 try:
                     for path in _NOTIFICATIONS:
-                        await self._children(path, wake)
+                        await watch_children(self._zookeeper, path, event_setter(wake))
                     self.image = users_in(await self._read())
                 except ZooKeeperError as error:
                     _log.warning("cannot read the SCRAM credentials", why=str(error))
@@ -74,15 +75,6 @@ class UserFollower:
                     task_status.started()
             await wake.wait()
             await trio.sleep(GATHER_S)
-
-    async def _children(self, path: str, wake: trio.Event) -> list[str]:
-        try:
-            return await self._zookeeper.children(path, lambda _: wake.set())
-        except ZooKeeperError as error:
-            if error.code is not ErrorCode.NO_NODE:
-                raise
-        await self._zookeeper.exists(path, lambda _: wake.set())
-        return []
 
     async def _read(self) -> Tree:
         tree: dict[str, Znode] = {}

@@ -21,6 +21,7 @@ from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker
 from quorate.metadata.zookeeper.kafka_znodes.reading import BrokerNode
 from quorate.metadata.zookeeper.znodes import ErrorCode, Result, ZooKeeperError
+from quorate.zookeeper_mode.child_watch import event_setter, watch_children
 from quorate.zookeeper_mode.loading import NOTIFICATIONS, registrations
 
 CHECK_INTERVAL_S: Final = 1.0
@@ -110,7 +111,7 @@ class TreeWatcher:
             nursery.cancel_scope.cancel()
 
     async def _check_path(self, path: str) -> None:
-        names = await self._children(path, self._watcher(path))
+        names = await watch_children(self._zookeeper, path, self._watcher(path))
         if path == paths.TOPICS:
             self._check_topics(names)
         elif path != paths.DELETE_TOPICS:
@@ -136,23 +137,10 @@ class TreeWatcher:
         if any(f"{path}/{name}" not in self._notifications for name in names):
             self._reload(f"another client changed metadata, as notified in {path}")
 
-    async def _children(self, path: str, watch: Callable[[object], None]) -> list[str]:
-        """Lists and watches a znode's children. If the znode is missing, returns an empty list and watches for its
-        creation.
-        """
-        while True:
-            try:
-                return await self._zookeeper.children(path, watch)
-            except ZooKeeperError as error:
-                if error.code is not ErrorCode.NO_NODE:
-                    raise
-            if await self._zookeeper.exists(path, watch) is None:
-                return []
-
     async def _follow_brokers(self) -> None:
         while True:
             changed = trio.Event()
-            names = await self._children(paths.BROKER_IDS, lambda _, event=changed: event.set())  # type: ignore[misc]
+            names = await watch_children(self._zookeeper, paths.BROKER_IDS, event_setter(changed))
             ids = sorted(int(name) for name in names if name.isdecimal())
             nodes = await self._zookeeper.get_many([f"{paths.BROKER_IDS}/{broker_id}" for broker_id in ids])
             brokers: dict[int, BrokerNode] = {}

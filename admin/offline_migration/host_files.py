@@ -150,23 +150,16 @@ def _lock(broker: int, directory: str) -> Iterator[None]:
             os.link(own, path)
     fd = os.open(path, os.O_RDWR | os.O_NOFOLLOW)
     try:
-        if not system.try_lock(fd, shared=False) or not _is_file(fd, path):
+        if not system.try_lock(fd, shared=False) or not system.is_file_at(fd, path):
             raise Blocked(broker, [in_use(directory, system.lock_holder(fd))])
         try:
             yield
         finally:
-            if _is_file(fd, own):
+            if system.is_file_at(fd, own):
                 remove(path)
             remove(own)
     finally:
         os.close(fd)
-
-
-def _is_file(fd: int, path: str) -> bool:
-    try:
-        return os.path.samestat(os.fstat(fd), os.stat(path))
-    except FileNotFoundError:
-        return False
 
 
 def _adopt(fd: int, like: os.stat_result) -> None:

@@ -151,13 +151,18 @@ def _try_lock(path: pathlib.Path) -> Iterator[bool]:
     """Yields whether it got the lock. The holder deletes the lock file at the end."""
     with contextlib.ExitStack() as stack:
         is_locked = False
-        # The file may belong to another user, or its holder may delete it between our open and our lock.
+        # The file may belong to another user, or its directory may be missing.
         with contextlib.suppress(PermissionError, FileNotFoundError):
             fd = stack.enter_context(path.open("a")).fileno()
-            is_locked = system.try_lock(fd, shared=False) and os.path.samestat(os.fstat(fd), path.stat())
+            is_locked = _lock_current_file(fd, path)
         if is_locked:
             stack.callback(path.unlink, missing_ok=True)
         yield is_locked
+
+
+def _lock_current_file(fd: int, path: pathlib.Path) -> bool:
+    """Returns False if the file is locked, or if its holder deleted it after we opened it."""
+    return system.try_lock(fd, shared=False) and system.is_file_at(fd, path)
 
 
 def _marker(path: pathlib.Path) -> pathlib.Path:
@@ -336,7 +341,7 @@ def locked(path: pathlib.Path) -> Iterator[None]:
             remedy="name a file in a writable directory with --state-file",
         ) from error
     with lock:
-        if not system.try_lock(lock.fileno(), shared=False):
+        if not _lock_current_file(lock.fileno(), lock_path):
             raise Refused(
                 "A command with this state file is already running.",
                 where=str(path),

@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 import trio
 from trio.testing import MockClock
 
@@ -77,6 +78,26 @@ async def test_first_token_is_seen_although_its_parent_was_missing(
     await session.create(paths.TOKEN_CHANGE_PREFIX, b"p0Xq", sequential=True)
 
     await run_until(lambda: "p0Xq" in follower.image.tokens.by_id)
+
+
+async def test_notifications_are_seen_if_their_parent_appears_while_the_watch_is_set(
+    nursery: trio.Nursery, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    server = FaultyServer()
+    writer, reader = server.connect(), server.connect()
+    exists = reader.exists
+
+    async def exists_after_creation(path, watch):
+        await ensure_paths(writer)
+        return await exists(path, watch)
+
+    monkeypatch.setattr(reader, "exists", exists_after_creation)
+    follower = UserFollower(reader)
+    await nursery.start(follower.run)
+    await write_user(writer, "bob", {"SCRAM-SHA-256": SCRAM})
+    await trio.sleep(1)
+
+    assert users(follower) == {"bob"}
 
 
 async def test_changes_during_a_disconnect_are_read_after_the_reconnect(

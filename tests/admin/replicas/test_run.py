@@ -1,5 +1,6 @@
 """A drain among other people's throttles, and through a kill at each of its requests."""
 
+import contextlib
 import pathlib
 from typing import Any
 
@@ -8,7 +9,7 @@ from trio.testing import MockClock
 
 from quorate.admin.errors import Refused
 from quorate.admin.replicas.goals import Drain
-from quorate.admin.replicas.state import open_state
+from quorate.admin.replicas.state import locked, open_state
 from quorate.admin.replicas.throttle import FOLLOWER_REPLICAS, LEADER_REPLICAS, RATES
 from quorate.controller.handlers.reassignments import alter_partition_reassignments
 from quorate.metadata import system
@@ -313,3 +314,24 @@ async def test_a_second_drain_warns_before_it_fills_the_broker_that_the_first_ha
     assert cluster.warnings == [
         "broker 1 is empty, and will get replicas. If it was drained on purpose, add it to --id"
     ]
+
+
+@pytest.mark.parametrize("has_successor", [False, True])
+def test_a_lock_file_that_its_holder_has_deleted_grants_no_lock(
+    tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch, has_successor: bool
+) -> None:
+    path, try_lock = tmp_path / "drain.json", system.try_lock
+
+    def lock_after_the_holder_ends(fd: int, *, shared: bool) -> bool:
+        monkeypatch.setattr(system, "try_lock", try_lock)
+        holder.close()
+        if has_successor:
+            holder.enter_context(locked(path))
+        return try_lock(fd, shared=shared)
+
+    with contextlib.ExitStack() as holder:
+        holder.enter_context(locked(path))
+        monkeypatch.setattr(system, "try_lock", lock_after_the_holder_ends)
+        with pytest.raises(Refused, match="already running"), locked(path):
+            pass
+        assert (tmp_path / "drain.json.lock").exists() == has_successor
