@@ -45,7 +45,7 @@ class AclFilter:
         )
 
     def exact(self) -> Acl | None:
-        """The only ACL that matches; None if several may."""
+        """Returns the only ACL that can match, or None if several can."""
         if self.resource_name is None or self.principal is None or self.host is None:
             return None
         if self.pattern_type == Pattern.MATCH or ANY in (

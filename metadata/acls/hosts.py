@@ -1,4 +1,6 @@
-"""The hosts of ACLs: `*`, an address, or a network (KIP-1276); any other text matches no client (pure).
+"""Parses the hosts of ACLs, and matches them with client addresses (KIP-1276; pure) (pure).
+
+A host is `*`, an address or a network. Any other text matches no client.
 
 Networks are not scanned: the client's network is looked up for each prefix length. `AclIndex` caches the result for
 each client until ACLs with such hosts change.

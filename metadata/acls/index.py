@@ -1,4 +1,4 @@
-"""Authorizes as Kafka's StandardAuthorizer does. The index needs one lookup per prefix length, for any number of ACLs.
+"""Authorizes operations as Kafka's StandardAuthorizer does, with one lookup per prefix length.
 
 Three kinds of pattern match a resource: its literal name, the literal `*`, and every prefix of the name. The rules of
 each pattern are keyed by principal and host, so the number of other principals does not matter.
@@ -72,7 +72,7 @@ class Decision:
 
     allowed: bool
     forbidden_by: Acl | None = None
-    """The DENY ACL that matched; None: the request only lacks an ALLOW."""
+    """The DENY ACL that matched, if any. A request can also be denied because it lacks an ALLOW."""
 
 
 ALLOWED: Final = Decision(True)
@@ -84,7 +84,7 @@ class Caller:
     """The caller, and the principals and hosts that match it in ACLs."""
 
     principal: str
-    """`User:alice`."""
+    """The principal with its type, such as `User:alice`."""
     host: str
     rule_keys: tuple[_Client, ...]
     only_denied: tuple[_Client, ...] = ()
@@ -129,10 +129,10 @@ class AclIndex:
     types: Map[int, _TypeRules] = attrs.field(repr=False)
     hosts: HostIndex = attrs.field(repr=False)
     _callers: Memo[_Client, Caller] = attrs.field(repr=False)
-    """Shared by the indexes that have the same `hosts`, and freed with the last of them."""
+    """The cache of callers. Indexes with the same `hosts` share it, and it is freed with the last of them."""
 
     def caller(self, principal: str, host: str) -> Caller:
-        """The caller for `decide`. `host`: the address as text."""
+        """Returns the caller to pass to `decide`. `host` is the client's IP address."""
         if isinstance(principal, RespelledPrincipal):
             granting, keys = (
                 tuple(key for spelling in principals for key in self._callers[spelling, host].rule_keys)

@@ -122,7 +122,7 @@ class Permits(Protocol):
 def permit_everything(
     operation: Operation, resource: Resource, name: str, *, log_if_denied: bool = True
 ) -> bool:
-    """The decision in a cluster without an authorizer."""
+    """Allows every operation, as in a cluster without an authorizer."""
     return True
 
 

@@ -1,7 +1,7 @@
 """Principals that have two spellings: Kafka's, and that of release 0.1.0 (pure).
 
-Only some certificates give one. The former spelling may be another client's principal, so it grants nothing unless the
-node that authorizes has `FORMER_SPELLING_KEY`. A DENY matches it in any case.
+Only some certificates have such a principal. The former spelling may be another client's principal, so it grants
+nothing unless the authorizing node enables `FORMER_SPELLING_KEY`. A DENY always matches both spellings.
 """
 
 from typing import Final, Self

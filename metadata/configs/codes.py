@@ -11,7 +11,7 @@ class ResourceType(enum.IntEnum):
 
     TOPIC = 2
     BROKER = 4
-    """Named by a node id; the empty name is the default of the whole cluster."""
+    """A broker, named by its node id. The empty name stands for the cluster-wide default."""
     BROKER_LOGGER = 8
     """The log levels of one running process; never in the metadata log."""
     CLIENT_METRICS = 16
@@ -56,6 +56,6 @@ class Scope(enum.Enum):
 
     READ_ONLY = "read-only"
     PER_BROKER = "per-broker"
-    """For one broker only: a cluster-wide default is rejected."""
+    """The key can be set only for a single broker. A cluster-wide default is rejected."""
     CLUSTER_WIDE = "cluster-wide"
-    """For the whole cluster, or for one broker."""
+    """The key can be set for the whole cluster, or for a single broker."""

@@ -77,7 +77,7 @@ class NodeConfigs:
 
 
 def effective_topic_value(name: str, overrides: Mapping[str, str], node: NodeConfigs) -> str | None:
-    """The effective, parsed value of a topic config; None: it has no value."""
+    """Returns the effective value of a topic config as text, or None if it has no value."""
     key = node.release.topic_keys.by_name.get(name) or TOPIC_KEYS[name]
     return overrides[name] if name in overrides else _inherited(key, node)
 
@@ -236,7 +236,7 @@ def _inherited(key: ConfigKey, node: NodeConfigs) -> str | None:
 
 
 def _scaled(text: str, factor: int) -> str:
-    """Hours and minutes as milliseconds; anything negative means "no limit", which is -1."""
+    """Converts hours or minutes to milliseconds. A negative result becomes -1, which means "no limit"."""
     if factor == 1:
         return text
     try:

@@ -58,6 +58,8 @@ def _unquoted(match: re.Match[str]) -> str:
 
 
 class _Reader:
+    """A recursive-descent syntax checker. `doubt` describes a construct that only a JVM can check."""
+
     def __init__(self, text: str) -> None:
         self._text = text
         self._at = 0

@@ -44,7 +44,7 @@ def is_duration(text: str) -> bool:
 
 
 def is_address(text: str) -> bool:
-    """Whether `InetAddress.getByName` reads it on every host: a zone may have a number, but no interface's name."""
+    """Whether `InetAddress.getByName` accepts this IP address on every host. An IPv6 zone must be numeric."""
     try:
         address = ipaddress.ip_address(text)
     except ValueError:
