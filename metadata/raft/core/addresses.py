@@ -1,4 +1,4 @@
-"""How to find the other voters: each known address of a voter is a candidate, none is authoritative (pure).
+"""Chooses the address at which to reach each voter, and the address that this replica reports as leader (pure).
 
 The log has an address of each voter. It can be wrong: operators correct `advertised.listeners`, move controllers while
 all are down, or change name resolution. A replica therefore tries, in this order: the address that responded last, the
@@ -41,7 +41,7 @@ _FOUND_SHARE: Final = 0.9
 
 
 def peer_of(core: CoreState, replica: ReplicaKey) -> Peer | None:
-    """The address to use now; None if no address is known."""
+    """Returns the peer at which to reach a replica now, or None if no address is known."""
     known = known_addresses(core, replica)
     if known.current is None:
         candidates = _candidates(core, known)
@@ -72,9 +72,10 @@ def leader_of(core: CoreState, role: Follower) -> Peer:
 
 
 def any_server(core: CoreState) -> Peer | None:
-    """Where an observer asks for the leader: a voter that was just found, or a random bootstrap server or voter.
+    """Chooses the server that an observer asks for the leader.
 
-    A frozen process is found too, if a connection to it is open. So every other server keeps a chance.
+    A voter that a search has just found is preferred. The search also finds a frozen process if a connection to it
+    is open, so a random bootstrap server or voter is sometimes chosen instead.
     """
     voters = other_voters(core)
     just_found = [peer for peer in voters if core.addresses[peer.id].just_found]
@@ -178,7 +179,7 @@ def on_leader_announced(core: CoreState, endpoint: Endpoint | None) -> None:
 
 
 def _look_again(known: KnownAddresses) -> None:
-    """A new address is known: restarts the search if one is running."""
+    """Restarts the search for a replica after a new address became known, unless the current address works."""
     if known.responded is None or known.failures:
         known.failures, known.current = 0, None
 
@@ -193,7 +194,7 @@ def new_endpoint(core: CoreState) -> Endpoint | None:
 
 
 def try_new_endpoint(core: CoreState, replica: ReplicaKey, endpoint: Endpoint, now_ms: int) -> bool:
-    """Whether the replica was found there. If unknown, asks that address for its identity."""
+    """Returns whether the replica was already found at `endpoint`. If not, asks that address for its identity."""
     known = known_addresses(core, replica)
     if endpoint in (known.responded, known.found):
         return True

@@ -128,7 +128,7 @@ class RaftCore(CoreState):
         return effects
 
     def next_deadline(self) -> int | None:
-        """When `TimePassed` is due next; None: only another event changes anything."""
+        """Returns when `TimePassed` is due next, or None if no timer is running."""
         role = self.role
         deadlines: list[int | None] = [pending.deadline_ms for pending in self.outstanding.values()]
         if self.log.flush_running and not self.flush_overdue:
@@ -254,7 +254,7 @@ class RaftCore(CoreState):
         replication.start_flush(self, now_ms)
 
     def _may_change_voters(self) -> bool:
-        """Whether `membership` and `joining` may have work: rarely, but each step asks."""
+        """Whether `membership` or `joining` may have work. This cheap check lets most steps skip them."""
         status, role = self._voter_status(), self.role
         if not status.is_voter or status.entry_is_old or not self.election.was_voter:
             return True
@@ -343,7 +343,7 @@ class RaftCore(CoreState):
                 assert_never(pending.request)
 
     def _on_failure(self, correlation: Correlation, failure: PeerFailure, now_ms: int) -> None:
-        """A request of this replica will get no response: its connection failed, or it timed out."""
+        """Handles a request of this replica whose connection failed, or that timed out."""
         pending = self.outstanding.pop(correlation, None)
         if pending is None:
             return

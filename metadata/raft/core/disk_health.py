@@ -22,7 +22,7 @@ from quorate.metadata.raft.core.roles import Leader, Progress
 from quorate.metadata.raft.core.state import CoreState, HandoverBackoff
 
 _DRAIN_INTERVAL_FACTOR: Final = 10
-"""If the successor never catches up, writes wait for only a tenth of the time."""
+"""The interval between drains, in drain durations. Writes wait for at most a tenth of the time."""
 _MAX_HANDOVER_BACKOFF_MS: Final = 300_000
 _REASON: Final = "its disk is almost full, another voter has room"
 
@@ -42,7 +42,7 @@ def on_begin_response(core: CoreState, voter_id: NodeId, response: Response) -> 
 
 
 def poll_space(core: CoreState, now_ms: int) -> None:
-    """While this replica is short of space, it hands the leadership to the first voter that is ready and has room."""
+    """Hands the leadership to a voter that is ready and has room. Called while this replica is short of space."""
     role = core.role
     if not isinstance(role, Leader):
         return

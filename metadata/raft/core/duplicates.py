@@ -31,6 +31,7 @@ _REPORT_EVERY_MS: Final = 5_000
 
 
 def look(core: CoreState, now_ms: int) -> None:
+    """Starts the search for a duplicate, by asking this voter's own address in the log for its identity."""
     endpoint = core.voters.endpoint(core.id, core.config.listener)
     if core.config.incarnation_id is None or endpoint is None or not core.is_voter:
         return
@@ -51,7 +52,7 @@ def on_found(
 
 
 def describe(core: CoreState) -> str | None:
-    """The message for operators; None: no duplicate was found."""
+    """Returns the message for operators about a duplicate, or None if none was found."""
     if core.duplicate.found_at is None:
         return None
     return (
@@ -62,6 +63,7 @@ def describe(core: CoreState) -> str | None:
 
 
 def poll(core: CoreState, now_ms: int) -> None:
+    """Periodically reports this process to the original, if this process is the copy."""
     search = core.duplicate
     if search.found_at is None or search.until_ms > now_ms:
         return
@@ -78,7 +80,7 @@ def poll(core: CoreState, now_ms: int) -> None:
 
 
 def on_copy_reported(core: CoreState, token: Token, request: UpdateVoterRequest, now_ms: int) -> None:
-    """Another process reports that it has this replica's identity."""
+    """Records and warns that another process has reported having this replica's identity."""
     copy_endpoint = next(
         (endpoint for endpoint in request.endpoints if endpoint.name == core.config.listener), None
     )
@@ -106,7 +108,7 @@ def end_search(core: CoreState, correlation: Correlation) -> None:
 
 
 def released(core: CoreState, now_ms: int) -> list[RequestReceived]:
-    """The Vote requests held back during the search, once it is over."""
+    """Returns the Vote requests that were deferred during the search, once the search is over."""
     search = core.duplicate
     if search.asked is not None and search.until_ms <= now_ms:
         search.asked = None

@@ -74,7 +74,7 @@ class Peer:
     voters: VoterSet | None = None
     """With `replica` None: the accepted replicas. None: any replica."""
     is_guess: bool = attrs.field(default=False, eq=False, repr=False)
-    """Neither the log nor the replica names this address: another node there is nobody's mistake."""
+    """Whether neither the log nor the replica names this address. Another node there is then not a mistake."""
 
     def accepts(self, identified: ReplicaKey | None) -> bool:
         """Whether a request may be sent to a process with this identity (None: not reported).

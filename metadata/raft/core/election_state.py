@@ -1,4 +1,4 @@
-"""The persistent election state: the content of the quorum-state file (pure)."""
+"""The content of the quorum-state file: the election state, and the directory's history as a voter (pure)."""
 
 import uuid
 from typing import Final
@@ -8,16 +8,16 @@ import attrs
 from quorate.metadata.ids import Epoch, NodeId, Offset, ReplicaKey
 
 BEGAN_UNKNOWN: Final = -1
-"""A log from before history ids is older than all that have one."""
+"""The start time of a log that predates history ids. It sorts before every log that has an id."""
 MAX_EPOCH: Final = 2**31 - 1
-"""Epochs are sent and stored in 32 bits. They order the log, so they cannot wrap around."""
+"""The highest epoch. Epochs are stored in 32 bits, and cannot wrap around because they order the log."""
 NOT_BEGUN: Final = 2**63 - 1
-"""A log without a commit is younger than all that have one."""
+"""The start time of a log without a commit. It sorts after every log that has one."""
 
 
 @attrs.frozen
 class ElectionState:
-    """The epoch, its leader if known, and this replica's one vote in it.
+    """The epoch, its leader if known, this replica's vote in it, and the directory's history as a voter.
 
     Vote and leader are stored together (KIP-996): a follower that becomes Prospective must still know that it has
     voted in this epoch.
@@ -27,8 +27,9 @@ class ElectionState:
     leader_id: NodeId | None = None
     voted: ReplicaKey | None = None
     was_voter: bool = attrs.field(default=False, eq=False)
-    """Whether this directory was ever a voter: if it is none now, it was removed (`joining`). Not compared, because it
-    is no part of an election."""
+    """Whether this directory was ever a voter, which tells a removed voter from a new observer (`joining`).
+    Comparisons ignore it, because it is not part of an election.
+    """
     origin: Offset | None = attrs.field(default=None, eq=False)
     """Where the log of a first voter ended when its directory was created (`history_ids`)."""
     history_id: int | None = attrs.field(default=None, eq=False)
@@ -39,7 +40,7 @@ class ElectionState:
 
     @property
     def log_began_ms(self) -> int:
-        """Orders logs by their age. The history id is the time of a log's first commit."""
+        """The time of the log's first commit, which is its history id. It orders logs by age."""
         if self.history_id is not None:
             return self.history_id
         return BEGAN_UNKNOWN if self.origin is None else NOT_BEGUN

@@ -259,7 +259,7 @@ def _maybe_lead(core: CoreState, role: Candidate, now_ms: int) -> None:
 
 
 def _pre_votes_lost(core: CoreState, role: Prospective, now_ms: int) -> None:
-    """Returns to its former leader or to Unattached. It still grants pre-votes: it has not fetched since."""
+    """Returns to the former leader, or becomes Unattached. The replica grants pre-votes until it fetches again."""
     if role.leader is not None:
         leader = role.leader
         _to_follower(
@@ -334,6 +334,7 @@ def _backoff(core: CoreState) -> int:
 def on_vote_failure(
     core: CoreState, peer: Peer, request: VoteRequest, failure: PeerFailure, now_ms: int
 ) -> None:
+    """Schedules the retry of a failed Vote request, and stops waiting for a former leader that is down."""
     role = core.role
     if not isinstance(role, Prospective | Candidate) or request.epoch != core.election.epoch:
         return
@@ -498,7 +499,7 @@ def _endpoint_of(core: CoreState, leader_id: NodeId | None, reported: Endpoint |
 def on_begin_quorum_epoch(
     core: CoreState, token: Token, request: BeginQuorumEpochRequest, now_ms: int
 ) -> None:
-    """A leader announces itself. This replica follows it, unless the request is old or meant for another replica."""
+    """Follows the leader that announces itself, unless the request is stale or meant for another replica."""
     error, new_endpoint_works, receiving = ErrorCode.none, False, False
     if not core.answers_for(request.voter):
         error = ErrorCode.invalid_voter_key
@@ -543,7 +544,7 @@ def _return_to_leader(core: CoreState, leader: ReplicaKey, reported: Endpoint | 
 
 
 def on_end_quorum_epoch(core: CoreState, token: Token, request: EndQuorumEpochRequest, now_ms: int) -> None:
-    """The leader resigns. Its first successor stands for election immediately; the others give it time to win."""
+    """Handles a leader's resignation. The first successor stands for election at once, and the others wait."""
     error = ErrorCode.none
     if request.epoch < core.election.epoch:
         error = ErrorCode.fenced_leader_epoch
@@ -565,7 +566,7 @@ def on_end_quorum_epoch(core: CoreState, token: Token, request: EndQuorumEpochRe
 
 
 def _is_ours(core: CoreState, request: EndQuorumEpochRequest) -> bool:
-    """Whether the sender leads this quorum: the request names no receiver, but the successors' directory ids."""
+    """Whether the sender belongs to this quorum: it is a known voter, or lists this replica as a successor."""
     return (
         request.leader_id in core.voters.keys or _position(request.preferred, core.config.replica) is not None
     )

@@ -157,7 +157,7 @@ class Fitness(enum.Enum):
     YIELDING = enum.auto()
     """A preferred voter responds, so this replica stands for election late, and others do not hand over to it."""
     UNFIT = enum.auto()
-    """Its state machine never becomes active."""
+    """The replica declines the leadership: its state machine never becomes active."""
 
 
 @attrs.frozen
@@ -169,7 +169,7 @@ class FitnessChanged:
 
 @attrs.frozen
 class EndpointsApproved:
-    """This voter may ask for these endpoints in its entry. Without any it keeps its entry."""
+    """The endpoints that this voter may request for its voter entry. If there are none, the entry is kept."""
 
     endpoints: tuple[Endpoint, ...]
 
