@@ -97,9 +97,10 @@ def _fetch(core: CoreState, now_ms: int) -> None:
 
 
 def _max_wait_ms(core: CoreState, now_ms: int) -> int:
-    """A short wait asks the leader not to delay the news of a commit (`pacing`).
+    """Returns the wait time for the next Fetch.
 
-    A voter needs that only while it has uncommitted records, because the leader never delays its records.
+    A short wait asks the leader to report commits without delay (`pacing`). A voter needs that only while it has
+    uncommitted records, because the leader never delays the records themselves for a voter.
     """
     has_all_commits = core.is_voter and core.log.end.offset == core.high_watermark
     if now_ms < core.prompt_until_ms and not has_all_commits:
@@ -108,7 +109,7 @@ def _max_wait_ms(core: CoreState, now_ms: int) -> int:
 
 
 def _fetch_peer(core: CoreState, now_ms: int) -> Peer | None:
-    """The leader; any server for an observer without a reachable leader."""
+    """Returns the peer to fetch from: the leader, or any server for an observer without a reachable leader."""
     role = core.role
     if isinstance(role, Follower) and (core.is_voter or not role.reconnecting):
         return addresses.leader_of(core, role)
@@ -116,7 +117,7 @@ def _fetch_peer(core: CoreState, now_ms: int) -> Peer | None:
 
 
 def on_response_arriving(core: CoreState, event: ResponseArriving, now_ms: int) -> None:
-    """A part of a large response has arrived. The timeouts start again, so that a slow link causes no election.
+    """Restarts the timeouts when a part of a large response arrives, so that a slow link causes no election.
 
     The response cannot be decoded yet, but only the leader of the request's epoch sends so much data (`transfers`).
     """
@@ -205,7 +206,7 @@ def _on_fetch_error(core: CoreState, peer: Peer, response: FetchResponse, now_ms
 
 
 def _has_leaders_id(core: CoreState, response: FetchResponse) -> bool:
-    """Tells whether a live leader with this replica's id has responded. Kafka's has an error for its own id."""
+    """Whether a live leader with this replica's id has responded. A Kafka leader does so with an error."""
     is_from_leader = response.error in (ErrorCode.none, ErrorCode.unknown_server_error)
     return is_from_leader and response.leader.leader_id == core.id
 
@@ -221,6 +222,7 @@ def _continue(core: CoreState, batches: Sequence[RecordBatch]) -> bool:
 
 
 def on_fetch_failure(core: CoreState, peer: Peer, failure: PeerFailure, now_ms: int) -> None:
+    """Schedules the retry of a failed Fetch or FetchSnapshot, and may begin to suspect that the leader is down."""
     core.fetch_at_ms = now_ms + core.config.retry_backoff_ms
     role = core.role
     if isinstance(role, Follower) and peer.id == role.leader_id:
@@ -276,10 +278,10 @@ def _loss_of_commits(core: CoreState, response: FetchResponse) -> str | None:
 
 
 def _cut(core: CoreState, diverging: OffsetAndEpoch) -> Offset:
-    """The offset from which this log cannot match the leader's. `diverging` is the end of an epoch in the leader's log.
+    """Returns the offset to truncate to. `diverging` is the end of an epoch in the leader's log.
 
-    If epoch 3 ends at offset 10 there and at 14 here, the cut is 10. If this log has no epoch 3, the cut is the end of
-    its last epoch before that, and the next Fetch compares again.
+    If epoch 3 ends at offset 10 on the leader and at 14 here, the result is 10. If this log has no epoch 3, the
+    result is the end of its last earlier epoch, and the next Fetch compares the logs again.
     """
     log = core.log
     if diverging.epoch == 0:
@@ -311,7 +313,7 @@ def _truncate(core: CoreState, diverging: OffsetAndEpoch) -> None:
 
 
 def _on_leader_connection_lost(core: CoreState, role: Follower, failure: PeerFailure, now_ms: int) -> None:
-    """A Fetch to the leader failed. The first reset reconnects; a refused connection or second reset is suspicion."""
+    """Reconnects after the first reset. Suspects the leader after a second reset or a refused connection."""
     if failure is PeerFailure.RESET and not role.reconnecting:
         role.reconnecting = True
         core.fetch_at_ms = now_ms
@@ -323,12 +325,13 @@ def _on_leader_connection_lost(core: CoreState, role: Follower, failure: PeerFai
 
 
 def _on_leader_denies(core: CoreState, role: Follower, now_ms: int) -> None:
-    """The leader reports that it does not lead this epoch: it resigned or restarted."""
+    """Suspects a leader that says it does not lead this epoch, because it resigned or restarted."""
     role.has_fetched = False
     _suspect(core, role, "it says that it does not lead", now_ms)
 
 
 def _suspect(core: CoreState, role: Follower, why: str, now_ms: int) -> None:
+    """Schedules an early pre-vote, because the leader seems to be down."""
     if not core.may_stand or now_ms < role.no_suspicion_before_ms or role.suspect_at_ms is not None:
         return
     role.no_suspicion_before_ms = now_ms + core.config.suspicion_interval_ms
@@ -339,7 +342,11 @@ def _suspect(core: CoreState, role: Follower, why: str, now_ms: int) -> None:
 
 
 def _suspicion_delay_ms(core: CoreState, role: Follower) -> int:
-    """All followers lose their leader at once. The next voter by id asks first, so that they rarely split the vote."""
+    """Returns how long to wait before the pre-vote when the leader seems to be down.
+
+    All followers lose their leader at once. With `suspects_in_order`, the next voter by id asks first, so that they
+    rarely split the vote.
+    """
     shortest, longest = core.config.suspicion_delay_ms
     if not core.config.suspects_in_order:
         return core.rng.randint(shortest, longest)

@@ -17,10 +17,11 @@ READER_TIMEOUT_MS: Final = 30_000
 LOG_READER_TIMEOUT_MS: Final = 120_000
 """How long a hold lasts after the last fetch of the log after it. The largest batch takes 84 s at 100 kB/s."""
 READER_LIMIT_MS: Final = 60 * 60 * 1000
-"""No snapshot is held for longer: an endless fetch must not fill the disk. The newest one is kept anyway, so reading
-that does not count."""
+"""The longest hold on a snapshot, so that an endless fetch cannot fill the disk. Time spent reading the newest
+snapshot does not count, because that one is kept anyway.
+"""
 OFFER_LIMIT_MS: Final = 10 * 60 * 1000
-"""An older snapshot is not offered for longer: its conversion may fail where that of a newer one would not."""
+"""How long an older snapshot is offered at most. Its conversion may fail where that of a newer one succeeds."""
 MAX_HELD: Final = 3
 """The maximum number of held snapshots. Voters' come first, then the oldest, whose readers are closest to the end."""
 
@@ -128,7 +129,7 @@ class SnapshotHolds:
     def held(
         self, older: Sequence[OffsetAndEpoch], voters: Sequence[ReplicaKey], now_ms: int
     ) -> list[OffsetAndEpoch]:
-        """Which of these snapshots, the oldest first, are kept."""
+        """Returns the snapshots in `older` that are kept for their readers, oldest first."""
         active = {key: hold.snapshot_id for key, hold in self._holds.items() if now_ms < hold.until_ms}
         read, by_voters = set(active.values()), {active.get(key) for key in voters}
         in_use = [

@@ -67,7 +67,7 @@ def check_step(before: Summary, after: Summary) -> None:
 
 
 def high_watermark_is_in_the_log(core: CoreState) -> None:
-    """Since the high watermark never decreases, committed records are never truncated either."""
+    """Checks that the log reaches the high watermark, and so that committed records are never truncated."""
     high_watermark = core.high_watermark
     check(
         high_watermark is None or high_watermark <= core.log.end.offset or core.installing is not None,
@@ -112,7 +112,7 @@ def a_candidate_votes_for_itself(core: CoreState) -> None:
 
 
 def followed_leader_is_in_the_election_state(core: CoreState) -> None:
-    """Checks a Follower, and also a Prospective, which returns to its leader unless that is down."""
+    """Checks that the leader of a Follower or a Prospective is the one in the election state."""
     match core.role:
         case Follower(leader_id=leader_id) | Prospective(leader=Follower(leader_id=leader_id)):
             check(core.election.leader_id == leader_id, "a replica follows somebody else than is on record")
@@ -187,7 +187,7 @@ def high_watermark_never_decreases(before: Summary, after: Summary) -> None:
 
 
 def leader_never_truncates(before: Summary, after: Summary) -> None:
-    """Raft paper, 5.3: leader append-only."""
+    """Checks that a leader only appends to its log (Raft paper, 5.3)."""
     led_on = before.role is RoleName.LEADER and after.role is RoleName.LEADER and _same_epoch(before, after)
     check(not led_on or after.generation == before.generation, "a leader cut its own log")
 

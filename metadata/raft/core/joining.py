@@ -50,6 +50,7 @@ def _write(core: CoreState, *, was_voter: bool) -> None:
 
 
 def poll(core: CoreState, now_ms: int) -> None:
+    """Asks the leader to add this replica as a voter, or first to remove its former directory, when that is due."""
     role = _joining_follower(core)
     if role is None or role.update_at_ms > now_ms:
         return

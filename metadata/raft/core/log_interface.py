@@ -21,7 +21,7 @@ MAX_BATCHES_PER_READ: Final = 1_000
 
 
 class StorageFailed(FatalError):
-    """The disk can no longer be trusted (failed fsync, I/O error, no space). The process ends."""
+    """Raised after a failed fsync, an I/O error or a full disk. The process exits."""
 
 
 class SnapshotNotFound(LookupError):
@@ -164,7 +164,7 @@ class Log(Protocol):
     def read_snapshot_chunk(
         self, snapshot_id: OffsetAndEpoch, position: int, max_bytes: int
     ) -> tuple[int, bytes]:
-        """(size of the whole snapshot, the bytes at `position`).
+        """Returns the size of the whole snapshot, and its bytes at `position`.
 
         Raises:
             SnapshotNotFound: there is no such snapshot.

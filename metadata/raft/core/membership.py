@@ -124,6 +124,7 @@ def on_versions_failure(
 
 
 def on_remove_voter(core: CoreState, token: Token, request: RemoveVoterRequest, now_ms: int) -> None:
+    """Handles RemoveRaftVoter: validates it and appends the new voter set. The response waits for the commit."""
     role = core.role
     rejection = _cannot_change_now(core) or _cannot_remove(core, request.voter)
     if rejection is not None or not isinstance(role, Leader):
@@ -138,7 +139,7 @@ def on_remove_voter(core: CoreState, token: Token, request: RemoveVoterRequest, 
 
 
 def on_update_voter(core: CoreState, token: Token, request: UpdateVoterRequest, now_ms: int) -> None:
-    """A voter updates its own entry. The response follows the append, because it does not change the set of voters.
+    """Handles UpdateRaftVoter. The response does not wait for a commit, because the voters stay the same.
 
     A new address is tested before it enters the log (`addresses`).
     """
@@ -169,7 +170,11 @@ def on_update_voter(core: CoreState, token: Token, request: UpdateVoterRequest, 
 def _on_tried(
     core: CoreState, role: Leader, trial: AddressTrial, correlation: Correlation, now_ms: int
 ) -> None:
-    """Decides whether the new and the logged address lead to the same process."""
+    """Completes the test of a voter's new address, once every probe has responded or failed.
+
+    If two different processes responded at the new and the logged address, the voter is marked as a duplicate and
+    its update is rejected. Otherwise `_end_trial` decides on the update.
+    """
     trial.open.discard(correlation)
     if trial.open:
         return

@@ -16,7 +16,7 @@ from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.values import value_class
 
 UNKNOWN_TIME: Final = 0
-"""In place of an append time that a node cannot tell."""
+"""The value for an append time that a node does not know."""
 
 
 @attrs.frozen
@@ -43,7 +43,7 @@ class LeaderAndEpoch:
 
 @attrs.frozen(kw_only=True)
 class VoteRequest:
-    """A vote or, with `pre_vote`, a request that changes no epoch and persists nothing (KIP-996)."""
+    """A request for a vote. A pre-vote raises no epoch and stores no vote (KIP-996)."""
 
     epoch: Epoch
     candidate: ReplicaKey
@@ -67,7 +67,7 @@ class VoteResponse:
 
 @attrs.frozen(kw_only=True)
 class BeginQuorumEpochRequest:
-    """The leader announces itself: replicas fetch, so they must know it."""
+    """A leader's announcement, which tells a voter whom to fetch from."""
 
     epoch: Epoch
     leader_id: NodeId
@@ -104,7 +104,7 @@ class EndQuorumEpochRequest:
     leader_id: NodeId
     preferred: tuple[ReplicaKey, ...]
     endpoints: tuple[Endpoint, ...] = ()
-    """Kafka's controller exits if it learns of a leader whose endpoints neither the request nor its log has."""
+    """The leader's endpoints. A Kafka controller exits if neither the request nor its log has them."""
     history_id: int | None = None
 
 
@@ -130,11 +130,11 @@ class FetchRequest:
     accepted_by: int | None = None
     """The `began_ms` of the leader that has compared the logs (`set_back`)."""
     last_append_ms: int | None = None
-    """Until then: the append time of the batch before `offset`. The shell reads it when it sends the request."""
+    """The append time of the batch before `offset`. The shell fills it in while `accepted_by` is None."""
     objects: bool = False
     """The leader's last response would have removed committed records."""
     read_round: int = 0
-    """It repeats the number in the leader's last response."""
+    """The round number from the leader's last response, which confirms its leadership (`read_index`)."""
 
 
 @value_class
@@ -167,7 +167,7 @@ class FetchResponse:
     """The recovery that created this log: None if the quorum was never recovered without a majority."""
     history_id: int | None = None
     began_ms: int | None = None
-    """In response to `last_append_ms`: when the sender became the leader, as the name of this leadership."""
+    """When the sender became the leader, which identifies its leadership. Sent in response to `last_append_ms`."""
     read_round: int = 0
     """The number of a round that the voter shall confirm with its next Fetch, or 0 (`read_index`)."""
     is_participant: bool = False
@@ -184,7 +184,7 @@ class FetchSnapshotRequest:
     snapshot_format: int = attrs.field(default=1, repr=False)
     """The newest format that the sender reads. A server converts newer ones before the core sees the request."""
     is_converted: bool = attrs.field(default=False, repr=False)
-    """Set by that server: `position` is one in its converted snapshot, which it reads itself."""
+    """Whether the server converts the snapshot. `position` then refers to the converted snapshot."""
 
 
 @attrs.frozen
@@ -204,7 +204,7 @@ class FetchSnapshotResponse:
     error: ErrorCode = ErrorCode.none
     read: SnapshotRead | None = None
     converted_read: SnapshotRead | None = attrs.field(default=None, repr=False)
-    """In place of `read`, for a request that `is_converted`."""
+    """The range to read from the converted snapshot. It replaces `read` if the request `is_converted`."""
     size: int = 0
     data: bytes = attrs.field(default=b"", repr=lambda data: f"<{len(data)} bytes>")
 
@@ -255,7 +255,7 @@ class UpdateVoterRequest:
     kraft_versions: tuple[int, int]
     history_id: int | None = None
     is_from_kafka: bool = attrs.field(default=False, repr=False)
-    """Kafka's controllers report no identity, so the test of their new address cannot ask for one."""
+    """Whether a Kafka controller sent it. Those report no identity, so the address test cannot require one."""
 
 
 @attrs.frozen(kw_only=True)
@@ -275,7 +275,7 @@ class VersionsResponse:
 
     kraft_versions: tuple[int, int] | None
     replica: ReplicaKey | None = None
-    """None: not reported."""
+    """The identity of the process, or None if it does not report one."""
     incarnation_id: uuid.UUID | None = None
     leader: LeaderAndEpoch = LeaderAndEpoch(Epoch(0))
 

@@ -19,8 +19,9 @@ PROMPT_FOR_MS: Final = 1000
 _COMMIT_MS: Final = 15
 """Commits are frequent if they follow each other faster than this on average."""
 _RESPONSES_PER_S: Final = 1600
-"""They are frequent too if they need more responses than this. Otherwise a hundred observers would slow a client down
-so much that its commits never count as frequent."""
+"""The response rate above which commits also count as frequent. Without this limit, a hundred observers would slow
+a client down so much that its commits never count as frequent.
+"""
 _BURST_MS: Final = 20 * _COMMIT_MS
 _FULL_MS: Final = _BURST_MS + 3 * STEP_MS
 

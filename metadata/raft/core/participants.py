@@ -71,7 +71,7 @@ def _on_listed(core: CoreState) -> None:
 
 
 def poll_lost_log(core: CoreState) -> None:
-    """Gives the vote back once all that a leader has committed is on disk. Until then, it warns once per start."""
+    """Lets this voter vote again once it has flushed all that a leader has committed. Until then, it warns."""
     if 0 < core.leader_high_watermark <= min(core.high_watermark or 0, core.log.flushed_end):
         core.election = core.effects.election = attrs.evolve(core.election, has_lost_log=False)
         core.note("has caught up with the leader, and votes again")

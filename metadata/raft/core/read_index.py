@@ -1,15 +1,16 @@
 """Linearizable reads by read index (Ongaro's thesis, 6.4).
 
-A deposed leader that does not know its successor would return stale data. So before a read is served, a majority must
-confirm this epoch in response to a request sent after the read arrived. One round of BeginQuorumEpoch requests, matched
-by correlation id, serves all waiting reads; later reads wait for the next round. A plain Fetch confirms nothing: it
-may have been sent before its sender voted for another candidate, and clocks are not trusted.
+A deposed leader that does not know its successor would return stale data. So before a read is served, a majority
+must confirm this epoch in response to a request sent after the read arrived. One round of BeginQuorumEpoch
+requests, matched by correlation id, serves all waiting reads; later reads wait for the next round. A plain Fetch
+confirms nothing: it may have been sent before its sender voted for another candidate, and clocks are not trusted.
 
-Followers dial the leader to fetch, so a leader keeps its role even if it cannot dial them. It then puts the round's
-number into its responses to their Fetches. A Fetch that repeats the number was sent after the round began, and counts.
+Followers connect to the leader to fetch, so a leader keeps its role even if it cannot connect to them. It then puts
+the round's number into its Fetch responses. A Fetch that repeats the number was sent after the round began, and
+counts.
 
-The response must include everything committed when the read arrived, and everything that earlier leaders committed. The
-latter is below the end of the first record of this epoch.
+The response must include everything committed when the read arrived, and everything that earlier leaders committed.
+The latter is below the end of the first record of this epoch.
 
 Writes: `role`.
 """
@@ -30,6 +31,7 @@ from quorate.metadata.raft.core.state import CoreState
 
 
 def on_requested(core: CoreState, read_id: ReadId, now_ms: int) -> None:
+    """Queues a read for the next round of confirmations, or fails it if this replica is not the leader."""
     role = core.role
     if not isinstance(role, Leader):
         core.effects.reads.append(ReadResult(read_id, None))
