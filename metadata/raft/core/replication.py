@@ -135,7 +135,7 @@ def after_leader_append(core: CoreState, now_ms: int) -> None:
 
 
 def after_proposed(core: CoreState, now_ms: int) -> None:
-    """As `after_leader_append`, with unchanged voters: only a log without flushes can advance the high watermark."""
+    """Sends proposed records to the waiting Fetches. A log without flushes may also commit them at once."""
     _reached(core, core.log.flushed_end, now_ms)
     complete_prompt(core, now_ms)
 
@@ -149,7 +149,7 @@ def start_flush(core: CoreState, now_ms: int) -> None:
 
 
 def on_flushed(core: CoreState, event: LogFlushed, now_ms: int) -> None:
-    """A flush has ended: all that was appended before its start is durable.
+    """Records that everything appended before the start of a flush is now durable.
 
     Safety rule: a flush from before a truncation counts for nothing; `generation` tells them apart. Otherwise: a flush
     up to offset 20 ends, but its report is late. The log is cut to 10, and grows to 20 again. The report would then
@@ -216,7 +216,7 @@ def _advance_high_watermark(core: CoreState, now_ms: int) -> None:
 
 
 def _reached(core: CoreState, end: Offset, now_ms: int) -> None:
-    """A replica now has everything below `end` on its disk, which may commit more records."""
+    """Advances the high watermark if possible, after a replica has stored everything below `end`."""
     if end > (core.high_watermark or 0):
         _advance_high_watermark(core, now_ms)
 
@@ -325,7 +325,7 @@ def track(core: CoreState, role: Leader, replica: ReplicaKey, now_ms: int) -> Pr
 
 
 def on_begin_response(core: CoreState, voter_id: NodeId, response: Response, now_ms: int) -> None:
-    """A voter that still receives a response of this leader counts as fetching (`transfers`)."""
+    """Counts a voter as fetching while it is still receiving a response from this leader (`transfers`)."""
     role, key = core.role, core.voters.keys.get(voter_id)
     is_receiving = isinstance(response, BeginQuorumEpochResponse) and response.receiving
     if (
@@ -372,7 +372,7 @@ def _needs_snapshot(core: CoreState, request: FetchRequest) -> OffsetAndEpoch | 
 
 
 def _diverging(core: CoreState, request: FetchRequest) -> OffsetAndEpoch | None:
-    """None if the replica's log is a prefix of this one; otherwise the end of the last epoch that they may share.
+    """Returns the end of the last epoch that both logs may share, or None if the replica's is a prefix of this one.
 
     It is enough to compare the last record. An epoch has one leader, which writes each offset once, so two logs with
     the same epoch at an offset are equal up to there.
@@ -497,6 +497,7 @@ def _round_to_confirm(role: Leader, voter: Progress) -> int:
 
 
 def complete_prompt(core: CoreState, now_ms: int) -> None:
+    """Completes the waiting Fetches that are ready and are not paced."""
     role = core.role
     if isinstance(role, Leader):
         for progress in role.prompt.values():

@@ -64,7 +64,7 @@ class Prospective:
     granted_equal: bool = False
     """It granted the pre-vote of a peer with an equal log: both could win and split the vote, so it waits once more."""
     stand_at_ms: int | None = None
-    """The end of that wait."""
+    """When it becomes a candidate, if it has to wait after winning the pre-vote."""
     name = RoleName.PROSPECTIVE
 
 
@@ -91,11 +91,11 @@ class Leader:
     begin_quorum_at_ms: int
     """When it next announces itself to the voters, with BeginQuorumEpoch."""
     check_quorum_at_ms: int | None
-    """It resigns then, unless a majority has fetched: a leader that is cut off cannot commit. None: the only voter."""
+    """When the leader resigns unless a majority has fetched, since it could not commit. None for a sole voter."""
     endpoint: Endpoint | None = None
     """The endpoint that this leader reports for the whole epoch."""
     began_ms: int = 0
-    """Wall clock. It tells this leadership from an earlier one with the same id and epoch (`set_back`)."""
+    """The wall-clock time of the election. It tells apart leaderships with the same id and epoch (`set_back`)."""
     other_logs: set[NodeId] = attrs.Factory(set)
     """The voters whose logs contradict this one (`set_back`)."""
     progress: "dict[ReplicaKey, Progress]" = attrs.Factory(dict)
@@ -115,7 +115,7 @@ class Leader:
     may_serve: bool = False
     """Whether its state machine may become active. It then stays so for the whole epoch (`fitness`)."""
     drains_until_ms: int = 0
-    """Until then writes wait, so that a successor can fetch the whole log (`disk_health`)."""
+    """The time until which writes wait, so that a successor can fetch the whole log (`disk_health`)."""
     next_drain_ms: int = 0
     undialable: set[NodeId] = attrs.Factory(set)
     """The voters whose last BeginQuorumEpoch has failed. They may still fetch (`read_index`)."""
@@ -143,9 +143,9 @@ class Follower:
     leader: ReplicaKey
     """A node id and a directory id, which tells a replaced disk from the old one. The latter may be unknown."""
     endpoint: Endpoint
-    """As reported by the leader for the whole epoch; its real address may differ (`addresses`)."""
+    """The endpoint that the leader reports for the whole epoch. Its real address may differ (`addresses`)."""
     fetch_deadline_ms: int
-    """A voter asks for pre-votes then. Each successful Fetch postpones it."""
+    """When a voter gives up on its leader and asks for pre-votes. Each successful Fetch postpones it."""
     has_fetched: bool = False
     """A Fetch succeeded in this epoch, and the leader has seemed alive since: then no pre-vote is granted."""
     remembered: bool = False
@@ -165,7 +165,7 @@ class Follower:
     update_at_ms: int = 0
     """The earliest time of the next request to update its voter entry."""
     has_updated_entry: bool = False
-    """This leader has accepted such a request."""
+    """Whether this leader has accepted a request to update the voter entry."""
     join_backoff_ms: int = 0
     accepted_by: int | None = None
     """The `began_ms` of the leader that has compared this log with its own (`set_back`). It is `UNKNOWN_TIME` for a
@@ -190,7 +190,7 @@ class Resigned:
     preferred: tuple[ReplicaKey, ...] = ()
     """Its successors, the best one first."""
     endpoints: tuple[Endpoint, ...] = ()
-    """It has announced these as the leader."""
+    """The endpoints that it announced as the leader."""
     resend_at_ms: dict[NodeId, int] = attrs.Factory(dict)
     name = RoleName.RESIGNED
 

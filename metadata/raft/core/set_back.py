@@ -35,7 +35,7 @@ _OTHER_RECORDS: Final = ErrorCode.offset_out_of_range
 _OTHER_LEADERSHIP: Final = ErrorCode.invalid_fetch_session_epoch
 _ASK_AGAIN_MS: Final = 250
 _FIRST_BATCH_END: Final = 3
-"""A log begins with LeaderChange, KRaftVersion and Voters."""
+"""The end offset of a log's first batch, which has the LeaderChange, KRaftVersion and Voters records."""
 _SEE: Final = (
     'Voters may be on older copies of their disks: see "Disks that were set back" in docs/recovery.md'
 )
@@ -45,8 +45,9 @@ _SEE: Final = (
 
 
 def intercepts(core: CoreState, event: RequestReceived, request: FetchRequest, now_ms: int) -> bool:
-    """Handles a Fetch whose log is not known to match, and says if it did. Such a Fetch acknowledges and gets
-    nothing.
+    """Rejects a Fetch whose log conflicts or must be compared again, and returns whether it did.
+
+    Such a Fetch acknowledges nothing and gets no records.
     """
     role = core.role
     if not isinstance(role, Leader) or request.accepted_by == role.began_ms:
@@ -132,7 +133,7 @@ def lacks_record(log: LogState, certain_end: Offset, other_end: OffsetAndEpoch) 
 
 
 def has_kept_its_voters(log: LogState, other_end: OffsetAndEpoch) -> bool:
-    """Tells whether all who may have led since the two logs parted still vote, so that their kind is known."""
+    """Whether every replica that may have led since the two logs diverged is still a voter."""
     shared = [
         start.offset
         for start in log.epochs.starts

@@ -56,6 +56,7 @@ def fetch(core: CoreState, snapshot: SnapshotFetch, peer: Peer, now_ms: int) -> 
 def on_fetch_snapshot_response(
     core: CoreState, request: FetchSnapshotRequest, response: Response, now_ms: int
 ) -> None:
+    """Stores the next chunk of a snapshot, and installs the snapshot after the last one."""
     check(isinstance(response, FetchSnapshotResponse), "a FetchSnapshot got a response of another type")
     if not isinstance(response, FetchSnapshotResponse):
         return
@@ -89,7 +90,7 @@ def on_fetch_snapshot_response(
 
 
 def on_installed(core: CoreState, summary: LogSummary, now_ms: int) -> None:
-    """The log restarts at the snapshot's end, with the voters and epochs of the snapshot."""
+    """Restarts the log at the end of the installed snapshot, or fetches again if the snapshot was corrupt."""
     snapshot_id = core.installing
     core.installing = None
     if snapshot_id is None or summary.end != snapshot_id:
@@ -116,6 +117,7 @@ def _adopt(core: CoreState, summary: LogSummary) -> None:
 
 
 def on_fetch_snapshot(core: CoreState, token: Token, request: FetchSnapshotRequest, now_ms: int) -> None:
+    """Responds to FetchSnapshot with the range to read, or with an error."""
     error, role, read = core.leadership_error(request.epoch), core.role, None
     if error is ErrorCode.none and isinstance(role, Leader):
         progress = replication.track(core, role, request.replica, now_ms)
@@ -154,7 +156,7 @@ def _read(
 
 
 def on_created(core: CoreState, snapshot_id: OffsetAndEpoch) -> None:
-    """This node has completed a snapshot."""
+    """Registers a snapshot that this node has written, or deletes it if the log has moved past it."""
     log = core.log
     if snapshot_id in log.snapshots:
         return
@@ -171,7 +173,7 @@ def on_created(core: CoreState, snapshot_id: OffsetAndEpoch) -> None:
 
 
 def delete_before(core: CoreState, oldest_kept: OffsetAndEpoch, now_ms: int) -> None:
-    """Deletes older snapshots and the log before this one; spares what is held, and the log after that."""
+    """Deletes the snapshots and the log before `oldest_kept`, except what replicas are still reading (`holds`)."""
     log = core.log
     if oldest_kept not in log.snapshots:
         return

@@ -95,7 +95,7 @@ class CoreState:
         self.high_watermark: Offset | None = None
         """Everything below is committed. None until known; never decreases, not even when the role changes."""
         self.leader_high_watermark = FIRST_OFFSET
-        """As a leader last reported it; it may lie beyond this replica's log."""
+        """The high watermark that a leader last reported. It may lie beyond this replica's log."""
         self.outstanding: dict[Correlation, Outstanding] = {}
         """The requests that this replica has sent, and that have no response yet."""
         self.fetch_at_ms = 0
@@ -118,9 +118,9 @@ class CoreState:
         self.fitness = Fitness.FIT
         self.handover = Handover()
         self._approved_endpoints: tuple[Endpoint, ...] | None = None
-        """None: the advertised endpoints need no approval."""
+        """The endpoints approved for this voter's entry, or None if the advertised ones need no approval."""
         self.prompt_until_ms = 0
-        """Until then this observer's Fetches are not paced."""
+        """The time until which this replica asks the leader not to delay its Fetches (`pacing`)."""
         self.last_joining_note = ""
         self.shutting_down = False
         self.handed_over = False
@@ -189,10 +189,10 @@ class CoreState:
 
     @property
     def is_electable(self) -> bool:
-        """A voter, or one whose removal is appended but not known to be committed (Ongaro's thesis, 4.2.2).
+        """Whether this replica is a voter, or its removal is not known to be committed (Ongaro's thesis, 4.2.2).
 
-        Voters without that record may need its vote, but it must reject them: its log is longer. So it stands for
-        election itself, without counting itself, and resigns once the record is committed.
+        Voters that lack the removal record may need its vote, but it must reject them because its log is longer. So
+        it stands for election itself, without counting its own vote, and resigns once the record is committed.
         """
         if self.is_voter:
             return True
@@ -366,7 +366,7 @@ class CoreState:
         self.respond(change.token, response)
 
     def on_leader_response(self, role: Follower, now_ms: int) -> None:
-        """A Fetch or FetchSnapshot succeeded: the leader is alive, and any suspicion ends."""
+        """Restarts the fetch timeout and ends any suspicion, after a successful Fetch or FetchSnapshot."""
         role.fetch_deadline_ms = now_ms + self.config.fetch_timeout_ms
         role.has_fetched, role.remembered = True, False
         role.reconnecting = False
@@ -456,8 +456,9 @@ class QuorumConfig:
     recovery_id: uuid.UUID | None = None
     """The recovery that created this replica's log; None if the quorum was never recovered (`recovery_ids`)."""
     incarnation_id: uuid.UUID | None = None
-    """Drawn at each process start: two live incarnations are two processes on copies of one directory (`duplicates`).
-    None: no check for a second process."""
+    """A random id for each process start, which detects two processes on copies of one directory (`duplicates`).
+    None disables that check.
+    """
     listener: str = "CONTROLLER"
     """The listener that this replica connects to."""
     endpoints: tuple[Endpoint, ...] = ()
@@ -468,7 +469,7 @@ class QuorumConfig:
     auto_join: bool = False
     """Whether it adds itself to the voters (controller.quorum.auto.join.enable)."""
     durable: bool = True
-    """False for brokers: their log is a cache, so a Fetch need not wait for a flush."""
+    """Whether a Fetch waits for the flush of the log. False for brokers, whose log is a cache."""
     remedies: Remedies = FOR_KRAFT_NODES
     """The advice in this replica's warnings."""
     wall_offset_ms: int = 0
@@ -486,13 +487,14 @@ class QuorumConfig:
     response_max_bytes: int = 8 * 1024 * 1024
     """The limit of one Fetch or FetchSnapshot response, whatever the request asks for: it is read into memory."""
     observer_response_max_bytes: int = 1024 * 1024
-    """The same for observers, of which hundreds may catch up at once."""
+    """The limit of one response to an observer. It is lower because hundreds may catch up at once."""
     replicas_max: int = 10_000
     """How many replicas a leader tracks: clients that invent replica ids must not fill its memory."""
     suspicion_interval_ms: int = 250
     suspects_in_order: bool = False
-    """Whether the voter after a lost leader, by id, asks for pre-votes first (`fetching`). Nodes set it.
-    The simulator draws from the whole range of delays, which includes theirs."""
+    """Whether the voter after a lost leader, by id, asks for pre-votes first (`fetching`). Real nodes set it. The
+    simulator uses random delays from the whole range instead.
+    """
     suspicion_delay_ms: tuple[int, int] = (10, 150)
 
 
@@ -512,11 +514,11 @@ class KnownAddresses:
 
     replica: ReplicaKey
     responded: Endpoint | None = None
-    """The replica responded there last."""
+    """The address at which the replica last responded."""
     found: Endpoint | None = None
-    """The replica identified itself there; no other request was sent."""
+    """The address at which the replica identified itself during a search."""
     advertised: Endpoint | None = None
-    """The replica advertises it."""
+    """The address that the replica advertises."""
     in_log: Endpoint | None = None
     voters: VoterSet | None = None
     """The voter set that `in_log` comes from."""
@@ -553,9 +555,9 @@ class Counters:
     """Counters for metrics, since the process started. They affect no decision."""
 
     role_changes: Counter[tuple[RoleName, Why]] = attrs.Factory(Counter)
-    """By the previous role and the reason."""
+    """The number of role changes, by previous role and reason."""
     batches_appended: int = 0
-    """To this replica's log: proposed and fetched batches."""
+    """The number of batches appended to this replica's log, whether proposed or fetched."""
     records_appended: int = 0
 
 
