@@ -47,7 +47,7 @@ class EffectHandler(Protocol):
         ...
 
     def append_time_before(self, offset: Offset) -> int:
-        """See `append_times`."""
+        """Returns the append time of the batch before `offset` (see `append_times`)."""
         ...
 
     def send_request(self, request: SendRequest) -> None: ...
@@ -61,15 +61,15 @@ class EffectHandler(Protocol):
         ...
 
     def committed(self, high_watermark: Offset) -> None:
-        """Everything below is committed. It may be applied later."""
+        """Reports that all records below the high watermark are committed. They may be applied later."""
         ...
 
     def finish_read(self, result: ReadResult) -> None:
-        """The read may be served once its index is applied; or this node is not the leader."""
+        """Reports the index that a read must wait for, or that this node is not the leader."""
         ...
 
     def superseded(self, recovery_id: uuid.UUID) -> None:
-        """Another recovery replaced this node's log. Raises: the core is not stepped again, the node restarts."""
+        """Raises an exception that restarts the node, because a recovery has replaced its log."""
         ...
 
     def note(self, text: str) -> None: ...
@@ -78,7 +78,7 @@ class EffectHandler(Protocol):
 
 
 DiskCall = Callable[[], None]
-"""Waits for the disk. Any thread may make the call; the next effect must wait for its end."""
+"""A call that blocks on the disk. Any thread may make it, but the next effect must wait until it returns."""
 
 
 def effect_steps(effects: Effects, handler: EffectHandler) -> Iterator[DiskCall | SnapshotInstalled]:

@@ -61,7 +61,7 @@ class RequestReader:
         self._last_size = 0
 
     def decode(self, frame: bytes) -> RequestFrame:
-        """As `table.decode_request`, with the same exceptions."""
+        """Decodes a request like `table.decode_request`, with the same exceptions."""
         template = self._template
         if template is not None and len(frame) == template.layout.size:
             request = template.read(frame)
@@ -82,7 +82,7 @@ class ResponseWriter:
         self._template: _ResponseTemplate | None = None
 
     def write(self, response: FetchResponse, version: int, number: int) -> bytes | None:
-        """The frame with its length prefix; None: only the general codec can encode it."""
+        """Encodes a response with its length prefix. Returns None if only the general codec can encode it."""
         if (
             response.began_ms is not None or response.read_round or response.is_participant
         ):  # these are rare, and must not replace the template
@@ -119,7 +119,7 @@ class FetchCodec:
         self._known_response: _ResponseTemplate | None = None
 
     def write(self, request: FetchRequest, version: int, number: int) -> bytes:
-        """The frame with its length prefix.
+        """Encodes a request with its length prefix.
 
         Raises:
             UnencodableValue: as `table.encode_request`.
@@ -351,15 +351,15 @@ class _ResponseLayout:
     """The bytes of a leader's responses in one epoch, from the correlation id on, without the variable fields."""
 
     watermark_at: int
-    """The high watermark, followed by the last stable offset, which is equal."""
+    """The position of the high watermark. The last stable offset follows it, with the same value."""
     records_at: int
-    """The length of the records, a varint."""
+    """The position of the varint that has the length of the records."""
     head: bytes
     between: bytes
     behind: bytes
 
     def read(self, frame: bytes) -> tuple[int, bytes] | None:
-        """High watermark and records. None: another byte differs.
+        """Returns the high watermark and the records, or None if the rest of the frame differs from the layout.
 
         Raises:
             IndexError, VarintTooLong: the frame is too short, or the length of the records is invalid.

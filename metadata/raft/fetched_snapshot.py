@@ -20,7 +20,7 @@ class SnapshotConverter(Protocol):
 
 
 ChooseConverter = Callable[[OffsetAndEpoch, bytes], SnapshotConverter | None]
-"""It takes a snapshot's id and its first chunk, and returns None if the snapshot is stored as it is."""
+"""Chooses a converter from a snapshot's id and first chunk. Returns None to store the snapshot unchanged."""
 
 
 class FetchedSnapshot:

@@ -1,4 +1,7 @@
-"""Limits on a replica's work per turn (pure). Nodes use the defaults; the simulator uses small random values."""
+"""Limits on a replica's work in one turn, which is one pass of its loop (pure).
+
+Nodes use the defaults, and the simulator uses small random values.
+"""
 
 import attrs
 
@@ -22,9 +25,9 @@ class ReplicaLimits:
     records_at_once: int = 64
     """The state machine gets this many records in one call, or one larger batch that it has prepared in steps."""
     far_behind_records: int = 50_000
-    """Replaying this many takes longer than an election (`core.takeover`)."""
+    """The backlog at which a replica is far behind: its replay takes longer than an election (`core.takeover`)."""
     suspended_inbox: int = 1_000
     """A suspended replica drops the requests beyond this many: their senders have timed out long ago."""
     observer_outlives_replay: bool = False
-    """Whether an observer that meets a record which it cannot replay goes on copying the log. Otherwise it ends."""
+    """Whether an observer keeps copying the log after a record that it cannot replay, instead of exiting."""
     snapshot_batch: BatchLimit = SNAPSHOT_BATCH

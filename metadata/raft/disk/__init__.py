@@ -1,1 +1,1 @@
-"""The flush thread, and the disk's flush latency."""
+"""Disk access outside the event loop, and the monitoring of flush latency and free space."""

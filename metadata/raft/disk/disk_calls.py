@@ -42,7 +42,7 @@ class DiskCall:
         return ended
 
     async def join(self) -> None:
-        """Waits for its end, also when cancelled: the directory is closed afterwards."""
+        """Waits for the call to end, even when cancelled, because the directory is closed afterwards."""
         if not self._ended.is_set():
             with trio.CancelScope(shield=True):
                 await run_blocking(self._ended.wait)

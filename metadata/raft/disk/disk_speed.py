@@ -13,7 +13,7 @@ SLOW_FLUSH: Final = "quorate.slow.flush.ms"
 OBSERVED_FLUSH: Final = "quorate.observed.flush.median.ms"
 OBSERVED_OVERDUE: Final = "quorate.observed.flush.overdue.ms"
 LATENCY_WINDOW: Final = 20
-"""Number of flushes: one slow flush changes nothing, and a recovery is soon visible."""
+"""The number of flushes in the median. One slow flush has no effect, and a recovery is soon visible."""
 _NEEDS: Final = 5
 _REPORT_EVERY_MS: Final = 60_000
 

@@ -1,4 +1,4 @@
-"""The thread that flushes the log. A thread of its own, because a thread pool costs more than the fdatasync (shell).
+"""Flushes the log in a dedicated thread, because a thread pool costs more than the fdatasync (shell).
 
 A follower has nothing to do during its flush. While the disk is fast, `start` therefore waits for it inline, for a few
 milliseconds at most: a notification through the event loop takes longer than the flush itself. After a timeout the next
@@ -47,7 +47,7 @@ class FlushThread:
     ) -> None:
         """`flush_log` is `Log.flush`. The node's task calls `on_flushed`, unless `start` waited for the flush."""
         self.running = False
-        """From `start` until it returns True or `on_flushed` is called."""
+        """Whether a flush is running: from `start` until that returns True or `on_flushed` is called."""
         self.seconds = Histogram(_BOUNDS_S)
         """The flush latency. The thread writes it, any thread may read it."""
         self.speed = DiskSpeed(_SLOW_MS) if speed is None else speed
@@ -68,7 +68,9 @@ class FlushThread:
         self._error: BaseException | None = None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Runs until cancelled. Raises what a flush raises: the process must then end."""
+        """Runs the thread until cancelled. Re-raises the error of a failed flush, after which the process must
+        exit.
+        """
         token = trio.lowlevel.current_trio_token()
         thread = threading.Thread(target=self._work, args=(token,), name="flush", daemon=True)
         thread.start()
@@ -83,7 +85,7 @@ class FlushThread:
             raise self._error
 
     def start(self, flush: Flush, *, wait_inline: bool) -> bool:
-        """Starts a flush; True: it has ended already, and `on_flushed` will not be called.
+        """Starts a flush. Returns True if it has already ended, in which case `on_flushed` is not called.
 
         If it waited for the flush, it also raises what the flush raised.
         """

@@ -28,7 +28,7 @@ _REPLACE_MEMBER: str = (
 
 
 class StorageRefused(ExplainedError):
-    """A directory or a file cannot be used. Such an error has all its parts."""
+    """Raised when a directory or a file cannot be used. It always says what, where, why and what to do."""
 
     def __init__(self, what: str, *, where: Path | str, why: str, remedy: str) -> None:
         super().__init__(what, where=str(where), why=why, remedy=remedy)

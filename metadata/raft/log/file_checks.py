@@ -37,7 +37,7 @@ class FileLost(StorageFailed):
 
 @contextmanager
 def checking(path: Path) -> Iterator[None]:
-    """Converts the system's errors. Without a free descriptor the check is left to the next one."""
+    """Converts OSError to FileLost or StorageFailed. A lack of descriptors or memory only skips this check."""
     try:
         yield
     except OSError as error:
@@ -103,7 +103,7 @@ class TailProbe:
         self._seen: tuple[File, int, bytes] | None = None
 
     def check(self, path: Path, file: File, written: int) -> None:
-        """Compares the bytes that were the last ones at the previous call."""
+        """Checks that the tail seen at the previous call is unchanged, and remembers the current tail."""
         with checking(path):
             if self._seen is not None and self._seen[0] is file:
                 _, position, expected = self._seen
