@@ -19,7 +19,9 @@ from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log import ownership
 
 Mode = Literal["read", "write", "update", "replace", "new"]
-"""read, write: must exist · update: created if missing · replace: created or emptied · new: must not exist"""
+"""How a file is opened. For "read" and "write" it must exist, and for "new" it must not. "update" creates it if it
+is missing, and "replace" creates or empties it.
+"""
 
 _FLAGS: Final[dict[Mode, int]] = {
     "read": os.O_RDONLY,
@@ -32,13 +34,13 @@ _MAX_BUFFERS: Final = 1024  # IOV_MAX
 _NOT_ALLOWED: Final = (errno.EACCES, errno.EPERM, errno.EROFS)
 _READ_AT_ONCE: Final = 4 * 1024 * 1024
 UNKNOWN_FREE_BYTES: Final = 2**63 - 1
-"""For a file system that reports no size, such as ramfs. It counts as full only when a write fails."""
+"""The free space of a file system that reports no size, such as ramfs. It is full only when a write fails."""
 _LARGE_BYTES: Final = 32 * 1024 * 1024
-"""The kernel frees a removed file in the call that closes it last. A thread frees a larger file."""
+"""The size above which a thread frees a removed file, because the kernel does that work in the last `close`."""
 _FREE_BYTES: Final = 4 * 1024 * 1024
 _FREE_PAUSE_S: Final = 0.2
 _FREEING: Final = threading.BoundedSemaphore(8)
-"""Each of these threads holds a descriptor. Further files are freed at once."""
+"""Limits the threads that free files, because each holds a descriptor. Further files are freed at once."""
 MAX_UNFLUSHED_BYTES: Final = 1024 * 1024
 """How much of a snapshot may be unflushed. A flush of the log may have to wait for the flush of another file."""
 
@@ -47,11 +49,11 @@ class File(Protocol):
     """An open file. Positions are explicit, so two threads may use it concurrently."""
 
     def pread(self, size: int, position: int) -> bytes:
-        """Up to `size` bytes; fewer at the end of the file."""
+        """Reads up to `size` bytes, or fewer at the end of the file."""
         ...
 
     def pwritev(self, buffers: Sequence[bytes | memoryview], position: int) -> int:
-        """Returns how many bytes were written: possibly fewer."""
+        """Writes the buffers and returns the number of bytes written, which may be less than their total."""
         ...
 
     def fdatasync(self) -> None: ...
@@ -67,7 +69,7 @@ class File(Protocol):
     def size(self) -> int: ...
 
     def identity(self) -> object:
-        """Equal for two open files if they are one file."""
+        """Returns a value that is equal for two open files if they are the same file."""
         ...
 
     def try_lock(self, *, shared: bool = False) -> bool:
@@ -277,7 +279,7 @@ def _write_rest(file: File, rest: memoryview, position: int) -> int:
 
 
 def read_fully(file: File, size: int, position: int) -> bytes:
-    """`size` bytes, or fewer at the end of the file."""
+    """Reads `size` bytes, or fewer at the end of the file, and continues after short reads."""
     data = file.pread(size, position)
     if len(data) == size or not data:
         return data
@@ -313,7 +315,7 @@ def replace_file(files: Files, path: Path, content: bytes) -> None:
 
 
 def copy_file(files: Files, source: Path, target: Path) -> None:
-    """Creates the target, and flushes it."""
+    """Copies `source` to the new file `target`, and flushes the copy."""
     with (
         contextlib.closing(files.open(source, "read")) as reading,
         contextlib.closing(files.open(target, "new")) as writing,

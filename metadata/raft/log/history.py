@@ -28,7 +28,7 @@ class HeldSnapshot:
     control: tuple[Record, ...]
     byte_count: int
     time_ms: int
-    """Wall clock, of its last record."""
+    """The wall-clock time of the snapshot's last record."""
     is_time_exact: bool
 
     @classmethod
@@ -146,7 +146,7 @@ class LogHistory:
         self._summary = None
 
     def on_drop(self, start: Offset) -> None:
-        """Records below `start` can no longer be read."""
+        """Moves the log start to `start`, and forgets the epochs and control records before it."""
         self.start = start
         self._epochs = self._epochs.from_start(start, self.end_offset)
         self._control = [entry for entry in self._control if entry[0] >= start]

@@ -113,7 +113,7 @@ def read_meta(files: Files, directory: Path, form: str = FORMAT) -> MetaProperti
 
 
 def is_kafkas(directory: Path) -> bool | None:
-    """Tells whether Apache Kafka's node owns the directory. Returns None if it has no meta.properties."""
+    """Tells whether an Apache Kafka node owns the directory. Returns None if it has no meta.properties."""
     path = directory / META_PROPERTIES
     with failing_storage("Reading the directory", directory):
         if not path.is_file():

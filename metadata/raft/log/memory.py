@@ -157,11 +157,11 @@ class MemoryLog:
 
     @property
     def flushed_end(self) -> Offset:
-        """Everything below survives a crash."""
+        """The offset below which all records survive a crash."""
         return self._flushed_end
 
     def format(self, version: KRaftVersionRecord, voters: VotersRecord) -> None:
-        """As after `storage format` of a first voter: with the 0-0 snapshot, which is never sent."""
+        """Writes the bootstrap snapshot (0-0), as `storage format` does for an initial voter."""
         composer = SnapshotComposer(LOG_START, wall_ms=0)
         header = composer.header(last_contained_log_timestamp=0, kraft_version=version, voters=voters)
         checked = CheckedSnapshot(

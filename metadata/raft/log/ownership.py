@@ -18,7 +18,7 @@ _FILE_MODE: Final = 0o640
 
 
 def open_file(path: Path, flags: int) -> int:
-    """As `os.open`; a file that root creates is given to the owner of its directory."""
+    """Opens a file like `os.open`. A file that root creates is given to the owner of its directory."""
     if not flags & os.O_CREAT or os.geteuid() != 0:
         return os.open(path, flags, _FILE_MODE)
     try:

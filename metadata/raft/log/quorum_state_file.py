@@ -21,7 +21,7 @@ from quorate.metadata.raft.log.layout import QUORUM_STATE
 from quorate.metadata.raft.log.reserve import Reserve
 
 DATA_VERSION: Final = 2
-"""Kafka writes 0 and 1; this format has a CRC and stores leader and vote together."""
+"""The file's format version. Unlike Kafka's 0 and 1, it has a CRC and stores leader and vote together."""
 
 
 class QuorumStateFile:

@@ -180,7 +180,7 @@ def survey(files: Files, directory: Path, mode: Mode) -> Survey:
 
 
 def recover(files: Files, directory: Path, surveyed: Survey) -> Survey:
-    """Applies a survey (for "update") to the directory.
+    """Makes the repairs that a survey has found necessary. The survey must have used the mode "update".
 
     Afterwards everything in the history is durable: the node may acknowledge its log end offset.
 

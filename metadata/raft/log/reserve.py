@@ -27,7 +27,7 @@ class Reserve:
         self._held = False
 
     def ensure(self) -> bool:
-        """Creates the file unless it exists; False: there is no disk space."""
+        """Creates the reserve file unless it exists. Returns False if there is no disk space for it."""
         if self._held:
             return True
         file = self._files.open(self._path, "update")
@@ -44,7 +44,7 @@ class Reserve:
         return self._held
 
     def release(self) -> bool:
-        """Deletes the file; False: it does not exist."""
+        """Deletes the reserve file. Returns False if the reserve was not held."""
         if not self._held:
             return False
         self._held = False

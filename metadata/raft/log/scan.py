@@ -83,7 +83,7 @@ def _read_one(window: Window, base: Offset, position: int) -> Found:
 
 
 def prefixes_behind(file: File, base: Offset, position: int, size: int) -> Iterator[tuple[int, Offset]]:
-    """(position, flushed_to) of every valid prefix at or after `position`, whatever is between them.
+    """Yields the position and `flushed_to` of every valid prefix from `position` on, skipping corrupt bytes.
 
     A batch after a corrupt one may prove that the corrupt one had been flushed: its prefix has the flushed end offset
     of the time when it was written.

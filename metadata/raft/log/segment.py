@@ -69,7 +69,7 @@ class Segment:
         self._fingerprint = Fingerprint.of(self.file, self.size)
 
     def opened(self, mode: Mode) -> AbstractContextManager[File]:
-        """The file for one use. Raises: FileLost, OSError."""
+        """Returns a context manager for the file, which opens it if it was closed. Raises FileLost or OSError."""
         return nullcontext(self.file) if self.is_open else closing(self._open_sealed(mode))
 
     def reopen(self) -> None:
