@@ -50,14 +50,14 @@ WireResponse = (
 
 _NONE: Final = -1
 _NOWHERE: Final = wire.FetchPartitionData(partition_index=0)
-"""Its fields are the writer's default objects for "none", which are omitted."""
+"""An empty partition response. Its fields are the defaults for "none", which the encoder omits."""
 
 
 # ---- requests ----------------------------------------------------------------------------------------
 
 
 def request_to_wire(request: raft.Request, cluster_id: str) -> WireRequest:
-    """A request in Kafka's format. VersionsRequest has none: the connection already has a peer's versions."""
+    """Converts a request to Kafka's format. VersionsRequest has none: the connection knows the peer's versions."""
     match request:
         case raft.VoteRequest():
             return _vote_to_wire(request, cluster_id)
@@ -355,7 +355,7 @@ def _update_voter_from_wire(request: wire.UpdateRaftVoterRequest) -> raft.Update
 
 
 def response_to_wire(response: raft.Response) -> WireResponse:
-    """A response in Kafka's format; its data must have been read (`effects_executor`)."""
+    """Converts a response to Kafka's format. Its data must have been read already (`effects_executor`)."""
     leader = response.leader
     nodes = _nodes(leader)
     leader_id = _NONE if leader.leader_id is None else leader.leader_id
@@ -503,7 +503,7 @@ def fetched_from_wire(
     listener: str,
     read: Callable[[bytes], Iterable[RecordBatch]] = decode_batches,
 ) -> raft.FetchResponse:
-    """Converts a response that is no error as a whole. `read` cuts its records into batches."""
+    """Converts a Fetch response that has no top-level error. `read` splits its records into batches."""
     topic = only_response(response.responses)
     data = only_response(topic.partitions)
     current, diverging, snapshot = data.current_leader, data.diverging_epoch, data.snapshot_id
@@ -625,7 +625,7 @@ def _snapshot_id(snapshot_id: OffsetAndEpoch | None) -> wire.SnapshotId:
 
 
 def _nodes(leader: raft.LeaderAndEpoch) -> tuple[wire.NodeEndpoint, ...]:
-    """The leader's endpoint, whenever a leader is reported: Kafka's brokers exit without it (KIP-853)."""
+    """Returns the endpoint of the reported leader, if any. Kafka brokers exit without it (KIP-853)."""
     if leader.leader_id is None or leader.endpoint is None:
         return ()
     return (

@@ -47,7 +47,7 @@ class ElectionStore(Protocol):
     """The storage of the election state."""
 
     def write(self, election: ElectionState) -> None:
-        """Replaces it, durably, before returning."""
+        """Replaces the stored election state, and returns once it is durable."""
         ...
 
 
@@ -214,7 +214,7 @@ class RaftNode(Replica):
     # ---- time, the network and the node's log lines --------------------------------------------------
 
     def now_ms(self) -> int:
-        """As `clock.now_ms`, but faster."""
+        """Returns the same time as `clock.now_ms`, but faster."""
         return int(self._clock() * 1000)
 
     def wall_ms(self) -> int:

@@ -64,7 +64,7 @@ class LogConfig:
     segment_bytes: int = 1024 * 1024 * 1024
     """metadata.log.segment.bytes: a segment that would exceed it is followed by a new one."""
     segment_ms: int = 7 * 24 * 3600 * 1000
-    """metadata.log.segment.ms: the same, by the append times of its first batch and the next."""
+    """metadata.log.segment.ms: the age at which a new segment starts, measured by the batches' append times."""
     aged_segments_max: int = 32
     """A log with this many segments starts no further one because of age: a short age would give each batch a file."""
     segment_outlived_bytes: int = 1024 * 1024

@@ -40,11 +40,11 @@ times as long. It is checked when the snapshot is loaded or fetched, and by `quo
 that is not the newest, the node reads only the header: it will neither load nor offer it."""
 
 Failing = Callable[[str, Path], AbstractContextManager[None]]
-"""(doing what, where): converts a system error like `failing_storage`, and marks the whole log as failed."""
+"""A function like `failing_storage` that also marks the whole log as failed. It takes an action and a path."""
 
 
 def read_batches(file: File) -> Iterator[tuple[int, RecordBatch]]:
-    """(position, batch) of every batch in a file that has only batches.
+    """Yields the position and the batch for every batch in a snapshot file.
 
     Raises:
         CorruptBatch: with the position in its text.
@@ -302,7 +302,7 @@ class SnapshotReader:
             file.close()
 
     def batches(self, snapshot_id: OffsetAndEpoch) -> Iterator[RecordBatch]:
-        """Opens the file immediately, so that a missing snapshot raises before the first batch."""
+        """Returns a snapshot's batches. The file is opened at once, so a missing snapshot raises here."""
         return self._each(self._open(snapshot_id), snapshot_id)
 
     def _each(self, file: File, snapshot_id: OffsetAndEpoch) -> Iterator[RecordBatch]:

@@ -79,7 +79,7 @@ class SnapshotComposer:
     def data(
         self, records: Iterable[Record | EncodedRecords], limit: BatchLimit = SNAPSHOT_BATCH
     ) -> Iterator[RecordBatch]:
-        """Cuts the records into batches, and seals each when it is taken."""
+        """Splits the records into batches, and seals each one as it is yielded."""
         check(self._next > 0, "a snapshot begins with its header")
         for part in split_into_batches(records, limit):
             self._data_records += part.record_count
@@ -166,7 +166,7 @@ class SnapshotChecker:
         return self.so_far()
 
     def so_far(self) -> CheckedSnapshot:
-        """What the batches up to now say. Raises: BadSnapshot: there was none."""
+        """Returns the metadata from the batches read so far. Raises BadSnapshot if there were none."""
         if self._header is None:
             raise BadSnapshot("it is empty")
         return CheckedSnapshot(
