@@ -65,7 +65,7 @@ _FAILURES: Final = {
     FailureKind.UNSUPPORTED_VERSION: PeerFailure.UNSUPPORTED,
     FailureKind.WRONG_REPLICA: PeerFailure.WRONG_REPLICA,
 }
-"""All other kinds say nothing about the peer's process: the core handles them as a timeout."""
+"""The core's failure for each kind of connection failure. All other kinds count as a timeout."""
 
 _LOGGED: Final = (
     FailureKind.AUTHENTICATION_FAILED,
@@ -75,7 +75,7 @@ _LOGGED: Final = (
     FailureKind.TIMED_OUT,
     FailureKind.WRONG_REPLICA,
 )
-"""The others occur on an open connection: the next attempt says more."""
+"""The failures that are logged. The others occur on an open connection, and the next attempt explains more."""
 
 _STAYS_S: Final = 0.25
 """A bootstrap server that cannot help keeps its connection this long: replicas without a leader ask very often."""
@@ -86,7 +86,7 @@ _log = structlog.get_logger(__name__)
 
 
 class Dialect(Protocol):
-    """How to fetch from Apache Kafka's controllers. All other requests are the same for both kinds."""
+    """The Fetch and FetchSnapshot encoding for Kafka controllers. Other requests are the same for all peers."""
 
     def fetch_to_wire(self, request: FetchRequest | FetchSnapshotRequest, cluster_id: str) -> Any: ...
 
@@ -109,7 +109,7 @@ class PeerLinks:
         kafka: Dialect | None = None,
         remedies: Remedies = FOR_KRAFT_NODES,
     ) -> None:
-        """A node without the dialect `kafka` sends nothing to Kafka's controllers."""
+        """Creates the links. Without the `kafka` dialect, the node sends nothing to Kafka controllers."""
         self._kafka = kafka
         self._remedies = remedies
         self._node_id = node_id
@@ -124,9 +124,9 @@ class PeerLinks:
         self._outcomes: dict[tuple[str, int], LeaderAndEpoch | str] = {}
         self._submit: Submit | None = None
         self._awaited_fetch: Correlation | None = None
-        """The core has one fetch at a time, and none while it asks for votes."""
+        """The fetch that the core waits for. It has one at a time, and none while it asks for votes."""
         self._named_by_kafka: LeaderAndEpoch | None = None
-        """The last leader that one of Kafka's controllers has named."""
+        """The last leader that a Kafka controller has reported."""
 
     async def run(
         self, submit: Submit, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -148,7 +148,7 @@ class PeerLinks:
         self._pool.send((endpoint.host, endpoint.port, request.peer.replica), request)
 
     def _has_kafka_named(self, peer: Peer, epoch: Epoch) -> bool:
-        """Tells whether one of Kafka's controllers has named this node at this address as the leader of the epoch.
+        """Whether a Kafka controller has reported this peer, at this address, as the leader of the epoch.
 
         Kafka names no directory, so the core expects the one in its log. A log that is behind may still have the voter
         that the leader has replaced, and could then never fetch the record which says so.
@@ -332,6 +332,7 @@ class PeerLinks:
         return Failure(kind=FailureKind.NOT_KAFKA, written=True, text=why)
 
     def fail(self, request: SendRequest, failure: Failure) -> None:
+        """Reports a failed request to the core, and records the reason for operators."""
         peer, is_another_node = request.peer, failure.kind is FailureKind.WRONG_REPLICA
         if request.correlation == self._awaited_fetch:
             self._awaited_fetch = None
@@ -351,7 +352,7 @@ class PeerLinks:
         }
 
     def _warn_unusable(self, peer: Endpoint, received: Any, error: RemoteProtocolError) -> str:
-        """Logs the reason once. To the core this peer does not respond."""
+        """Logs once why a peer's response cannot be used, and returns the reason."""
         why = str(error)
         if received.error_code is ErrorCode.inconsistent_cluster_id:
             why = (

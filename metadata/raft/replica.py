@@ -291,7 +291,7 @@ class Replica(ABC):
 
     @abstractmethod
     def on_loaded_slice(self) -> None:
-        """A part of the state was loaded; its objects will live long."""
+        """Called after a part of the state has been loaded. Its objects are long-lived."""
 
     @abstractmethod
     def write_election(self, election: ElectionState) -> None:
@@ -338,8 +338,10 @@ class Replica(ABC):
             self.turn_soon()
 
     def request_turn(self) -> None:
-        """The state machine has something to propose. The turn is delayed to batch other requests, unless this one
-        would be alone in its batch anyway."""
+        """Requests a turn, because the state machine has something to propose.
+
+        The turn is delayed to batch other requests, unless this one would be alone in its batch anyway.
+        """
         self._wanted += 1
         if self._single_client and self._wanted == 1 and self._applier.committed == self._core.log.end.offset:
             self.turn_soon()
@@ -433,7 +435,7 @@ class Replica(ABC):
 
     @property
     def was_removed(self) -> bool:
-        """It was a voter, and does not ask to become one again."""
+        """Whether this replica was removed from the voters. It then does not ask to become one again."""
         return self._core.election.was_voter and not self._core.is_voter
 
     @property
@@ -521,7 +523,7 @@ class Replica(ABC):
         self._responders.pop(token)(None)
 
     def start_flush(self, flush: Flush) -> None:
-        """A follower, or a leader with a single client, waits briefly for the flush: it has nothing else to do."""
+        """Starts a flush. A follower, or a leader with a single client, is idle and so waits briefly for it."""
         if self.begin_flush(flush, wait_inline=self._single_client or not self._core.leads):
             self._inbox.append(LogFlushed(flush.end_offset, flush.generation))
 
@@ -560,7 +562,7 @@ class Replica(ABC):
         )
 
     def check_retention(self) -> None:
-        """Has the snapshots and the log deleted that exceed the limits. The subclass calls it regularly."""
+        """Asks the core to delete the snapshots and log that exceed the limits. The subclass calls it regularly."""
         use = self.log.use()
         self.snapshots.schedule.snapshot_bytes = use.snapshots[-1].byte_count if use.snapshots else 0
         oldest = retention.oldest_kept(use, self._retention_limits, self.wall_ms())

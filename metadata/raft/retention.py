@@ -17,7 +17,7 @@ from quorate.metadata.raft.core.log_interface import LogUse, SnapshotUse
 
 _BYTES_PER_GRACE_S: Final = 5_000_000
 _CONVERSION_FACTOR: Final = 15
-"""Kafka's brokers may need this many times as long, because a busy leader first converts the snapshot."""
+"""How many times longer a Kafka broker may need to fetch a snapshot, which a busy leader first converts."""
 _MAX_CONVERSION_GRACE_S: Final = 120
 _MAX_SNAPSHOTS_IN_GRACE: Final = 3
 """With more snapshots than this, the limits apply at once."""
@@ -34,7 +34,7 @@ class RetentionLimits:
 
     @classmethod
     def of(cls, max_bytes: int, max_age_ms: int) -> "RetentionLimits":
-        """From Kafka's settings, where -1 means no limit."""
+        """Builds the limits from Kafka's settings, where -1 means no limit."""
         return cls(
             max_bytes=None if max_bytes < 0 else max_bytes, max_age_ms=None if max_age_ms < 0 else max_age_ms
         )

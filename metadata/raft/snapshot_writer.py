@@ -25,21 +25,22 @@ from quorate.metadata.records.control import KRaftVersionRecord
 
 _RETRY_MS: Final = 1_000
 _MAX_RETRY_MS: Final = 60_000
-"""The wait doubles with each failure, up to this."""
+"""The longest wait before a failed snapshot is retried. The wait doubles with each failure."""
 _LARGE_BYTES: Final = 5_000_000
 """The size from which a snapshot is large. Large ones are a second apart for each multiple of this size."""
 _PAUSE_PER_DURATION: Final = 4
 """The minimum pause between large snapshots of a busy log, as a multiple of the last one's duration."""
 _MAX_DURATION_MS: Final = 30_000
-"""A stalled disk or a paused process must not delay the next snapshot for long."""
+"""The cap on a snapshot's measured duration, so that a stall does not delay the next snapshot for long."""
 _QUIET_MS: Final = 1_500
 _QUIET_BYTES: Final = 60 * 1024
-"""The log is quiet if it has grown by less in that time. The time is longer than the gap between two large requests of
-one client; otherwise each of them would end a burst, and cause a snapshot."""
+"""The log is quiet if it grows by fewer bytes than this in `_QUIET_MS`. That interval is longer than the gap
+between two large requests of one client; otherwise each request would end a burst and cause a snapshot.
+"""
 _BURST_MS: Final = 30_000
-"""For this long a burst of records goes before a large snapshot. It is often a failover, for which clients wait.
-A log that is busy for longer may stay so, and needs snapshots all the same. Many bursts together delay one snapshot
-no longer than this either."""
+"""The longest time for which bursts of records, alone or together, take priority over a large snapshot. A burst is
+often a failover, for which clients wait. A log that stays busy for longer still needs snapshots.
+"""
 REST_IF_QUIET: Final = 0.25
 _REST_IF_BUSY: Final = 7
 _REST_IN_BURST: Final = 50
@@ -56,7 +57,7 @@ class SnapshotSchedule:
 
     max_bytes: int
     max_interval_ms: int
-    """0: no limit by time."""
+    """The time after which new records make a snapshot due, or 0 for no limit."""
     bytes_since: int = 0
     last_ms: int = 0
     early_bytes: int = 0
@@ -67,7 +68,7 @@ class SnapshotSchedule:
     duration_ms: int = 0
     """The duration of the last snapshot that this process wrote."""
     is_short_of_space: bool = False
-    """Then a snapshot is also due when it would replace far more log than its own size."""
+    """Whether disk space is low. A snapshot is then also due if it would replace far more log than its own size."""
     _busy_ms: int = -_QUIET_MS
     _busy_bytes: int = 0
     """The time and `bytes_since` when the log was last found not quiet."""
@@ -101,7 +102,7 @@ class SnapshotSchedule:
         return self.bytes_since > 0 and old
 
     def rest(self, now_ms: int) -> float:
-        """After each slice of work, the writer of a snapshot pauses this many times as long."""
+        """Returns how long the snapshot writer pauses after a slice of work, as a multiple of the slice's duration."""
         if not self._is_log_busy(now_ms):
             return REST_IF_QUIET
         return _REST_IN_BURST if self._yield_to_burst(now_ms) else _REST_IF_BUSY
@@ -115,7 +116,7 @@ class SnapshotSchedule:
         return now_ms - self._busy_ms < _QUIET_MS
 
     def _yield_to_burst(self, now_ms: int) -> bool:
-        """Whether the snapshot waits, which counts towards its limit."""
+        """Returns whether the snapshot should wait for the burst, and counts that wait towards `_BURST_MS`."""
         if (
             self.snapshot_bytes < _LARGE_BYTES
             or max(now_ms - self._burst_began_ms, self.yielded_ms) >= _BURST_MS

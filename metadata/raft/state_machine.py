@@ -112,7 +112,7 @@ class SnapshotSource:
 
     snapshot_id: OffsetAndEpoch
     append_time_ms: int
-    """Wall clock, of the last batch in the state."""
+    """The wall-clock append time of the last batch in the state."""
     records: Iterator[Record | EncodedRecords]
     close: Callable[[], None] = nothing_more
     """Called once, whether the records were read or not. A mutable state copies on write until then."""

@@ -12,14 +12,14 @@ from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.core.transitions import RoleName, Why
 
 MAX_OBSERVER_SERIES: Final = 1_000
-"""Only the observers that are furthest behind get series: each costs time on the event loop of the leader."""
+"""The most observers that get metric series, slowest first. Each costs time on the leader's event loop."""
 _OBSERVER_IS_GONE_MS: Final = 300_000
 """As in Kafka: an observer that was silent for so long is no longer counted or reported."""
 
 
 @attrs.frozen
 class FollowerMetrics:
-    """A replica that has fetched in this epoch. None: not known yet."""
+    """The lag and the time since the last Fetch of one replica. Each is None until it is known."""
 
     key: ReplicaKey
     lag: int | None
@@ -50,7 +50,7 @@ class ReplicaMetrics:
     records_appended: int
     newest_snapshot: OffsetAndEpoch | None
     leader: LeaderMetrics | None
-    """None unless this replica leads."""
+    """The metrics of the leader's followers, or None unless this replica leads."""
 
 
 def replica_metrics(core: CoreState, now_ms: int) -> ReplicaMetrics:

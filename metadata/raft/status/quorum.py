@@ -36,10 +36,10 @@ class QuorumStatus:
     leads: bool = True
     """Whether this replica is the leader. Other replicas know only the ids and endpoints of the voters."""
     leader_id: NodeId
-    """-1 if this replica is not in contact with a leader."""
+    """The leader's id, or -1 if this replica is not in contact with a leader."""
     epoch: Epoch
     high_watermark: Offset | None
-    """None until the leader knows it."""
+    """The high watermark, or None unless this replica is the leader and knows it."""
     voters: tuple[ReplicaStatus, ...]
     observers: tuple[ReplicaStatus, ...]
     endpoints: Mapping[NodeId, tuple[Endpoint, ...]]

@@ -11,7 +11,7 @@ from quorate.metadata.raft.core.state import CoreState
 from quorate.metadata.raft.disk.disk_speed import overdue
 
 MAX_LAG_RECORDS: Final = 10_000
-"""One request may write so many records, so a smaller limit would fail under ordinary load."""
+"""The largest lag of a ready node. One request may write this many records, so less would fail under load."""
 
 
 def readiness_checks(
@@ -27,7 +27,7 @@ def readiness_checks(
 
 
 def is_left_behind(core: CoreState, applied: int) -> bool:
-    """Tells whether a follower is unready for longer than the moments of an election."""
+    """Whether a follower has a full disk, is fetching a snapshot, or lags by more than `MAX_LAG_RECORDS`."""
     role = core.role
     if not isinstance(role, Follower):
         return False
