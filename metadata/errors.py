@@ -171,7 +171,7 @@ class FatalError(ExplainedError):
 
 
 class InvariantViolated(FatalError):
-    """Raised when an invariant does not hold. The process exits."""
+    """Raised when an invariant does not hold. The process exits, except for `CannotReplay` on a standby."""
 
     def __init__(self, what: str = "", *, why: str | None = None, remedy: str | None = None) -> None:
         super().__init__(what, why=why, remedy=remedy, brief=one_line(what, why, remedy))
@@ -182,7 +182,7 @@ class CannotReplay(InvariantViolated):
 
 
 class LogSetBack(InvariantViolated):
-    """This node's log and the quorum's contradict each other (`raft.core.set_back`). The text is the evidence."""
+    """Raised when this node's log contradicts the quorum's, as after reverted disks (`raft.core.set_back`)."""
 
 
 class UnreadableLog(ExplainedError, ValueError):

@@ -1,7 +1,8 @@
 """The base of every error that a user may see (pure).
 
-An error gets its kind and its parts where it is raised. Its text, its JSON, the command's exit code and the library's
-exception all follow from them. Every command imports this module, so it imports no other of ours.
+An error gets its kind and its parts (what, where, why and remedy) where it is raised. Its text, its JSON, the
+command's exit code and the library's exception all follow from them. Every command imports this module, so it
+imports no other Quorate module.
 """
 
 import enum

@@ -136,7 +136,7 @@ def uuid_from_text(text: str) -> uuid.UUID:
 
 
 def is_uuid_text(text: str) -> bool:
-    """Whether a text has Kafka's form of an id."""
+    """Whether a text looks like a Kafka UUID: 22 characters of url-safe base64."""
     return _UUID_TEXT.fullmatch(text) is not None
 
 

@@ -44,7 +44,7 @@ MAX_VALUE_LENGTH = 32767
 
 _EMPTY: Mapping[str, str] = {}
 _AS_RETENTION = -2
-"""local.retention.*: the same as retention.*"""
+"""The value of local.retention.* that means "the same as retention.*"."""
 _UNLIMITED = -1
 _DEAD_LETTERS = "errors.deadletterqueue.topic.name"
 _TAGS = "streams.rack.aware.assignment.tags"
@@ -457,7 +457,7 @@ def _check_remote_topic(values: _TopicValues, remote_storage_system: bool, chang
 
 
 def _check_copy_lag(values: _TopicValues, unit: str, changes: _ChangeFilter) -> None:
-    """A segment must be copied to remote storage before local retention deletes it (KIP-1241)."""
+    """Checks that a segment is copied to remote storage before local retention deletes it (KIP-1241)."""
     local, lag = values.number(f"local.retention.{unit}"), values.number(f"remote.copy.lag.{unit}")
     local_retention = values.number(f"retention.{unit}") if local == _AS_RETENTION else local
     if local_retention > _UNLIMITED and lag > local_retention:

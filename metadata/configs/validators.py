@@ -134,7 +134,7 @@ class ThrottledReplicas:
     allowed: str = attrs.field(default="* or partition:broker,partition:broker,...", init=False)
 
     def error_for(self, value: ConfigValue) -> str | None:
-        # Kafka's controller also accepts blanks, gaps and numbers beyond an int, on which its brokers fail.
+        # A Kafka controller also accepts blanks, gaps and numbers beyond an int, on which brokers then fail.
         text = value.strip(BLANKS) if isinstance(value, str) else ""
         if text == "*" or (
             _REPLICAS.fullmatch(text) and None not in map(whole_number, _LONG_NUMBER.findall(text))

@@ -67,7 +67,7 @@ class BrokerRegistration:
     rack: str | None = None
     fenced: bool = True
     in_controlled_shutdown: bool = False
-    """This flag outlasts the shutdown until the broker registers again, so decisions ask `state` instead."""
+    """Whether a controlled shutdown has begun. It stays set until the broker registers again, so use `state`."""
     is_migrating_zk_broker: bool = False
     log_dirs: tuple[uuid.UUID, ...] = ()
     cordoned_log_dirs: tuple[uuid.UUID, ...] | None = None
@@ -142,9 +142,10 @@ class ControllerRegistration:
 
     @property
     def is_quorate(self) -> bool:
-        """Tells whether a controller of Quorate has registered, and not one of Apache Kafka.
+        """Whether this is a Quorate controller, as opposed to a Kafka controller.
 
-        Release 0.1 has no mark, but no release of Kafka supports the same levels.
+        Release 0.1 registers no feature of its own. It is recognized by its metadata.version range, which no Kafka
+        release has.
         """
         return (
             SNAPSHOT_FORMAT in self.features or self.features.get(METADATA_VERSION) in _LEVELS_OF_RELEASE_0_1

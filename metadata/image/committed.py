@@ -1,8 +1,8 @@
 """The image of the committed records, on controllers and brokers and in offline tools.
 
-Followers and brokers replay committed batches. The active controller has replayed its own batches before it appended
-them, so it takes their images. All produce steps, one for each own batch or run of replayed batches. A node replays a
-large batch ahead (`prepare`), with pauses for its clients and peers.
+Followers and brokers replay committed batches. The active controller has replayed its own batches before appending
+them, so it reuses their images. Each reused batch, or run of replayed batches, gives one `CommittedStep`. A node
+replays a large batch in advance (`prepare`), with pauses to serve its clients and peers.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence

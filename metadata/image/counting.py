@@ -1,4 +1,6 @@
-"""Counts the traits of many rows at once, with operations on bytes in place of a loop over the rows (pure).
+"""Counts the traits of many partitions at once, with operations on bytes instead of a loop over the rows (pure).
+
+A trait is a property that the partition table counts, such as having no leader or an out-of-sync replica.
 
 The results are those of a `Counter` over the replicas. With 12 brokers, deleting topics is about 1.3 times as fast.
 """
@@ -35,7 +37,7 @@ def count_brokers(brokers: bytearray, masks: Iterable[bytes]) -> list[Mapping[in
     if not _differ_only_in_last_byte(brokers):
         ids = unpack(f">{len(brokers) // 4}i", brokers)
         return [Counter(ids), *[Counter(compress(ids, mask)) for mask in masks]]
-    # In most clusters they do. Then one byte stands for a broker.
+    # In most clusters the broker ids differ only in their last byte, which then stands for the broker.
     last_bytes = bytes(brokers[3::4])
     results = [_count_bytes(last_bytes), *[_count_masked_bytes(last_bytes, mask) for mask in masks]]
     base_id = int.from_bytes(brokers[:3], signed=True) << 8
@@ -43,7 +45,7 @@ def count_brokers(brokers: bytearray, masks: Iterable[bytes]) -> list[Mapping[in
 
 
 def _differ_only_in_last_byte(brokers: bytearray) -> bool:
-    """Repeats the first id, gives each copy the last byte of a real id, and tells whether that restores them all."""
+    """Whether all four-byte broker ids have the same first three bytes."""
     restored = brokers[:4] * (len(brokers) // 4)
     restored[3::4] = brokers[3::4]
     return restored == brokers
