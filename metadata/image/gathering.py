@@ -42,7 +42,7 @@ def _joined(row_lists: Iterable[Sequence[int]]) -> Iterator[Sequence[int]]:
 
 
 def _spans(table: Table, row_lists: Iterable[Sequence[int]]) -> Iterator[tuple[int, Span]]:
-    """Yields spans, each with its number of rows and replicas. A span above the limit is cut into rows."""
+    """Yields spans of consecutive rows, each with its count of rows plus replicas. A large span is split into rows."""
     for rows in row_lists:
         for page_number, begin, end in in_pages(rows):
             page = table.pages[page_number]

@@ -78,7 +78,7 @@ def _check_topics(topics: TopicsImage) -> None:
 
 
 def _check_owners(topics: TopicsImage) -> None:
-    """Every partition of a topic has a row that names it, and every row that is not free belongs to a topic."""
+    """Checks that every partition has a row that names it, and that every used row belongs to a topic."""
     claimed = [(topic.row(index), topic.key, index) for topic in topics for index in topic.indexes()]
     stored = [
         (page_number * PAGE_ROWS + slot, page.topic_ids[slot], page.indexes[slot])

@@ -41,9 +41,9 @@ ELIGIBLE_TAG: Final = 6
 LAST_KNOWN_TAG: Final = 7
 
 _KIND_BYTES: Final = 3
-"""A value begins with the frame's version, the api key and the record's version."""
+"""The size of a value's header: the frame version, the API key and the record version."""
 _IDS: Final = Struct(">3xi16s")
-"""Both records go on with the partition's index and the topic id."""
+"""The partition index and the topic id, which follow the header in both types of record."""
 _ID_FIELDS: Final = 2
 _BROKER: Final = Struct(">i")
 _BROKER_LISTS: Final = [Struct(f">{length}i") for length in range(SHORT_LIST + 1)]

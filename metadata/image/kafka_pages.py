@@ -55,7 +55,7 @@ _STEP_BYTES: Final = 256 * 1024
 _LONGEST_RUN: Final = 128
 
 _OFTEN: Final = 16
-"""A layout costs as much as decoding some dozens of records, so a shape gets one only after so many partitions."""
+"""How many partitions of a shape are seen before it gets a layout, which costs as much as dozens of records."""
 _MAX_SHAPES: Final = 4_096
 _MAX_LAYOUTS_OF_A_SIZE: Final = 8
 _MAX_PATTERNS: Final = 8_192
@@ -171,7 +171,7 @@ class _Layout:
         self.cut: Final = Struct(f"{untagged.format} x{tag_bytes}s x").iter_unpack
         self.places: Final = bytes(range(replica_bytes + list_bytes + tag_bytes + 1))
         self.patterns: Final[dict[bytes, Pattern]] = {}
-        """See `PageReader._patterns_of` for the keys."""
+        """The cached patterns of this layout. `PageReader._patterns_of` explains the keys."""
 
 
 def _run_expression(example: bytes, varies: list[bool]) -> re.Pattern[bytes]:

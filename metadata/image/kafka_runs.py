@@ -82,7 +82,7 @@ class RecentBatches:
         self._kept: dict[tuple[int, int], _Kept] = {}
         """The batches by offset and epoch, which identify one for ever (Raft's log matching). The oldest is first."""
         self._bytes = 0
-        """Invariant: it is the sum of the kept batches' sizes, and at most `_RECENT_BYTES`."""
+        """The total size of the kept batches, which is at most `_RECENT_BYTES`."""
 
     def add(self, batch: RecordBatch, records: Sequence[AnyRecord | Run]) -> None:
         """Keeps the records of a batch."""
@@ -108,7 +108,7 @@ class RecentBatches:
 
 
 def encode_in_steps(batch: RecordBatch, records: Iterable[AnyRecord | Run]) -> Steps[bytes]:
-    """Makes one batch of these records, with the offset, epoch and time of `batch`. A step takes one of `in_groups`."""
+    """Encodes the records as one Kafka batch with the offset, epoch and time of `batch`, one group per step."""
     count = 0
     pieces = []
     for group in in_groups(records):

@@ -98,7 +98,7 @@ class SnapshotLoad:
     """
 
     def __init__(self, snapshot_id: OffsetAndEpoch, rewrite: Rewrite | None = None) -> None:
-        """Starts a load. `rewrite` may replace records before replay; it is not sure to see topics and partitions."""
+        """Starts a load. `rewrite` may replace records before replay, but topics and partitions may bypass it."""
         self._rewrite = rewrite
         self.record_count = 0
         """The number of data records so far. Each topic and partition counts, in every format."""

@@ -58,17 +58,17 @@ _END_BLOCK: Final = b"E"
 _SIZES: Final = struct.Struct(">7I")
 _PART: Final = struct.Struct(">16sIIH")
 _PATTERN_HEAD: Final = 9
-"""A stored pattern has so many numbers before its lists."""
+"""The number of integers before the lists of a stored pattern."""
 _DIRECTORY_ID: Final = struct.Struct("16s")
 _EPOCHS_BYTES: Final = 8
 _CODE_BYTES: Final = 2
-"""The number of a pattern or a directory takes so many bytes."""
+"""The size of an index into a page's patterns or directories."""
 _weight: Final = attrgetter("weight")
 _T = TypeVar("_T", bound=Hashable)
 
 
 class Part(NamedTuple):
-    """Consecutive partitions of a topic. A topic without partitions is one part of none."""
+    """Consecutive partitions of a topic. A topic without partitions has one part of size 0."""
 
     name: str
     key: bytes
@@ -133,7 +133,7 @@ def _is_continued(part: Part, key: bytes, index: int) -> bool:
 
 
 def _weighed(topic: TopicImage, limit: int) -> Iterator[tuple[int, Span]]:
-    """Yields the topic's spans, each with the most bytes that it adds. A span above the limit is cut into rows."""
+    """Yields the topic's spans, each with an upper bound of its size. A span above the limit is split into rows."""
     part_weight = _SIZES.size + _PART.size + len(topic.name.encode())
     if not topic.rows:
         yield part_weight, (Page(), 0, 0)
