@@ -45,7 +45,7 @@ class BackupHeader:
     image_digest: str
     is_of_ensemble: bool
     leader_confirmed: bool | None = None
-    """Whether it has every write that was acknowledged before it began. None: the file does not say."""
+    """Whether the backup has every write acknowledged before it began, or None if the file does not say."""
     may_have_uncommitted: bool = False
     """Whether it was read from a log whose last records the quorum may have dropped."""
 
@@ -79,6 +79,7 @@ def backup_content(
     leader_confirmed: bool | None = None,
     may_have_uncommitted: bool = False,
 ) -> bytes:
+    """Returns the bytes of a backup file: the JSON header line, followed by the snapshot's batches."""
     pieces, sha256 = [batch.data for batch in batches], hashlib.sha256()
     for piece in pieces:
         sha256.update(piece)

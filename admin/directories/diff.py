@@ -40,7 +40,7 @@ class Tail:
     types: dict[str, int] = attrs.Factory(dict)
     """The number of records of each type."""
     shown: list[tuple[Offset, Epoch, Any]] = attrs.Factory(list)
-    """The first few: offset, epoch, record."""
+    """The offset, epoch and content of the first `FIRST_SHOWN` records."""
 
     @property
     def count(self) -> int:
@@ -61,7 +61,7 @@ class Tail:
                 self.shown.append((Offset(offset), batch.epoch, record))
 
     def text(self) -> str:
-        """`offsets 12 to 17, epochs 3: 4 CONFIG_RECORD, 1 NO_OP_RECORD`."""
+        """Summarizes the records in one line, with their count, offsets, epochs and types."""
         if not self.count:
             return "nothing"
         kinds = ", ".join(f"{self.types[name]} {name}" for name in sorted(self.types))
@@ -89,7 +89,7 @@ class Divergence:
     """The comparison of two logs."""
 
     compared_from: Offset | None
-    """The first compared offset: one log begins there. None: the logs have no common offsets."""
+    """The first offset that both logs contain, or None if they do not overlap."""
     at: OffsetAndEpoch
     """The logs are equal up to here; the epoch is that of the last common record."""
     left: Tail
@@ -135,7 +135,7 @@ def compare(left: pathlib.Path, right: pathlib.Path) -> Divergence:
 def compare_logs(
     left: pathlib.Path, left_log: RecoveryReport, right: pathlib.Path, right_log: RecoveryReport
 ) -> Divergence:
-    """As `compare`, for directories that are already described."""
+    """Compares two logs like `compare`, using recovery reports that were already read."""
     start = max(left_log.start, right_log.start)
     if start > min(left_log.end.offset, right_log.end.offset):
         return _without_overlap(left, left_log, right, right_log)
@@ -206,9 +206,9 @@ class TopicChanges:
     """How the topics change if one image replaces another."""
 
     lost: Mapping[str, str]
-    """Topic id (text) -> name: only in the replaced image."""
+    """The names of the topics that exist only in the replaced image, by topic id."""
     back: Mapping[str, str]
-    """Only in the new image; unknown or deleted in the other."""
+    """The names of the topics that exist only in the new image, by topic id."""
 
 
 def topic_changes(kept: MetadataImage, replaced: MetadataImage) -> TopicChanges:
@@ -221,7 +221,7 @@ def topic_changes(kept: MetadataImage, replaced: MetadataImage) -> TopicChanges:
 
 
 def log_range_text(info: DirectoryInfo) -> str:
-    """`offsets 0 to 57, last epoch 3, flushed up to 57 at least`."""
+    """Describes a log's offset range, last epoch and flushed offset in one line."""
     log = info.log
     return (
         f"offsets {log.start} to {log.end.offset}, last epoch {log.end.epoch}, "

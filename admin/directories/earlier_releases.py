@@ -66,7 +66,7 @@ class Obstacle:
     level: int
     offset: int
     lowered_at: int | None = None
-    """The offset of the record that ended it; None: the level is in force."""
+    """The offset of the record that lowered the level, or None if the level is still in force."""
 
     @property
     def why(self) -> str:

@@ -39,13 +39,13 @@ class ImageBuilder:
         self.add_records(batch, () if batch.is_control else batch.records())
 
     def add_records(self, batch: Batch, records: Sequence[AnyRecord]) -> None:
-        """As `add`, for a decoded batch of either format."""
+        """Replays an already decoded batch in Quorate's or Kafka's record format."""
         for _ in self._committed.replay(batch, records):
             pass
 
     @property
     def transaction_open(self) -> bool:
-        """A transaction is still open: its records are not in `image`."""
+        """Whether a transaction is still open. Its records are not yet part of `image`."""
         return self._committed.transaction_open
 
     def image(self) -> MetadataImage:

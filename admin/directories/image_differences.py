@@ -48,7 +48,7 @@ def _differences_outside_topics(log: MetadataImage, snapshot: MetadataImage) -> 
 
 
 def _entries(image: MetadataImage) -> Iterator[tuple[str, object]]:
-    """(subject, value) of everything but the topics."""
+    """Yields a description and a value for every entry of the image except the topics."""
     for name, level in sorted(image.features.levels.items()):
         yield f"feature {name!r}", level
     for node_id, broker in sorted(image.cluster.brokers.items()):

@@ -87,7 +87,7 @@ class KafkaBrokerPlan:
     directory: pathlib.Path
     cluster_id: str
     controllers: str
-    """controller.quorum.bootstrap.servers."""
+    """The value of controller.quorum.bootstrap.servers."""
     controller_listener: str = "CONTROLLER"
     """The controllers' listener name in the log; brokers find the controllers by it."""
     voters: frozenset[int] = frozenset()

@@ -149,7 +149,7 @@ class KraftPlan:
     epoch: Epoch
     """The epoch at the controllers' first start. Elections use later ones."""
     static_voters: tuple[NodeId, ...] | None
-    """kraft.version 0: the ids that controller.quorum.voters will name. None: the voters are in the log."""
+    """The voter ids of a static quorum (kraft.version 0), or None if the voters are stored in the log."""
 
 
 def make_kraft_directory(plan: KraftPlan) -> None:

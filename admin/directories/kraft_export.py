@@ -56,7 +56,7 @@ class Exported:
     """The epoch at the controllers' first start."""
     image: MetadataImage
     voters: VotersRecord | None
-    """None: set in the configuration."""
+    """The voters stored in the log, or None for a static quorum."""
 
 
 @attrs.frozen(kw_only=True)
@@ -84,8 +84,9 @@ def export_dynamic(
     initial: Sequence[InitialVoter],
     rng: random.Random,
 ) -> Exported:
-    """Exports a directory for a dynamic quorum (kraft.version 1). The voters' exports differ only in the node
-    identity.
+    """Exports a directory for a dynamic quorum (kraft.version 1).
+
+    The exports for different voters differ only in the node identity.
 
     Raises:
         Refused, StorageRefused, StorageFailed: no usable directory was created.

@@ -319,6 +319,7 @@ def _write_snapshot(files: RealFiles, directory: pathlib.Path, source: KraftDire
 
 
 def check_copy(directory: pathlib.Path, copy: MetadataImage, source: MetadataImage, name: str) -> None:
+    """Raises `Refused` if a written directory's image differs from that of its source."""
     actual, expected = digest(copy).hex(), digest(source).hex()
     if actual != expected:
         raise Refused(
