@@ -1,9 +1,12 @@
 """`revert --zookeeper`: rolls the cluster back to ZooKeeper mode (shell).
 
-Before the first start it only deletes the claim. Afterwards ZooKeeper has outdated epochs, ISRs and producer ids, so it
-is first made equal to a backup of the quorum. The claim lasts until the last write, so no old broker serves from half
-of it, and another run continues. Either way the brokers' disks are compared with the metadata first. For the
-disks of other hosts the claim waits: `revert` compares them there, and the last one releases it.
+The claim is the /controller znode that `convert` wrote to keep ZooKeeper-mode brokers from serving. If no broker
+has started in KRaft mode, a rollback only deletes the claim. Otherwise ZooKeeper has outdated epochs, ISRs and
+producer ids, so it is first rewritten from a backup of the quorum. The claim stays until the last write, so no
+broker serves from partial metadata and an interrupted run can be repeated.
+
+In both cases the brokers' disks are first compared with the metadata. Brokers on other hosts do that in their own
+`revert`, and the last of them releases the claim.
 """
 
 import contextlib
@@ -79,12 +82,12 @@ class Return:
     manifest: Manifest
     disks: Disks
     backup: Backup | None = None
-    """None: no broker has started in KRaft mode."""
+    """The quorum's backup, or None if no broker has started in KRaft mode."""
     release: Release | None = None
-    """The one that the brokers will run; None: the one that they ran."""
+    """The Kafka release that the brokers will run, or None for the release that they ran before."""
     secrets: tuple[str, ...] = attrs.field(default=(), repr=False)
     own_secrets: Mapping[int, str] = attrs.field(factory=dict, repr=False)
-    """Those of `secrets` that are known to be a broker's current one."""
+    """Each broker's current password encoder secret, where it is known."""
     entropy: Entropy
 
 
@@ -96,11 +99,11 @@ class WayBack:
     issues: tuple[Issue, ...] = ()
     writes: tuple[Write, ...] = ()
     fence: Fence | None = None
-    """The present one, if a backup is written."""
+    """The current controller epoch and its znode version. It is set only if a backup is written."""
     epoch: int = 0
     """The controller epoch of the writes: above that of every state (KAFKA-20488)."""
     wait: Wait | None = None
-    """What follows the writes."""
+    """The brokers whose reports the claim waits for after the writes."""
 
     @property
     def is_blocked(self) -> bool:
@@ -323,7 +326,7 @@ async def _amend(
 def _pinned(
     image: MetadataImage, reading: Reading, manifest: Manifest, issues: IssueCollector
 ) -> Iterator[ConfigRecord]:
-    """Dynamic configs that were deleted in KRaft mode. They stayed in force through the new files, which now go."""
+    """Yields the dynamic configs that were deleted in KRaft mode but stayed in force through the new files."""
     if manifest.brokers and manifest.brokers[0].config is None:
         return  # an earlier release did not write them there
     in_files = {
@@ -427,8 +430,9 @@ def _check_features(image: MetadataImage, manifest: Manifest, issues: IssueColle
 
 
 def _check_group_offsets(image: MetadataImage, request: Return, issues: IssueCollector) -> None:
-    """Blocks a rollback to a release that cannot read the group offsets. One unknown record loses a partition's
-    groups.
+    """Blocks a rollback to a release that cannot read the group offsets.
+
+    A single unknown record makes a broker lose all groups of that partition.
     """
     offered = (broker.features.get(METADATA_VERSION) for broker in image.cluster.brokers.values())
     ran_4 = request.manifest.target is Target.KAFKA_4_4 or any(
@@ -446,8 +450,9 @@ def _check_group_offsets(image: MetadataImage, request: Return, issues: IssueCol
 def _check_storable(
     image: MetadataImage, reading: Reading, with_secret: bool, issues: IssueCollector
 ) -> None:
-    """Blocks metadata that ZooKeeper cannot store. Brokers report directories again, and features have their own
-    check.
+    """Blocks metadata that ZooKeeper cannot store.
+
+    Log directories are exempt because brokers report them again. Features are checked separately.
     """
     for issue in reading.of(Severity.BLOCKER):
         if issue.code in ("no-secret", "wrong-secret"):

@@ -70,14 +70,14 @@ class OwnDisks:
     cluster_id: str | None
     has_started: bool
     reverted_from: str | None
-    """As in an inventory."""
+    """The digest of the conversion from which these disks were reverted, if any."""
     metadata_end: int | None
     epochs: Mapping[str, int]
     """The last leader epoch of each replica that may have changed since `prepare`, by path."""
 
 
 def unfit(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
-    """Why that release would not start with a server.properties, or not serve its clients; and what to change."""
+    """Yields a problem and a remedy for each setting that keeps `release` from starting or serving clients."""
     kafka = f"Kafka {release_text(release)}"
     authorizer = file.get("authorizer.class.name")
     for lacking, other in (
@@ -161,9 +161,9 @@ def check_disks(
     claimed_ms: int,
     issues: IssueCollector,
 ) -> tuple[int, ...]:
-    """Returns the brokers that must compare their disks themselves.
+    """Checks the inventories, and returns the brokers that must still compare their own disks.
 
-    `backup`: the metadata that is about to be released; None: that of ZooKeeper.
+    The disks are compared with `backup`, or with ZooKeeper's metadata if it is None.
     """
     taken = {
         candidate.broker_id: candidate
@@ -193,7 +193,7 @@ def check_disks(
         _check_unstarted(manifest, usable, issues)
     else:
         _check_backup(manifest, backup, usable, disks.lost, issues)
-    # A host that cannot reach ZooKeeper answers with an inventory. One from before the question does not count.
+    # A host that cannot reach ZooKeeper reports with an inventory, which must be taken after the wait began.
     wait = None if claim is None else claim.wait
     answered = {
         plan.id for plan, inventory in usable if wait is not None and inventory.taken_at_ms >= wait.since_ms

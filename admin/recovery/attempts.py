@@ -1,8 +1,8 @@
-"""Ranks logs that come from earlier recovery attempts, and tracks the counters that those have used (pure).
+"""Helpers for ranking the logs of earlier recovery attempts, and the highest counters that they used (pure).
 
-A recovery raises the epoch of its log, so by Raft's rule its result beats every older log. That is right once it has
-served. Until then it knows no more than its source did, and ranks as that source. Either way, the next attempt must
-continue above its counters.
+A recovery raises the epoch of its log, so Raft would prefer that log to every older one. This is correct once
+brokers have served under it. Until then the log knows no more than its source, and must rank like the source. In
+both cases the next attempt must continue above its counters.
 """
 
 from collections.abc import Iterable
@@ -54,7 +54,7 @@ def _awaits_every_broker(image: MetadataImage) -> bool:
 
 
 def left_behind_at(image: MetadataImage, other_end: OffsetAndEpoch) -> OffsetAndEpoch | None:
-    """Returns where a recovery in the image's past has cut off the history of another log, if that log goes further."""
+    """Returns the point at which a recovery of this image abandoned another log that continues past it, or None."""
     later = next((record for record in image.recoveries if record.epoch > other_end.epoch), None)
     if later is None or not is_later(other_end, source_end(later)):
         return None
@@ -68,7 +68,7 @@ class HighestCounters:
     log_offset: int = 0
     log_epoch: int = 0
     partition_epoch: int = 0
-    """It covers leader epochs too."""
+    """The highest partition epoch, which is also an upper bound for leader epochs."""
     producer_id: int = 0
     broker_epoch: int = 0
 

@@ -34,7 +34,7 @@ class Uncompared(enum.Enum):
     HELD = enum.auto()
     SERVED = enum.auto()
     LOSS_ACCEPTED = enum.auto()
-    """They are served, because the operator has given --accept-message-loss."""
+    """The brokers are served, because the operator passed --accept-message-loss."""
     NEW = enum.auto()
     """No broker has known a later state: it is another cluster, or the first start after a migration."""
 
@@ -44,7 +44,7 @@ class InitialMetadata:
     """The initial metadata of a recovered quorum, with the remarks that the operator must confirm."""
 
     image: MetadataImage
-    """It lacks only the audit record."""
+    """The initial image, without the audit record of the recovery."""
     snapshot_id: OffsetAndEpoch
     disks: Disks | None = None
     running: Running | None = None
@@ -211,8 +211,9 @@ def _epochs_on_disks(inventories: Iterable[Inventory]) -> Iterator[int]:
 
 
 def _awaiting_nobody(copy: MetadataImage) -> MetadataImage:
-    """Clears what an earlier recovery still waits for. The rest of its state stays, since broker epochs depend on
-    it.
+    """Clears what an earlier recovery still waits for.
+
+    The rest of the recovery state is kept, because broker epochs depend on it.
     """
     if copy.recovery_state is None:
         return copy

@@ -1,4 +1,6 @@
-"""What is still missing after `storage recover` or `storage restore`, for `quorum check-recovery` (pure)."""
+"""Finds the unfinished steps, accepted losses and remaining risks of a recovery, for `quorum check-recovery`
+(pure).
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -180,12 +182,13 @@ class Expected:
     start_offset: int
     end_offset: int
     leader: int | None
-    """It is None if the metadata lacks the partition."""
+    """The current leader, or None if the metadata lacks the partition."""
 
 
 def expected_ends(image: MetadataImage, disks: Disks) -> dict[Partition, Expected]:
-    """Returns the expected offsets of each partition that had messages. Of two topics with one name, the chosen
-    counts.
+    """Returns the expected offsets of each partition that had messages.
+
+    If the disks have two topics with the same name, the one in the image is used.
     """
     expected: dict[Partition, Expected] = {}
     for name, stored in disks.by_topic.items():

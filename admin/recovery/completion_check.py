@@ -46,8 +46,10 @@ _RETIRE: Final = "run `quorate storage set-aside CONFIG` on its host"
 
 @attrs.frozen
 class Verdict:
+    """The result of `quorum check-recovery`."""
+
     problems: list[str]
-    """There are none if the recovery is finished."""
+    """The remaining problems. The list is empty if the recovery is finished."""
     accepted: list[str] = attrs.Factory(list)
     """What the operator has explicitly accepted."""
     warnings: list[str] = attrs.Factory(list)
@@ -64,6 +66,7 @@ async def judge_recovery(
     at_brokers: RequestOptions,
     ignored_voters: Collection[int] = (),
 ) -> Verdict:
+    """Checks whether a recovery is finished, by querying the quorum, the old voters and the brokers."""
     problems = view.problems()
     if view.leader_id is None or len(view.quorums) > 1:
         return Verdict(problems)

@@ -27,13 +27,14 @@ class StoredReplica:
     directory_id: uuid.UUID
     replica: Replica
     extent: Extent | None
-    """It is None if the replica has no messages."""
+    """The size and epoch history of the replica's log, or None if it has no messages."""
     start_offset: int
 
     @property
     def position(self) -> tuple[int, int]:
-        """The key that ranks replicas: leader epoch, then end offset. A leader has all that earlier epochs
-        committed.
+        """The key that ranks replicas: leader epoch, then end offset.
+
+        The epoch comes first because a leader has everything that was committed in earlier epochs.
         """
         return self.replica.leader_epoch, self.replica.end_offset
 
@@ -58,8 +59,10 @@ class StoredReplica:
 
 @attrs.frozen(kw_only=True, slots=False)
 class Disks:
+    """The inventories of the brokers' disks, with the operator's decisions about brokers and topic ids."""
+
     inventories: tuple[Inventory, ...]
-    """There is at least one. They are ordered by broker id."""
+    """One or more inventories, ordered by broker id."""
     lost_brokers: frozenset[int] = frozenset()
     absent_brokers: frozenset[int] = frozenset()
     chosen_ids: Mapping[str, str] = attrs.Factory(dict)
