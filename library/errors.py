@@ -1,4 +1,4 @@
-"""The exceptions of the library. Their classes are a promise; their texts may change."""
+"""The library's exceptions. The classes are stable, but the messages may change."""
 
 from typing import Final
 

@@ -21,7 +21,7 @@ _MAX_ENCLOSING: Final = 64
 _enclosing: Final[contextvars.ContextVar[tuple[Pending[None], ...]]] = contextvars.ContextVar(
     "locks", default=()
 )
-"""The `released` of the latest attempts in this context. An attempt itself would keep its error's frames alive."""
+"""The `released` futures of this context's latest attempts. An attempt would keep its traceback alive."""
 
 
 class Held(NamedTuple):
@@ -43,7 +43,7 @@ class Attempt:
         container: bool = False,
         cancel: Callable[[trio.CancelScope], None] = trio.CancelScope.cancel,
     ) -> None:
-        """`cancel` reaches a scope of the holder's thread from the caller's."""
+        """Creates an attempt. `cancel` lets the caller's thread cancel a scope in the Coordinator's thread."""
         self.path: Final = path
         self.name: Final = name
         self.container: Final = container
@@ -51,14 +51,14 @@ class Attempt:
         self._cancel: Final = cancel
         self.owner = current_caller()
         self.wanted: Final = trio.CancelScope()
-        """Cancelling it releases the lock, or ends the wait."""
+        """The scope whose cancellation releases the lock or ends the wait."""
         self._is_given_up = False
         self.work: Final = ShieldedWork()
         self.unused: Final[Pending[None]] = Pending()
-        """The holder has left and its shielded work has finished, or the connection has ended."""
+        """Completes when the holder has left and its shielded work has finished, or the connection has ended."""
         self.acquired: Final[Pending[Held]] = Pending()
         self.released: Final[Pending[None]] = Pending()
-        """The znode is deleted, or the ensemble is slow and the deletion goes on in the background."""
+        """Completes when the znode is deleted, or when a slow deletion continues in the background."""
 
     @property
     def held(self) -> Held | None:
@@ -67,7 +67,7 @@ class Attempt:
         return self.acquired.result() if has_succeeded else None
 
     def take_over(self) -> None:
-        """Makes the caller its owner."""
+        """Makes the calling thread or task the owner of this attempt."""
         self.owner = current_caller()
         others = [outer for outer in _enclosing.get() if outer is not self.released and not outer.done()]
         _enclosing.set((*others[-_MAX_ENCLOSING:], self.released))
@@ -114,7 +114,7 @@ class Attempts:
     """The unfinished lock attempts of one `Coordinator` or `Election`, which are closed together."""
 
     def __init__(self, name: str) -> None:
-        """`name` is the public class."""
+        """Creates an empty group. `name` is the public class that error messages mention."""
         self._why_closed: Final = f"its {name} was closed, so it is not open any more"
         self._unfinished: Final[set[Attempt]] = set()
         self.is_closed = False
@@ -132,6 +132,6 @@ class Attempts:
             attempt.interrupt(self._why_closed)
 
     def holding(self) -> dict[Attempt, Held]:
-        """Returns those whose holder has not left or whose shielded work runs, even if the tenure has ended."""
+        """Returns the attempts whose lock is still in use by a holder or shielded work, even after a loss."""
         wanted = [attempt for attempt in self._unfinished.copy() if not attempt.unused.done()]
         return {attempt: attempt.held for attempt in wanted if attempt.held is not None}

@@ -1,7 +1,8 @@
 """The ZooKeeper side of a lock attempt: it queues, repeatedly confirms that it holds the lock, and leaves (shell).
 
-With a session timeout of T, it asks for a proof (`proofs.py`) every T/12. The create of its znode is the first one. So
-a short wait in the queue needs no check before the lock is used.
+A proof is a time at which the session is known to have been alive (`proofs.py`). With a session timeout of T, a
+claim requests one every T/12. Creating the znode gives the first proof, so a lock can be used after a short wait
+without another check.
 """
 
 import math
@@ -40,11 +41,11 @@ class Claim:
 
     @property
     def behind(self) -> str | None:
-        """The holder's znode, while this claim waits. None: its latest look at the queue got no response."""
+        """The holder's znode while this claim waits, or None if the last read of the queue got no response."""
         return self._contender.behind
 
     async def become_first(self, deadline: float) -> Place | None:
-        """Waits in the queue. None: the deadline has passed, and a last look at the queue, too, was in vain.
+        """Waits until this claim is first in the queue. Returns None if it is still not first after the deadline.
 
         Raises:
             ZooKeeperError: the ensemble refused.
@@ -96,7 +97,7 @@ class Claim:
         return self.proof
 
     async def until_gone(self, entry: Place) -> PlaceGone:
-        """Watches its znode, at which another lock's check does not look. Returns why the lock is lost."""
+        """Waits until the znode is gone, and returns why. Session checks by other locks do not cover this znode."""
         await self._proofs.renewed.wait()  # a shorter tenure is not worth the request
         try:
             while await self._watch():

@@ -34,7 +34,7 @@ _LONGEST_S: Final = 3600
 _DEFAULT_TIMEOUT_MS: Final = 10_000
 _MAX_PATH_BYTES: Final = 4096
 _MAX_NAME_BYTES: Final = 4096
-"""A server closes the connection of a request that is too large, which would cost all locks of the session."""
+"""Limits the request size. An oversized request closes the connection, which would cost all its locks."""
 
 
 class Coordinator:

@@ -1,4 +1,4 @@
-"""The time until which a holder may use its lock. Any thread may ask (shell)."""
+"""Tracks the time until which a holder may use its lock, for any thread (shell)."""
 
 import math
 import os
@@ -9,7 +9,7 @@ from quorate.library.pending import Pending
 from quorate.metadata import system
 
 SHARE: Final = 2 / 5
-"""How long a proof lasts, as a share of the session timeout T.
+"""How long a proof (a confirmation that the session is alive) lasts, as a share of the session timeout T.
 
 Quorate's ensemble keeps the session for 2T/3 after a proof (`ensemble.leases`). Apache's leader may not have heard of
 the request: a follower reports its clients every half tick, which is up to T/4. Before that, the client may have been

@@ -47,13 +47,13 @@ class Holder:
         self._proofs: Final = Proofs(session)
         self._keeper: Final = Keeper(self._proofs)
         self._queued: Final[set[Attempt]] = set()
-        """These attempts may have a znode."""
+        """The attempts that may have a znode."""
         self._holding: Final[set[Attempt]] = set()
-        """The holders of these have not left."""
+        """The attempts whose holders have not left their blocks."""
         self._fewer = trio.Event()
-        """One of the two sets has lost an attempt."""
+        """Set when an attempt is removed from `_queued` or `_holding`."""
         self.close_reported: Final[Pending[None]] = Pending()
-        """`close` has warned of the remaining holders, or there are none."""
+        """Completes when `close` has warned about the remaining holders, or found none."""
         tasks.start_soon(self._keeper.run)
 
     async def contend(self, attempt: Attempt) -> None:
@@ -121,7 +121,7 @@ class Holder:
         self._discard(self._queued, attempt)
 
     async def _hold(self, claim: Claim, attempt: Attempt) -> Exception | None:
-        """Returns the reason why the lock was not acquired. The caller gets it after its znode is gone."""
+        """Acquires and holds the lock. Returns the error if it was not acquired, to be raised after cleanup."""
         with attempt.wanted:
             try:
                 await trio.lowlevel.checkpoint_if_cancelled()

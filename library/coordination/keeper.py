@@ -1,7 +1,7 @@
-"""Keeps the deadlines of all locks of a session (shell).
+"""Extends the deadlines of all locks of a session (shell).
 
-One proof moves them all in one step. Beside busy threads each turn of the loop waits for the interpreter's lock, so a
-turn for each lock would take longer than a proof lasts.
+Each proof (a confirmation that the session is alive) extends all deadlines in one step. With busy threads, every
+turn of the event loop waits for the GIL, so one turn per lock would take longer than a proof lasts.
 """
 
 from collections.abc import Sequence
@@ -22,6 +22,8 @@ _MAX_NAMED: Final = 10
 
 
 class Keeper:
+    """Renews the held locks of one session, and logs those that are lost."""
+
     def __init__(self, proofs: Proofs) -> None:
         self._proofs: Final = proofs
         self._session: Final = proofs.session

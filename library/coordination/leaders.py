@@ -98,10 +98,9 @@ async def _next_leader(holder: Holder, path: str, former: Leader | None) -> Lead
 
 
 async def _look(session: Session, path: str, alarm: Alarm | None) -> Leader | None:
-    """Returns the current leader, and sets a watch that rings `alarm` when it changes. Other candidates wake
-    nobody.
+    """Returns the current leader, and sets a watch that rings `alarm` only when the leader changes.
 
-    Without an alarm it sets none, since a watch on an unused path would stay for as long as the connection.
+    Without an alarm no watch is set, because a watch on an unused path would last as long as the connection.
     """
     zookeeper = session.zookeeper
     watcher = None if alarm is None else session.alarms.watcher

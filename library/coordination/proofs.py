@@ -40,6 +40,8 @@ def expired() -> PlaceGone:
 
 
 class Proof(NamedTuple):
+    """A session id, and the send time of a request that confirmed that the session was alive."""
+
     session: int
     sent: float
 
@@ -52,7 +54,7 @@ class Proofs:
         self._zookeeper: Final = session.zookeeper
         self.watch_turns: Final = trio.CapacityLimiter(_WATCHES_AT_ONCE)
         self.renewed = trio.Event()
-        """The next `renew` sets it."""
+        """The event that the next successful `renew` sets."""
         self._checked: trio.Event | None = None
         """The end of the check that is under way."""
         self.newest = Proof(session=0, sent=-math.inf)
@@ -133,7 +135,7 @@ class Proofs:
         return True
 
     async def _confirm(self, entry: Place, sent: float, *, is_urgent: bool) -> int | None:
-        """Returns the session that is proven to live. None: try again."""
+        """Returns the id of the session that was confirmed alive, or None if the check must be repeated."""
         zookeeper = self._zookeeper
         if self._may_know_probe and not is_urgent:
             confirmed = await zookeeper.confirm_session()

@@ -18,7 +18,7 @@ SILENCE_SHARE: Final = 1 / 8
 """A server that is silent for this share of the session timeout is left for another."""
 _RETRY_S: Final = 0.02
 _STEPS_AT_ONCE: Final = 16
-"""A connection's requests are answered in order. So a burst of contenders must not queue ahead of a holder's check."""
+"""Limits concurrent requests. Responses arrive in order, so a burst would delay a holder's check."""
 _WARN_EVERY_S: Final = 60
 _PASSING: Final = frozenset({ErrorCode.THROTTLED, ErrorCode.SESSION_MOVED})
 

@@ -22,10 +22,12 @@ _enclosing_steps: Final[contextvars.ContextVar[tuple[Pending[None], ...]]] = con
 
 
 class ShieldedWork:
+    """The running `Tenure.shield` calls, called steps, that keep a lock from being released."""
+
     def __init__(self) -> None:
         self._steps: Final[set[Pending[None]]] = set()
         self.accepts_steps = True
-        """It is cleared when the holder reaches the end of its block."""
+        """Whether new steps may start. It is cleared when the holder reaches the end of its block."""
 
     @property
     def is_running(self) -> bool:

@@ -32,7 +32,7 @@ from quorate.metadata import system
 T = TypeVar("T")
 
 _RELEASE_S: Final = 10
-"""A holder waits no longer for its release, even if the Coordinator's thread is stuck."""
+"""The longest that a holder waits for its release, even if the Coordinator's thread is stuck."""
 
 
 class _Cleanup(NamedTuple):
@@ -52,7 +52,7 @@ class Ticket:
 
     def __init__(self, thread: LoopThread[Holder], attempt: Attempt) -> None:
         self.release_soon: Final = attempt.give_up
-        """Returns at once, and may be called anywhere, even by the garbage collector."""
+        """Starts the release without waiting. It may be called anywhere, even by the garbage collector."""
         self._thread: Final = thread
         self._attempt: Final = attempt
         self._losses: Final[weakref.WeakSet[LockLost]] = weakref.WeakSet()
@@ -200,10 +200,10 @@ class Candidate:
 
     thread: LoopThread[Holder]
     groups: tuple[Attempts, ...]
-    """Closing any of them ends its attempts."""
+    """The groups that track this candidate's attempts. Closing any group ends the attempts."""
     path: str
     name: str | None
-    """None: the process that queues is named, which may be a child of the one that made this."""
+    """The holder's name, or None for the `HOST:PID` of the process that queues, which may be a forked child."""
     timeout_s: float = math.inf
     container: bool = False
 

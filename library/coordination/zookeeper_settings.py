@@ -1,4 +1,4 @@
-"""The keys of a client of a ZooKeeper ensemble, in `config` and in `--command-config FILE`: Kafka's `zookeeper.` keys.
+"""Parses a ZooKeeper client's settings (Kafka's `zookeeper.` keys) from `config` or `--command-config FILE`.
 
 The file may be a broker's own: all other keys are ignored. An unknown `zookeeper.` key gets a warning,
 unless it asks for security.
