@@ -20,7 +20,7 @@ class Closable(Protocol):
         ...
 
     def close_at_exit(self) -> Callable[[], None]:
-        """Does the same when only daemon threads are left, so that nobody works for the main thread any more.
+        """Starts closing at interpreter exit, when only daemon threads are left.
 
         Returns a function that waits for the closing. Repeated calls do not extend its deadline.
         """
@@ -74,6 +74,6 @@ atexit.register(_close_at_exit)
 os.register_at_fork(after_in_child=open_connections.clear)
 # The main thread may have finished already, and a later Python may lack this private hook.
 with contextlib.suppress(RuntimeError, KeyError):
-    # That module's hook joins the pools of threads, and the later hook runs first.
+    # `concurrent.futures` joins its thread pools in such a hook. Hooks run in reverse order, so import it first.
     importlib.import_module("concurrent.futures.thread")
     vars(threading)["_register_atexit"](_close_after_crash)

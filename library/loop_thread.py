@@ -32,7 +32,7 @@ class Job(Generic[T]):
     def __init__(self, outcome: Pending[T], cancel: Callable[[], None]) -> None:
         self.outcome: Final = outcome
         self.cancel: Final = cancel
-        """Returns at once, and may be called anywhere, even by the garbage collector."""
+        """Cancels the job without waiting. It may be called anywhere, even by the garbage collector."""
 
     def result(self) -> T:
         """Waits, and blocks the calling thread meanwhile."""
@@ -80,13 +80,13 @@ class LoopThread(Generic[Connection]):
         self._closed_by = 0.0
         """The deadline of all waits for the disconnection. The first wait sets it."""
         self.connection: Connection | None = None
-        """Other threads may read its plain attributes."""
+        """The open connection. Other threads may read its plain attributes."""
         self._pid = os.getpid()
         self._token: trio.lowlevel.TrioToken | None = None
         self._work = trio.CancelScope()
         """What closing cancels: the attempt to connect, and later the jobs."""
         self._serving: tuple[Connection, trio.Nursery] | None = None
-        """Only the loop's thread uses it."""
+        """The connection and the nursery for its jobs. Only the loop's thread uses them."""
         self._is_stopping = False
         self._opened: Pending[None] = Pending()
         self._closed: Pending[None] = Pending()

@@ -1,4 +1,4 @@
-"""The arguments that all connections of the library take: times, and `config`, which may name a file (shell)."""
+"""Validates the arguments that all of the library's connections share: timeouts and `config` (shell)."""
 
 import logging
 import os

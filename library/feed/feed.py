@@ -73,7 +73,7 @@ class Feed:
         self._was_opened = False
         self._calls = itertools.count(1)
         self._taken = 0
-        """How many updates the reader has got. It is raised last: Ctrl-C strikes at any call that would follow."""
+        """The number of updates delivered. It is incremented last, because Ctrl-C could interrupt any later call."""
         self._thread = LoopThread("Feed", self._connect)
 
     @contextlib.asynccontextmanager

@@ -30,10 +30,10 @@ from quorate.metadata.records.batch import RecordBatch
 _POLL_INTERVAL_S: Final = 0.1
 _IDLE_AFTER_S: Final = 5
 _IDLE_SLOWDOWN: Final = 5
-"""Without changes it asks this many times less often, since each request costs the leader time."""
+"""The factor by which an idle feed polls less often, because each request costs the leader time."""
 BACKLOG_WAIT_S: Final = 1.0
 _PROGRESS_INTERVAL_S: Final = 60
-"""NoOps fill an idle log too, and would push the position of its last change out of the leader's retention."""
+"""How often an idle feed reports its position. NoOps would otherwise push that position out of retention."""
 
 
 class Follower:
@@ -48,7 +48,7 @@ class Follower:
         self.place = "the log"
         """Names the piece that was read last, for an error."""
         self.has_backlog_until = -math.inf
-        """Until then, a further update may follow without a new change. It passes if the leader is silent."""
+        """The time until which another update may follow without a new change. It expires if the leader hangs."""
         self._changed_at = -math.inf
         """When the reader last took an update that was more than progress."""
         self._given_at = 0.0
@@ -112,7 +112,7 @@ class Follower:
                 await trio.sleep(_POLL_INTERVAL_S)
 
     async def _follow(self) -> Reason:
-        """Gives each change, until the next one is unavailable. Returns why it is."""
+        """Delivers each change until the log cannot be followed further, and returns the reason."""
         asked_at = -math.inf
         try:
             while True:

@@ -11,8 +11,9 @@ _SHOWN: Final = 5
 
 
 class LazyMapping(Mapping[K, V]):
-    """A read-only mapping whose values `find` computes. It gets only keys of type `kind`, and returns None if
-    absent.
+    """A read-only mapping whose values are computed on access.
+
+    `find` receives only keys of type `kind`, and returns None for a missing key.
     """
 
     __slots__ = ("_find", "_keys", "_kind", "_size")

@@ -78,8 +78,9 @@ def _without_secrets(records: Sequence[AnyRecord | Run]) -> list[AnyRecord | Run
 
 
 def _for_readers(record: AnyRecord) -> AnyRecord:
-    """Removes a record's secrets. A secret config becomes a NoOp, or programs would take a placeholder for its
-    value.
+    """Removes a record's secrets.
+
+    A secret config becomes a NoOp, because programs would mistake a placeholder for its value.
     """
     if isinstance(record, ConfigRecord):
         return _NO_OP if is_secret_config(record.resource_type, record.name) else record

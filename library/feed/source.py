@@ -1,4 +1,4 @@
-"""One history of the log, read through failovers and outages of any length (shell)."""
+"""Reads the metadata log through failovers and outages, and detects when its history is replaced (shell)."""
 
 import contextlib
 from typing import Final, NoReturn
@@ -22,7 +22,7 @@ from quorate.metadata.system import elapsed_s
 _RETRY_INTERVAL_S: Final = 0.5
 _WARNING_INTERVAL_S: Final = 60
 _SUSPECT_AFTER_S: Final = 2
-"""By default an idle leader commits a NoOp twice a second."""
+"""How long the log may stall before the leader is checked. By default an idle leader commits twice a second."""
 
 
 class OtherHistory(Exception):
@@ -45,7 +45,7 @@ class Source:
             access.client.stay_with(stored.log.cluster_id)
         self._warn_at = 0.0
         self._round_began_at: float | None = None
-        """A round ends at the high watermark that its first response reports."""
+        """When the current round of fetches began. A round ends at the high watermark of its first response."""
         self._has_advanced = False
         """Whether the current round has returned a batch or a snapshot."""
         self._last_round_began_at: float | None = None

@@ -59,7 +59,7 @@ class Subscription:
         """The number for which the reader has last asked."""
         self._latest_call = 0
         self._failure: Callable[[], Error] | None = None
-        """It makes a new exception. The traceback of the first one has the log's bytes, and so its secrets."""
+        """Creates the reader's exception. The original's traceback holds log bytes, which may contain secrets."""
         self._changed = trio.lowlevel.ParkingLot()
 
     def staleness_s(self) -> float:
@@ -158,7 +158,7 @@ async def open_subscription(
 
 
 def _read_config(config: Config) -> tuple[ClientSettings, ClientSecurity]:
-    # TLS and the logins take long to import, and not every program needs them.
+    # TLS and authentication are slow to import, and not every program needs them.
     from quorate.library.cluster.client_settings import client_settings_from
 
     try:
