@@ -1,4 +1,4 @@
-"""Corrects a copy of the metadata by the brokers' disks, so that no broker deletes or hides a message (pure).
+"""Reconciles a copy of the metadata with the brokers' disks, so that no broker deletes or hides a message (pure).
 
 The disks decide which topics and partitions exist, where their replicas are, and which of them may lead. Afterwards no
 partition has a leader, and all inspected brokers are fenced. The first broker of an ISR that returns is elected.
@@ -93,6 +93,8 @@ def _move_text(before: PartitionRegistration, replicas: Sequence[int]) -> str:
 
 
 class _Comparison:
+    """Rebuilds an image's topics and broker registrations from the disks, and collects remarks for the report."""
+
     def __init__(self, image: MetadataImage, disks: Disks, now_ms: int, *, is_current: bool) -> None:
         self._is_current = is_current
         self.remarks: list[Remark] = []

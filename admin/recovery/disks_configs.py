@@ -26,7 +26,7 @@ _ORIGINS: Final = {
 
 TIERED: Final = "remote.storage.enable"
 KEEP_EVERYTHING: Final = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
-"""The policy is set too, because the brokers' default may be compaction."""
+"""Topic configs that remove no messages. They set the policy too, because the default may be compaction."""
 
 
 @attrs.frozen(kw_only=True)
@@ -34,7 +34,7 @@ class _InternalTopic:
     """How one of Kafka's coordinators creates its topic."""
 
     prefix: str
-    """The broker's keys for this topic begin with it."""
+    """The prefix of the broker settings for this topic."""
     fixed: Mapping[str, str]
     has_min_isr: bool
 

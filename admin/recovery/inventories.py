@@ -31,7 +31,7 @@ from quorate.metadata.server.config.settings import InvalidSettings
 
 INSPECT: Final = "quorate storage inspect server.properties --out FILE"
 _NEWEST_EPOCHS: Final = 7
-"""An inventory has the starts of so many leader epochs of each replica, besides that of the oldest one."""
+"""How many of a replica's newest leader epochs an inventory records, in addition to the oldest."""
 _UNREADABLE: Final = (
     "if another broker has this partition, move all files out of this replica's directory except partition.metadata. "
     "Otherwise copy the directory, and move only the damaged file out. Then inspect again"

@@ -33,6 +33,8 @@ _PAUSE_S: Final = 0.5
 
 @attrs.frozen(kw_only=True)
 class Joined:
+    """The result of `storage join`."""
+
     cluster_id: str
     recovery_id: uuid.UUID
     kept: Path | None

@@ -46,6 +46,8 @@ _FILES: Final = RealFiles()
 
 @attrs.frozen(kw_only=True)
 class TreeSummary:
+    """The last zxid and the size of an ensemble's tree."""
+
     zxid: int
     znodes: int
     sessions: int
@@ -144,7 +146,7 @@ class NewEnsemble:
     """The cluster id of the copy."""
     meta: MetaProperties
     zxid: int
-    """All later zxids are above it."""
+    """The zxid above which the new ensemble continues."""
     aside: pathlib.Path | None = None
     """Where the old log is kept; None: it was not moved."""
 

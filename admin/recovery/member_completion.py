@@ -1,4 +1,4 @@
-"""What is still missing after the recovery or restore of an ensemble, for `quorum check-recovery`. It only reads.
+"""Finds the unfinished steps of an ensemble's recovery or restore, for `quorum check-recovery`. It changes nothing.
 
 The new log knows only the members that have joined. So the server lines say who belongs to the ensemble.
 """

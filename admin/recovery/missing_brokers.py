@@ -1,4 +1,7 @@
-"""What a recovery records and reports of the brokers that are absent or lost (pure)."""
+"""Records, fences or unregisters the absent and lost brokers of a recovery, and reports on them (pure).
+
+An absent broker is unreachable but may return with its data. A lost broker's disks are permanently gone.
+"""
 
 import uuid
 from collections.abc import Collection, Iterator

@@ -1,4 +1,4 @@
-"""Directories of a new quorum from one node's log or from a backup (`quorate storage recover|restore`).
+"""Creates the directories of a new quorum from a log or a backup (`quorate storage recover|restore`).
 
 Existing files are never changed. The new directory has one snapshot and an empty log. A broker acts on each state that
 it loads, so it must never be served the history before that snapshot: it would set aside the topics created later.
@@ -94,7 +94,7 @@ class Restoration:
     snapshot_id: OffsetAndEpoch
     voters: VotersRecord
     image: MetadataImage
-    """It includes the audit record."""
+    """The initial image, including the audit record of the recovery."""
 
 
 def restore_directory(plan: Restoration, files: Files | None = None) -> None:

@@ -24,6 +24,8 @@ _ABOUT_CONFIGS: Final = (
 
 @attrs.frozen
 class Step:
+    """One instruction for the operator, with the commands to run."""
+
     text: str
     commands: tuple[str, ...] = ()
 
@@ -33,14 +35,16 @@ class Step:
 
 @attrs.frozen(kw_only=True)
 class FirstController:
+    """The recovered or restored controller that the instructions refer to."""
+
     node_id: int
     address: str
     recovery_id: uuid.UUID
     config: pathlib.Path | None
     new_directory: pathlib.Path | None = None
-    """It is set if the controller's file names another one."""
+    """The new metadata directory, if it differs from the one in the controller's configuration."""
     other_voters: tuple[int, ...] = ()
-    """They are restored from the same backup."""
+    """The other voters, which must be restored from the same backup."""
 
 
 def next_steps(
@@ -49,6 +53,7 @@ def next_steps(
     inventories: Sequence[pathlib.Path],
     command_config: pathlib.Path | None = None,
 ) -> list[Step]:
+    """Returns the operator's remaining steps. There are none if the brokers are new or still blocked."""
     if beginning.is_for_new_brokers or holds_kafka_brokers(beginning.image):
         return []
     reach = ["--bootstrap", first.address]

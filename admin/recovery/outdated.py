@@ -27,7 +27,7 @@ class _Run:
 
     fetched_to: OffsetAndEpoch
     time_ms: int = 0
-    """It was running then. 0: unknown."""
+    """A time at which the broker was running, or 0 if none is known."""
 
 
 def check_inventories(inventories: Sequence[Inventory], sources: Iterable[Source]) -> None:
