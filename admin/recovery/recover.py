@@ -57,9 +57,9 @@ class Comparison:
     problem: StorageRefused | None = None
     """Why the topics of the other log are unknown."""
     is_kafkas_quorum: bool = False
-    """Whether one of Kafka's controllers may have led last. It sends uncommitted records to brokers too."""
+    """Whether a Kafka controller may have been the last leader. Those send uncommitted records to brokers too."""
     lost_after: OffsetAndEpoch | None = None
-    """The other log goes beyond this point, where the chosen copy ends, or where an earlier recovery has cut it off."""
+    """The point after which the other log's records are lost, because of this recovery or an earlier one."""
 
     @property
     def acknowledged(self) -> bool:
@@ -160,6 +160,7 @@ def choose(shown: tuple[Source, ...], wanted: pathlib.Path | None, epoch_above: 
 
 
 def choice_of_backup(path: pathlib.Path, backup: Backup, epoch_above: int = 0) -> Choice:
+    """Returns the `Choice` for a restore, whose only source is a backup."""
     only = Source.of_backup(path, backup)
     return _choice_of(only, backup.image, (only,), epoch_above)
 

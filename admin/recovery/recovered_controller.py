@@ -54,6 +54,8 @@ class NewVoter:
 
 @attrs.frozen(kw_only=True)
 class Recovered:
+    """The result of `storage recover`: the new directory and the audit record."""
+
     directory: pathlib.Path
     aside: pathlib.Path | None
     """The new name of the voter's old directory, if one was renamed."""

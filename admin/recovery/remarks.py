@@ -83,7 +83,10 @@ _RISKS: Final = {
     Kind.FORMER_ISR: "The former ISR of {} was trusted.",
     Kind.TAKEN_BACK: "The disks alone knew of {}, so configs may be guessed.",
 }
-"""The log keeps these for the final check. None depends on the time, because all voters must restore the same bytes."""
+"""The risks that the log stores for `quorum check-recovery`.
+
+None depends on the time, because all voters must restore the same bytes.
+"""
 
 ACCEPTED_MESSAGE_LOSS: Final = (
     "The brokers' disks were not compared, so any partition may have lost messages."
@@ -92,7 +95,7 @@ UNCOMPARED_DISKS: Final = (
     "The recovery had neither inventories nor --brokers-running, so it cannot rule out lost messages."
 )
 _UNCLEAN_RETURN: Final = "leads again without proof of a clean shutdown"
-"""Controllers of release 0.5.0 stored this among the accepted risks, although nobody was asked."""
+"""A warning that release 0.5.0 stored among the accepted risks, although the operator was never asked."""
 
 
 def is_accepted(risk: str) -> bool:
@@ -102,9 +105,11 @@ def is_accepted(risk: str) -> bool:
 
 @attrs.frozen
 class Remark:
+    """One finding in a recovery's report."""
+
     kind: Kind
     subject: str
-    """It names a topic, a partition or a broker."""
+    """What the remark is about, such as a topic, a partition or a broker."""
     text: str
 
     def document(self) -> dict[str, str]:

@@ -27,9 +27,11 @@ _READABLE_BY_ALL: Final = 0o644
 
 @attrs.frozen(kw_only=True)
 class Rotated:
+    """The old backups that a rotation removed or kept."""
+
     removed: tuple[pathlib.Path, ...]
     spared: tuple[pathlib.Path, ...]
-    """They are old enough to go, but the new backup does not supersede them."""
+    """The backups that were due for removal, but that the new backup does not supersede."""
 
 
 def supersedes(new: BackupHeader, old: BackupHeader) -> bool:
@@ -124,8 +126,9 @@ class Rotation:
             path.unlink(missing_ok=True)
 
     def _files(self, suffix_pattern: str) -> list[pathlib.Path]:
-        """Lists the matching files up to this run's time, newest first. Later ones mean a concurrent run or a wrong
-        clock.
+        """Lists the matching files up to this run's time, newest first.
+
+        Later files are skipped, because they come from a concurrent run or a wrong clock.
         """
         pattern = re.compile(f"({re.escape(self._name)}-{_TIME}){suffix_pattern}")
         matches = []

@@ -88,8 +88,9 @@ class Running:
             )
 
     def _ends_in_gap(self, own: OffsetAndEpoch, end: OffsetAndEpoch) -> bool:
-        """Detects a log that ends in the offsets skipped by an earlier recovery, of which Kafka's format has no
-        record.
+        """Detects a log that ends in the offsets that an earlier recovery skipped.
+
+        A log in Kafka's record format has no record of that recovery.
         """
         source_end = self.chosen_start - OFFSETS_SKIPPED
         return end.epoch - own.epoch >= EPOCHS_SKIPPED and 0 < source_end < own.offset < self.chosen_start
@@ -117,7 +118,7 @@ def _serving(copy: MetadataImage) -> set[int]:
 
 
 def running_remarks(image: MetadataImage, running: Running) -> Iterator[Remark]:
-    """Says what the first controller will make of this image."""
+    """Yields remarks on how the first controller will change the partitions while the brokers keep running."""
     for subject, text in _WHILE_LEADERS_ARE_ALONE.items():
         yield Remark(Kind.LEADER_ALONE, subject, text)
     for topic in sorted(image.topics, key=lambda topic: topic.name):

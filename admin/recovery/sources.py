@@ -64,7 +64,7 @@ class Source:
     attempt: QuorumRecoveryRecord | None = None
     """The recovery that has made this log, if no broker has served under it."""
     is_set_aside: bool = False
-    """An earlier command has moved it out of a given directory."""
+    """Whether an earlier command moved this log out of one of the given directories."""
 
     @classmethod
     def of_backup(cls, path: pathlib.Path, backup: Backup) -> "Source":
@@ -83,7 +83,7 @@ class Source:
 
     @property
     def known_to(self) -> OffsetAndEpoch:
-        """How much of the cluster's history it has."""
+        """The end of the cluster history that this source knows. An unserved attempt knows only its source's."""
         return self.end if self.attempt is None else source_end(self.attempt)
 
     @property
@@ -152,7 +152,7 @@ class Source:
 
     @property
     def source(self) -> pathlib.Path:
-        """Where its log is."""
+        """The directory that contains the log."""
         return source_of_recovery(self.directory)
 
     @property
