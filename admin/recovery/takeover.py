@@ -58,10 +58,10 @@ class _Server:
 
     address: Address
     quorum_name: str | None = None
-    """None if it could not be identified."""
+    """The name of the server's quorum, or None if the server could not be identified."""
     may_vote: bool = True
     voters: Sequence[Address] = ()
-    """Empty if it does not report them, as Kafka's followers do not."""
+    """The voters that the server reports. Kafka followers report none."""
     epoch: int = -1
 
     def __str__(self) -> str:

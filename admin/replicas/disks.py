@@ -33,7 +33,7 @@ class Disks:
     contents: Mapping[str, Collection[TopicPartition]] = attrs.field(factory=dict)
     """The replicas in each working directory."""
     is_cordoned: bool | None = None
-    """None if the broker did not tell."""
+    """Whether all working log directories are cordoned, or None if the broker did not report it."""
     gap: str | None = None
     """Why `sizes` may lack replicas."""
 

@@ -15,7 +15,7 @@ from quorate.admin.text.partition_files import TopicPartition
 
 _LOOK_AGAIN_S: Final = 0.25
 _DELETION_S: Final = 5.0
-"""The replica of a topic that was just deleted looks like a hidden one for a moment."""
+"""How long to wait for a deletion. Until it completes, a deleted topic's replica looks like a hidden one."""
 
 
 @attrs.frozen(kw_only=True)

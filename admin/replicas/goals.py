@@ -23,7 +23,7 @@ class Goal(abc.ABC):
     @property
     @abc.abstractmethod
     def title(self) -> str:
-        """Tells this goal from all others. State files have it, so its wording must stay."""
+        """A text that identifies this goal. State files store it, so its wording must not change."""
 
     @abc.abstractmethod
     def plan(self, view: View, receivers: Collection[int] | None) -> list[Move]:

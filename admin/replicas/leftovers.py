@@ -1,4 +1,4 @@
-"""The throttles that remain after a reassignment from a file, whoever has set them."""
+"""Finds and removes the throttles that remain after a reassignment from a file, whoever set them."""
 
 from collections.abc import Collection, Sequence
 from itertools import groupby
@@ -28,7 +28,7 @@ class Leftover:
 
     kind: ResourceType
     name: str
-    """It is empty for the default of all brokers."""
+    """The topic name or broker id. It is empty for the cluster-wide broker default."""
     key: str
 
     @property

@@ -21,8 +21,9 @@ _SAMPLES_PER_TOPIC: Final = 4
 
 @attrs.define(kw_only=True)
 class PlanLimits:
-    """The target brokers, rack counts and moves that the operator confirmed. The state file keeps them for
-    resuming.
+    """The target brokers, rack counts and moves that the operator confirmed.
+
+    The state file stores them, so that they also apply to a resumed command.
     """
 
     targets: list[int]

@@ -23,6 +23,7 @@ class DirectoryCheck:
 
 
 async def check_directories(session: Session, plan: PlanFile) -> DirectoryCheck:
+    """Checks whether a reassignment can put each replica into the log directory that the plan names."""
     if not plan.directories:
         return DirectoryCheck(conflicts={}, warnings=[])
     running = (await read_brokers(session)).running_with_data

@@ -156,8 +156,9 @@ def _lower(
     factor: int,
     unwanted: Iterable[frozenset[int]],
 ) -> None:
-    """Shrinks a replica set, dropping `unwanted` first. The controller rejects cordoned brokers and awaits fenced
-    ones.
+    """Shrinks a replica set, dropping the `unwanted` brokers first.
+
+    The controller rejects a reassignment that keeps a cordoned broker, and waits for a fenced one.
     """
     topic, _ = topic_partition
     for brokers in unwanted:

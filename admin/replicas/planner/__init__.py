@@ -1,4 +1,4 @@
-"""The steps of which `plan.py` makes its plans. Each of them changes a `Layout` (pure).
+"""The planning steps that `plan.py` combines. Each step changes a `Layout` (pure).
 
 `choosing` gives each partition its number of replicas, in as many racks as possible. `balance` then evens out the
 brokers and the topics: by `levelling`, which is fast, and for a small layout also by `flow`, which is exact.
