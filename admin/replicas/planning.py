@@ -53,7 +53,7 @@ class Planner:
     goal: Goal
     allows_other_reassignments: bool
     check_receivers: Callable[[Collection[int]], Awaitable[None]]
-    """It raises `Refused` if one of these brokers must not get replicas."""
+    """A check that raises `Refused` if one of the given brokers must not get replicas."""
     report: Callable[[str], None]
     _warned: set[str] = attrs.field(factory=set, init=False)
 
@@ -219,8 +219,9 @@ class Planner:
         self._warn_once(self.goal.warnings(view, moves, state.receivers))
 
     def _for_goal(self, view: View, immovable: Collection[TopicPartition], *, is_rack_aware: bool) -> View:
-        """Returns the view to plan on. An immovable partition still counts, but has no leader, so a rebalance skips
-        it.
+        """Returns the view to plan on.
+
+        An immovable partition still counts, but is shown without a leader, so that a rebalance skips it.
         """
         brokers = view.brokers
         if not is_rack_aware:

@@ -30,7 +30,7 @@ from quorate.metadata.protocol.topics import OngoingPartitionReassignment
 _PRODUCE: Final = 0
 _MIN_ISR: Final = "min.insync.replicas"
 _USUAL_FACTOR: Final = 3
-"""A min.insync.replicas above this is too rare to ask every broker about every topic that moves."""
+"""Only partitions with fewer replicas are checked against min.insync.replicas, which is rarely higher."""
 
 
 @attrs.frozen(kw_only=True)

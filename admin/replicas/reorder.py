@@ -32,7 +32,7 @@ REASSIGNING: Final = "it is being reassigned"
 _CHANGED: Final = "its replicas have just changed"
 _BATCH_SIZE: Final = 1_000
 _CORDON_TIMEOUT_MS: Final = 2_000
-"""Short, because the broker that is to be demoted may hang."""
+"""The timeout for reading cordons. It is short, because the broker that is being demoted may hang."""
 _FIRST_PAUSE_S: Final = 0.05
 _LONGEST_PAUSE_S: Final = 2.0
 

@@ -16,8 +16,9 @@ from quorate.metadata.protocol.cluster import (
 
 
 async def read_rights_warnings(session: Session, moves: Sequence[Move], *, is_throttled: bool) -> list[str]:
-    """Returns a dry run's warning about missing permissions. It is no error, since another principal may run the
-    plan.
+    """Returns a dry run's warning about missing permissions.
+
+    This is not an error, because another principal may run the plan.
     """
     if not moves:
         return []

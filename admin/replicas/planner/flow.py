@@ -23,6 +23,8 @@ _RANK: Final = 1 << 40
 
 @attrs.define
 class _Arc:
+    """An arc of the flow network, from node `tail` to node `head`."""
+
     tail: int
     head: int
     flow: int

@@ -11,7 +11,7 @@ import attrs
 Replicas: TypeAlias = tuple[int, ...]
 
 _LARGE_TOPIC: Final = 16
-"""From this number of partitions on, a topic's counts are kept. Those of all small topics would fill the memory."""
+"""The partition count from which a topic's replica counts are cached. Caching all would take too much memory."""
 
 
 class Racks:
@@ -38,7 +38,7 @@ class Racks:
         return self._fuller(used, used.count(own) - 1, own)
 
     def emptiest(self, candidates: Iterable[int], replicas: Collection[int]) -> set[int]:
-        """Of the candidates without a replica, those whose rack has the fewest of `replicas`."""
+        """Returns the candidates that have no replica yet and whose rack has the fewest of `replicas`."""
         used = self.used_by(replicas)
         free = set(candidates)
         free.difference_update(replicas)

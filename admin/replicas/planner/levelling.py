@@ -28,7 +28,9 @@ class Leveller:
     def __init__(
         self, layout: Layout, partitions: Iterable[int], counts: Mapping[int, int], *, only_new: bool = False
     ) -> None:
-        """With `only_new`, only replicas that have moved already move again, which costs nothing."""
+        """Indexes the movable replicas. With `only_new`, these are the already moved ones, which cost no extra
+        copy.
+        """
         self._layout = layout
         self._counts = dict.fromkeys(layout.brokers, 0) | {**counts}
         self._turn = 0
