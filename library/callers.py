@@ -23,9 +23,11 @@ T = TypeVar("T")
 
 
 class Caller(NamedTuple):
+    """Identifies the thread, and the asyncio or trio task, that called the library."""
+
     thread: threading.Thread
     task_id: int | None
-    """None: it is blocking code. The task itself is not kept, so that an abandoned one can be collected."""
+    """The task's id, or None in blocking code. Keeping the task itself would prevent its garbage collection."""
 
 
 def current_caller() -> Caller:
@@ -200,7 +202,7 @@ class _AsyncioWatch:
         self._task = task
         self._ending = ending
         self._timer: asyncio.TimerHandle | None = None
-        """None: it does not watch."""
+        """The timer of the next check, or None while the watch is stopped."""
         self._cancellations = 0
         self._foreign_at_start = task.cancelling()
         self._foreign_at_end = 0

@@ -50,7 +50,7 @@ RATES: Final = ("leader.replication.throttled.rate", "follower.replication.throt
 _ALL_REPLICAS: Final = "*"
 _LOOK_AGAIN_S: Final = 0.05
 _TIMEOUTS_PER_TURN: Final = 5
-"""A peer sends several requests while it holds the directory lock."""
+"""How many request timeouts to wait for the directory lock, whose holder sends several requests."""
 _DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
 
 _Lists: TypeAlias = Mapping[tuple[str, str], set[str]]

@@ -24,13 +24,13 @@ class View:
     """The brokers and the replicas of a cluster at one moment."""
 
     brokers: Mapping[int, Broker]
-    """A broker that has replicas and is missing here is not registered."""
+    """The brokers by id. A broker that has replicas but is missing here is not registered."""
     assignments: Assignments
-    """A partition that is being reassigned has its target here, so each has its real replication factor."""
+    """The replicas of each partition. A reassigning partition has its target, to show its real replication factor."""
     isr: Assignments = attrs.field(factory=dict)
-    """May lack the partitions whose replicas are all in sync."""
+    """The ISR of each partition. Partitions whose replicas are all in sync may be omitted."""
     leaders: Mapping[TopicPartition, int] = attrs.field(factory=dict)
-    """May lack the partitions that their first replica leads. A partition without a leader has -1."""
+    """The leader of each partition, or -1. Partitions that their first replica leads may be omitted."""
     min_isr: Mapping[str, int] = attrs.field(factory=dict)
     """`min.insync.replicas` by topic. May lack the topics where it is 1."""
 

@@ -1,4 +1,4 @@
-"""The keys of `--command-config FILE`: Kafka's client configuration.
+"""Parses `--command-config FILE`, which is a Kafka client configuration.
 
 The same file can be given to Kafka's own tools, and to producers and consumers, so their other keys are known and
 ignored. Unknown keys get a warning. Unsupported security settings are errors.

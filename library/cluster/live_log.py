@@ -43,11 +43,10 @@ class LeaderSilent(NoResponse):
 
 
 class LiveLog:
-    """Reads a running quorum's committed log, from the newest snapshot or, with `oldest`, the oldest available
-    state.
+    """Reads a running quorum's committed log, by default from the newest snapshot.
 
-    With `not_after`, it begins at the oldest state only if that is needed, and helps, to pass this offset.
-    `find` replaces the session's own search for the leader.
+    With `oldest`, it starts from the oldest available state. With `not_after`, it does so only if that offset is
+    still in the log but precedes the newest snapshot. `find` replaces the session's search for the leader.
     """
 
     def __init__(
@@ -65,14 +64,14 @@ class LiveLog:
         self._at = LOG_START
         self._leader: Leader | None = None
         self._reading = trio.CancelScope()
-        """It surrounds the requests in flight."""
+        """The cancel scope of the requests in flight."""
         self._ready: deque[LoadedSnapshot | RecordBatch] = deque()
         self._declined = LOG_START
         """The newest snapshot, if the complete log is read in its place."""
         self._end: Offset | None = None
         self.high_watermark: Offset | None = None
         self.identity: LogIdentity | None = None
-        """As the last response has it. All pieces that `next` has yet to return come from that response."""
+        """The log identity in the last response, from which all pieces that `next` has yet to return come."""
         self.is_kafka = self.is_ensemble = False
 
     @property

@@ -1,4 +1,4 @@
-"""What tells one log from another that has the same offsets and epochs (pure)."""
+"""The identity that distinguishes logs with the same offsets and epochs (pure)."""
 
 import uuid
 
@@ -14,9 +14,9 @@ class LogIdentity:
 
     cluster_id: str
     recovery_id: uuid.UUID | None
-    """None: the log was never recovered or restored."""
+    """The id of the last recovery or restore, or None if there was none."""
     history_id: int | None
-    """None: the leader does not know it, so it may be any."""
+    """The history id, or None if the leader does not know it. None matches any id."""
 
     def contradicts(self, other: "LogIdentity") -> bool:
         """Tells whether the two are certainly different logs."""

@@ -53,9 +53,9 @@ class Leader:
     is_member: bool = False
     """Whether the leader is a member of a ZooKeeper ensemble."""
     high_watermark: int
-    """As the leader reported it when it was found."""
+    """The high watermark that the leader reported when it was found."""
     voters: tuple[Address | None, ...]
-    """None stands for a voter whose address is unknown."""
+    """The address of each voter, or None where it is unknown."""
 
     async def has_majority(self) -> bool:
         """Whether most voters are still in this epoch. If so, no later leader was elected before this call."""
@@ -117,6 +117,7 @@ class Leader:
         )
 
     async def snapshot(self, id: OffsetAndEpoch) -> LoadedSnapshot:
+        """Downloads and verifies a snapshot."""
         data = bytearray()
         kafkas_batches: list[RecordBatch] = []
         position = 0

@@ -46,7 +46,7 @@ class RequestOptions:
     """The longest timeout when several nodes are asked, of which some may be down."""
     client_id: str = CLIENT_ID
     security: ClientSecurity | None = None
-    """None: PLAINTEXT."""
+    """The TLS and authentication settings, or None for PLAINTEXT."""
 
 
 @contextlib.asynccontextmanager

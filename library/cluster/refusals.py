@@ -27,6 +27,8 @@ class NoQuorum(LogRefused):
 
 
 class NotAuthorized(LogRefused):
+    """The client's principal is not allowed to read the metadata log."""
+
     library_remedy = "have an administrator allow it these two operations"
 
     def __init__(self, where: str) -> None:
