@@ -6,7 +6,7 @@
     log4j.properties        the same for those of 3.9 (reload4j)
     broker.log              its log
 
-Kafka's brokers need no `kafka-storage format`: they read the directory's identity from meta.properties, and everything
+Kafka brokers need no `kafka-storage format`: they read the directory's identity from meta.properties, and everything
 else from the quorum.
 """
 

@@ -1,6 +1,6 @@
 """`quorate storage import-kraft`: creates a Quorate controller's directory from those of Kafka controllers.
 
-Cluster id, offsets, epochs, topic ids and record versions are kept, so Kafka's brokers continue at their offset, with
+Cluster id, offsets, epochs, topic ids and record versions are kept, so Kafka brokers continue at their offset, with
 their data. The end of the log gets a batch of a new epoch with the new voters. The directories of the new voters differ
 only in the node's identity.
 """

@@ -11,7 +11,7 @@ progress        the remaining bytes and time
 log_dirs        compares the log directories of a plan file with those of the brokers
 run             the engine: moves one batch after the other, resumes and cancels
 requests        lists, starts and cancels reassignments
-rights          what the login may not do of a plan
+rights          the permissions that the principal lacks for a plan
 state           the file that says what the engine has changed and not yet undone
 throttle        the engine's throttles, beside those of others
 leftovers       the throttles that remain after a reassignment from a file

@@ -88,7 +88,7 @@ class Session:
             if self.zookeeper.why_set_back is not None:
                 raise TokensWentBack(self.zookeeper.why_set_back)
             alarm = self.alarms.new()
-            with trio.move_on_after(self.timeout_s):  # a failed login need not change the state
+            with trio.move_on_after(self.timeout_s):  # an auth failure need not change the state
                 await alarm.rung.wait()
 
     def warn(self, message: str, *arguments: object) -> None:

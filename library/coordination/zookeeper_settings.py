@@ -50,7 +50,7 @@ def zookeeper_settings(
 
     def reject(key: str, why: str) -> None:
         if key == SET_ACL:
-            return  # most commands create nothing, and a broker's own file may have its login elsewhere
+            return  # most commands create nothing, and a broker's own file may have credentials elsewhere
         if any(problem.key == key for problem in problems):
             return
         value = "[hidden]" if key in SECRET and key in texts else texts.get(key)
