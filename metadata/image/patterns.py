@@ -40,7 +40,7 @@ Picker: TypeAlias = Callable[[Numbers], Numbers]
 """A function that takes the members of a partition and returns the brokers at certain positions."""
 
 MAX_LIST: Final = 2**16 - 1
-"""One list of a partition has at most so many brokers, because snapshots and digests count them in 16 bits."""
+"""The most brokers in one list of a partition, because snapshots and digests count them in 16 bits."""
 NOBODY: Final = (NO_LEADER,)
 """`Positions.others` has this value if a partition names no broker beside its replicas, which is usual."""
 WHOLE_PARTITION: Final = -1
@@ -65,7 +65,7 @@ class Trait(enum.IntEnum):
 
 
 _Traits: TypeAlias = frozenset[tuple[Trait, int]]
-"""Each trait comes with the position that has it."""
+"""A set of traits, each paired with the position of the replica that has it, or with `WHOLE_PARTITION`."""
 
 
 class Positions(NamedTuple):

@@ -70,15 +70,15 @@ RUN_RECORDS: Final = 250
 """The maximum number of records in a run. Decoding, replaying or converting one run is a short step."""
 
 _OBJECT_WORK: Final = 4
-"""A Topic or short Config record takes about as long as so many records of a run."""
+"""The cost of a Topic record or a short Config record, measured in records of a run."""
 _SHORT_VALUE_CHARACTERS: Final = 1_000
 _FEW_RECORDS: Final = 4
-"""Smaller batches go to the codec, so that most commands never compile the regular expressions."""
+"""The smallest batch that is read as runs, so that most commands never compile the regular expressions."""
 _KAFKA_RECORDS_PER_STEP: Final = 50
 _STEP_BYTES: Final = 4_096
 """Reading pauses after so many bytes: after each full run, or after several small topics."""
 _LONGEST_LIST: Final = 5
-"""The regular expressions spell out each length of a list, up to this one."""
+"""The longest list that the regular expressions match. They spell out each length separately."""
 
 # The first byte of a CBOR item has its major type in three bits, and an argument in the other five (RFC 8949, 3).
 _BYTES: Final = 2
@@ -114,15 +114,15 @@ class Run:
 
 
 def in_runs(flats: Sequence[Flat]) -> list[Run]:
-    """Cuts records of one type and version into runs that each take a short step."""
+    """Splits records of one type and version into runs of at most `RUN_RECORDS`."""
     return [Run(flats[begin : begin + RUN_RECORDS]) for begin in range(0, len(flats), RUN_RECORDS)]
 
 
 def in_groups(records: Iterable[AnyRecord | Run]) -> Iterator[list[AnyRecord | Run]]:
-    """Groups the records of small topics, so that each group takes as long as one full run at most.
+    """Groups the records of small topics, so that each group takes at most as long as one full run.
 
-    A pause costs about as much as such a record, so groups are converted to Kafka's form about 1.25 times as fast.
-    All other records may be large, and stay alone.
+    A pause costs about as much as such a record, so grouping makes the conversion to Kafka's record format about
+    1.25 times as fast. Any other record may be large, and gets its own group.
     """
     group: list[AnyRecord | Run] = []
     group_work = 0
@@ -328,7 +328,7 @@ def read_kafka_entries(data: bytes, position: int, indexes: range) -> Iterator[A
 
 
 def _read(payload: bytes, record_count: int) -> Steps[list[AnyRecord | Run]]:
-    """Cuts a payload into runs and other records. The codec decodes the others together, at the end."""
+    """Splits a payload into runs and other records. The codec decodes the others together, at the end."""
     if not payload.startswith(array_head(record_count)):
         raise ValueError("another number of records")
     parts: list[Run | None] = []  # None keeps the place of one of `others`

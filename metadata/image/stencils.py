@@ -23,7 +23,7 @@ from quorate.metadata.image.patterns import NOBODY, Pattern
 from quorate.metadata.image.table import BROKER_BYTES, Page
 
 MAX_REPLICAS: Final = 9
-"""A source has room for so many replicas."""
+"""The most replicas that a row may have to be encoded with a template."""
 ROWS_BEFORE_A_TEMPLATE: Final = 16
 """The number of rows of one kind after which it gets a template. Deriving one costs about as much as encoding them."""
 MAX_TEMPLATES_PER_PAGE: Final = 8
@@ -116,9 +116,9 @@ class RowTemplates(Generic[_Kind]):
 
 
 def by_row(page: Page, column: bytes, width: int) -> Iterable[bytes]:
-    """Cuts a column with `width` bytes for each replica of a page into the bytes of each row.
+    """Splits a column with `width` bytes for each replica of a page into the bytes of each row.
 
-    Rows of one size are cut in one call, which saves about a tenth of a conversion.
+    Rows of equal size are split in one call, which saves about a tenth of a conversion's time.
     """
     sizes = {pattern.size for pattern in set(page.patterns)}
     if len(sizes) == 1 and column:
@@ -127,7 +127,7 @@ def by_row(page: Page, column: bytes, width: int) -> Iterable[bytes]:
 
 
 def fits_a_source(pattern: Pattern) -> bool:
-    """Tells whether a row names only its few replicas. With short lists, it also has few different constants."""
+    """Whether rows with this pattern can use a template: their lists are short, and name only replicas."""
     if pattern.size > MAX_REPLICAS or pattern.others != NOBODY:
         return False
     return max(map(len, pattern.positions.lists)) <= MAX_REPLICAS

@@ -68,10 +68,10 @@ SHARED_IDS: Final = Memo[bytes, bytes](bytes, small_entry)
 """Interns directory ids, so that a replica costs only a pointer."""
 
 _directory: Final = Memo(uuid_from_bytes, small_entry).__getitem__
-"""Directories have a cache of their own, because a cluster may have more than `uuid_from_bytes` keeps."""
+"""Converts a directory id to a UUID. It has its own cache, because that of `uuid_from_bytes` may be too small."""
 _FREED_AT_ONCE: Final = 8 * PAGE_ROWS
 _COUNTED_AT_ONCE: Final = 16_384
-"""Counting so many rows and replicas takes a few milliseconds."""
+"""How many rows and replicas are counted together, which takes a few milliseconds."""
 
 
 @attrs.define(eq=False, repr=False)
@@ -233,9 +233,9 @@ class Table:
     EMPTY: ClassVar["Table"]
 
     pages: Sequence[Page]
-    """Invariants: a page has at most `PAGE_ROWS` rows. It has a partition or no rows at all, and the last has one."""
+    """The pages, of at most `PAGE_ROWS` rows each. A page without partitions has no rows, and is never the last."""
     full: bytes
-    """Invariant: each page has a byte here, which is 1 if the page has `PAGE_ROWS` partitions, and else 0."""
+    """One byte for each page: 1 if the page has `PAGE_ROWS` partitions, and otherwise 0."""
     counts: Map[tuple[Trait, int], int]
     """How many of a broker's replicas have a trait. The traits of partitions are counted under NO_LEADER.
 
@@ -448,7 +448,7 @@ class TableEdit:
                 self._own_assignments.discard(page_number)
 
     def _count(self, page: Page, slots: Sequence[int], sign: int) -> None:
-        """Notes rows that come (1) or go (-1). Many are counted together, because each count visits every broker."""
+        """Queues added (1) or removed (-1) rows for counting. Counts are batched, because each visits every broker."""
         patterns, brokers = self._uncounted[sign]
         starts = page.starts
         if len(slots) == len(page.patterns):
@@ -548,9 +548,9 @@ def columns(spans: Iterable[Span]) -> Columns:
 
 
 def in_pages(rows: Sequence[int]) -> Iterator[tuple[int, int, int]]:
-    """Cuts rows into consecutive ones of one page, and yields the page's number, the first slot and the end slot.
+    """Splits rows into consecutive ranges within a page, and yields the page number, first slot and end slot.
 
-    It skips NO_ROW, and cuts there too.
+    A NO_ROW entry is skipped, and ends the current range.
     """
     done = 0
     while done < len(rows):
