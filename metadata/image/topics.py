@@ -75,11 +75,11 @@ class Topic:
 
     name: str
     key: bytes
-    """The topic's id. A UUID would be hashed and compared by Python code."""
+    """The topic's id as bytes, which are faster to hash and compare than a UUID."""
     rows: Sequence[int] = range(0)
     """The row of each partition, or NO_ROW where a number is missing. Most topics need only a range."""
     count: int = 0
-    """Invariant: it is the number of `rows` that are not NO_ROW."""
+    """The number of partitions: the entries of `rows` that are not NO_ROW."""
 
     def add(self, first: int, rows: Sequence[int]) -> None:
         """Gives these rows to new partitions, from number `first` on."""
@@ -217,7 +217,7 @@ class TopicsImage:
 
     by_key: Map[bytes, Topic] = attrs.field(repr=False)
     _names: SortedKeys[tuple[str, bytes]] = attrs.field(repr=False)
-    """Invariant: it has the name and the key of each topic in `by_key`, and nothing else."""
+    """The name and the key of exactly the topics in `by_key`, sorted."""
     table: Table = attrs.field(repr=False)
     partition_count: int
 
@@ -261,7 +261,7 @@ class TopicsImage:
     def extended(
         self, page: Page, continued: int, new: Sequence[tuple[str, bytes, int]]
     ) -> "TopicsImage | None":
-        """Returns the image with these rows, or None if they conflict with it. `kafka_pages` has the gain.
+        """Returns the image with these rows added, or None if they conflict with it. It serves `kafka_pages`.
 
         The first `continued` rows are the next partitions of a present topic. The others are those of the `new` topics,
         each of which has a name, a key and its number of partitions.
@@ -335,7 +335,9 @@ class TopicsDelta:
         self._own_topics: set[bytes] = set()
         """The topics that these records have made or copied. No image has them yet, so they may be changed."""
         self._waiting: dict[bytes, list[FlatPartition]] = {}
-        """The next partitions of each topic. A write to the table is costly, and a topic may have only a few."""
+        """The new partitions of each topic that are not in the table yet. They are batched, because a write is
+        costly.
+        """
         self._waiting_count = 0
 
     def deleted(self) -> Mapping[uuid.UUID, TopicImage]:
@@ -510,7 +512,7 @@ class TopicsDelta:
         self._waiting.setdefault(topic.key, []).extend(flats)
         self._waiting_count += len(flats)
         if self._waiting_count >= RUN_RECORDS:
-            self._table()  # it writes them, while that is still a short step
+            self._table()  # adds the waiting partitions while they are still few
 
     def _add(self, table: TableEdit, new: Mapping[bytes, Sequence[FlatPartition]]) -> None:
         """Adds partitions to the table and to their topics. The partitions of a topic have consecutive numbers."""

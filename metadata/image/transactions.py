@@ -13,7 +13,7 @@ from quorate.metadata.records import AbortTransactionRecord, BeginTransactionRec
 R = TypeVar("R")
 
 Part = Literal["visible", "begin", "held", "end", "abort"]
-"""Held records become visible at the end of their transaction; an abort drops them."""
+"""The kind of a part of a batch. "held" records become visible when their transaction ends, unless it aborts."""
 
 _MARKERS: Final[dict[type, Part]] = {
     BeginTransactionRecord: "begin",
@@ -35,7 +35,8 @@ class TransactionReader:
         """The offset at which the open transaction began."""
 
     def split(self, base_offset: int, records: Sequence[R]) -> Iterator[tuple[Part, int, int, Sequence[R]]]:
-        """Cuts the next batch into parts, and yields the kind, first offset, last offset and data records of each.
+        """Splits the next batch into parts, and yields the kind, first offset, last offset and data records of
+        each.
 
         Raises:
             ReplayError: a transaction inside a transaction, or an end without a beginning.

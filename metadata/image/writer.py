@@ -57,10 +57,10 @@ from quorate.metadata.records.features import CORDONED_DIRECTORIES_SINCE, METADA
 DIGEST_FORM: Final = b"\x01"
 """The first byte of every digest: digests of different forms cannot be compared."""
 _DIGEST_LEVEL: Final = 30
-"""Other records are hashed as this metadata.version writes them, whatever the image's own is: it loses nothing."""
+"""The metadata.version at which records are hashed, whatever the image's own. It can hold every field."""
 _SUM_BYTES: Final = 32
 _PIECE_RECORDS: Final = 64
-"""Five such runs fill a batch of a snapshot."""
+"""The number of Partition records that are encoded together. Five such runs fill a snapshot batch."""
 _NO_BROKER: Final = NodeId(-1)
 
 _Record = TypeVar("_Record")
@@ -89,7 +89,7 @@ def packed_snapshot_records(
 
 
 def records_without_topics(image: MetadataImage) -> Iterator[AnyDataRecord]:
-    """Yields the records of all other parts, in versions that lose nothing."""
+    """Yields the records of everything except topics and partitions, in versions that lose no field."""
     return _records_at(image, _DIGEST_LEVEL, ())
 
 

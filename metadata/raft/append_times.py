@@ -1,5 +1,6 @@
-"""Looks up the append time of the batch before an offset, which `core.set_back` uses to detect reverted logs
-(pure).
+"""Looks up the append time of the batch before an offset (pure).
+
+`core.set_back` uses that time to detect reverted logs.
 """
 
 from typing import Final
@@ -9,7 +10,7 @@ from quorate.metadata.raft.core.log_interface import Log
 from quorate.metadata.raft.core.messages import UNKNOWN_TIME
 
 INSIDE_A_BATCH: Final = -1
-"""No batch ends at the offset. It differs from every append time."""
+"""The result if no batch ends at the offset. It differs from every append time."""
 
 
 def append_time_before(log: Log, offset: Offset) -> int:
@@ -32,8 +33,9 @@ def append_time_before(log: Log, offset: Offset) -> int:
 
 
 class AppendTimes:
-    """Caches the last append time lookup. All replicas ask a new leader for the same offset, and a batch may have 8
-    MiB.
+    """Caches the last lookup of an append time.
+
+    All replicas ask a new leader for the same offset, and the batch to read may have 8 MiB.
     """
 
     def __init__(self, log: Log) -> None:
@@ -42,9 +44,7 @@ class AppendTimes:
         self._found = UNKNOWN_TIME
 
     def before(self, offset: Offset, generation: int) -> int:
-        """Returns the append time before `offset`. A truncation raises the log's `generation`, invalidating the
-        cache.
-        """
+        """Returns the append time before `offset`. A new log `generation`, as after a truncation, forces a lookup."""
         if self._asked != (offset, generation) or self._found == UNKNOWN_TIME:
             self._asked, self._found = (offset, generation), append_time_before(self._log, offset)
         return self._found

@@ -155,7 +155,7 @@ class Applier:
 
 
 def _in_groups(batches: Sequence[RecordBatch], max_records: int) -> Iterator[Sequence[RecordBatch]]:
-    """Consecutive batches with at most so many records; a larger batch is alone."""
+    """Yields groups of consecutive batches with at most `max_records` records. A larger batch is its own group."""
     first = 0
     for at in range(1, len(batches)):
         if batches[at].end_offset - batches[first].base_offset > max_records:

@@ -56,7 +56,7 @@ class Format:
 
     quorum_name: str
     initial_voters: tuple[InitialVoter, ...] = ()
-    """If there are none, it learns the voters from the leader's log."""
+    """The quorum's initial voters. If it is empty, the controller learns the voters from the leader's log."""
     creates_quorum: bool = False
 
 
@@ -127,6 +127,7 @@ class Bootstrap:
     def _create(
         self, answers: Answers, reports: Mapping[Address, Report], previous: tuple[InitialVoter, ...]
     ) -> Wait | Format:
+        """Decides whether to create a quorum, which needs the same empty directories in two successive rounds."""
         node_id = NodeId(self._own.node_id)
         empty: dict[NodeId, uuid.UUID] = {node_id: self._own.directory_id}
         failures: dict[NodeId, str] = {}

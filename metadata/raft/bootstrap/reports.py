@@ -80,7 +80,7 @@ class Report:
     quorum_name: str = ""
     """The name of its quorum (`ids.quorum_name`). Without a quorum, it is the cluster id that it requires, if any."""
     listed_voters: tuple[ListedVoter, ...] = ()
-    """The setting of a controller that is waiting."""
+    """The value of quorate.bootstrap.voters, if the controller is still waiting."""
     initial_voters: tuple[InitialVoter, ...] = ()
     """The voters with which its quorum began, as long as its log starts with them."""
     reason: str = ""

@@ -34,6 +34,6 @@ def why_not_create(
 
 
 def majority_quorum(voters: Collection[NodeId], quorums: Mapping[NodeId, str]) -> str | None:
-    """Returns the quorum that a majority of the voters has reported. Any other has only taken over an address."""
+    """Returns the name of the quorum that a majority of the voters has reported, or None."""
     counts = Counter(name for node_id, name in quorums.items() if node_id in voters)
     return next((name for name, count in counts.items() if 2 * count > len(voters)), None)

@@ -179,7 +179,7 @@ class BootstrapDirectory:
         return directory_id
 
     def _add_initial_voters(self, plan: FormatPlan, rng: random.Random) -> None:
-        """Writes the snapshot last, so that the directory is still unused after a crash in between."""
+        """Adds the initial voters to a formatted directory. The snapshot comes last, so a crash leaves it unused."""
         _, voters = first_voters(plan, rng)
         with (
             failing_storage("Writing the initial voters", self.path),
