@@ -33,7 +33,7 @@ CONTROL: Final = 0b0000_0001
 MAX_BATCH_BYTES: Final = 8 * 1024 * 1024
 """Kafka's largest metadata batch. Both formats of a controller's batch stay within it."""
 MAX_STORED_BATCH_BYTES: Final = 20 * 1024 * 1024
-"""Only the batches of an ensemble exceed `MAX_BATCH_BYTES`, which was this limit until release 0.2."""
+"""The largest stored batch. Only an ensemble's batches exceed `MAX_BATCH_BYTES`, the limit until release 0.2."""
 MAX_BATCH_RECORDS: Final = 10_000
 
 _HEADER: Final = struct.Struct(">IIBBqiIq")

@@ -17,13 +17,13 @@ from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, R
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 
 MAX_PAYLOAD: Final = MAX_BATCH_BYTES - 64
-"""The limit for the records of a batch, in either form. Kafka's batch header has 61 bytes, and ours has fewer."""
+"""The size limit of a batch's records in either format. Kafka's batch header has 61 bytes, and Quorate's fewer."""
 
 _SMALL_RECORD: Final = 4 * 1024
 _FRAME_BYTES: Final = 32
 """Per record: varints of the record and the metadata frame, version, tagged sections."""
 _WORST_GROWTH: Final = 4
-"""An int32 has 4 bytes in Kafka's form and at least 1 in CBOR; strings and ids are not longer in Kafka's form."""
+"""The largest growth from CBOR to Kafka's record format: an int32 may go from 1 byte to 4."""
 _PER_WIDE_FIELD: Final = 16
 """Added per record for its few int64 and float64 fields."""
 
@@ -40,9 +40,9 @@ class BatchLimit(NamedTuple):
 
 
 SNAPSHOT_BATCH: Final = BatchLimit(max_records=320, max_bytes=512 * 1024)
-"""Writing, converting or loading such a batch is a short slice."""
+"""The limit of a snapshot batch, small enough to write, convert or load in one short time slice."""
 LOG_BATCH: Final = BatchLimit(max_records=1_000, max_bytes=2 * 1024 * 1024)
-"""For records that need not share a batch of the log."""
+"""The limit of a log batch, for records that may be spread over several batches."""
 
 
 def split_into_batches(

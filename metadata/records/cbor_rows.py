@@ -57,9 +57,9 @@ class RowForm:
     fields: tuple[tuple[str, _Converter], ...]
     """The fields of this version, by name."""
     pack: Callable[[Any], list[Any]]
-    """An object as a row. Raises InvalidValue."""
+    """Converts an object to a row. Raises InvalidValue."""
     unpack: Callable[[tuple[Any, ...]], Any]
-    """A row as an object. Raises InvalidValue."""
+    """Converts a row to an object. Raises InvalidValue."""
 
     def why_not_packed(self, source: Any, error: InvalidValue) -> str:
         """The error message for an invalid object."""
@@ -158,7 +158,7 @@ def _array(item: _Converter) -> _Converter:
 
 
 def _integers(kind: Scalar) -> _Converter:
-    """As `_array(_integer(kind))`, without a call for every replica of every partition."""
+    """Returns a converter for an array of integers that avoids a function call for each element."""
     low, high = INT_RANGES[kind]
 
     def convert(value: Any) -> Any:
@@ -366,4 +366,4 @@ FORMS: Final[Mapping[tuple[int, ...], RowForm]] = {
     for record_class in ALL_RECORDS
     for version in range(record_class.versions[0], record_class.versions[1] + 1)
 }
-"""(type number, version) -> form."""
+"""The row converters of every record, by type number and version."""

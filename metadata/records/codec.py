@@ -22,7 +22,7 @@ from quorate.metadata.records import AnyRecord, OpaqueRecord, Record
 from quorate.metadata.records.cbor_rows import FORMS, InvalidValue
 
 _MAX_DEPTH: Final = 8
-"""Payload, record, voters, voter, endpoints, endpoint: the deepest record needs six."""
+"""The nesting limit. The deepest record needs six levels: payload, record, voters, voter, endpoints, endpoint."""
 # Every tag that cbor2 6 decodes by itself; all others reach the tag hook.
 _BUILT_IN_TAGS: Final = (
     *(0, 1, 2, 3, 4, 5, 24, 25, 28, 29, 30, 35, 36, 37, 52, 54, 100, 256, 258, 260, 261, 1004, 43000, 55799),
@@ -64,8 +64,7 @@ def encode_records(records: Sequence[Record]) -> bytes:
 
 
 def join_payload(count: int, pieces: Iterable[bytes]) -> bytes:
-    """The payload of `count` records in all, from what `encode_records` made of each piece: the same bytes that
-    `encode_payload` makes of all of them at once."""
+    """Joins results of `encode_records`, with `count` records in all, into the payload of a batch."""
     return array_head(count) + b"".join(pieces)
 
 

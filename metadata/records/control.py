@@ -1,7 +1,7 @@
 """Control records, which Raft writes about the quorum itself (KIP-595, KIP-630, KIP-853).
 
-In Kafka's form each of them begins with its own version and is identified by the record's key; here the
-version is the one that every record has, and the type numbers are negative.
+In Kafka's record format, each begins with its own version and is identified by the record's key. In Quorate's, they
+have a version like every other record, and negative type numbers.
 """
 
 import uuid

@@ -122,7 +122,7 @@ class Declared:
     empty_is_null: bool = False
     """Whether Kafka's record format stores an empty tuple as null."""
     unchanged: int | None = None
-    """In Kafka's form UNCHANGED is this number (null, or an empty array, where the kind is an array)."""
+    """The number for UNCHANGED in Kafka's record format. Array fields use null or an empty array instead."""
     codes: Mapping[bool, int] | None = None
     """The int8 that Kafka's format has for each bool."""
     ours: bool = False
@@ -145,7 +145,7 @@ class Field:
     name: str
     declared: Declared
     default: Any
-    """`attrs.NOTHING` where the field must be given."""
+    """The default value, or `attrs.NOTHING` for a required field."""
 
     @property
     def kafka_name(self) -> str:

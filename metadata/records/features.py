@@ -49,14 +49,17 @@ STREAMS_VERSION: Final = "streams.version"
 TRANSACTION_VERSION: Final = "transaction.version"
 
 LIGHTWEIGHT: Final = "quorate.lightweight"
-"""A mark, not a level: a broker whose registration lists this feature (1 to 1) holds no topic data, so its replicas
-are in sync whenever it is unfenced. Never finalized."""
+"""A marker feature of a broker that holds no topic data, so its replicas are in sync whenever it is unfenced. It
+has the range 1 to 1, and is never finalized.
+"""
 UNREGISTERED: Final = "quorate.unregistered"
-"""A mark, not a level: a controller's registration that lists this feature replaces one that was removed, at a
-metadata.version without UnregisterControllerRecord. Never finalized."""
+"""A marker feature of a controller registration that counts as removed, for a metadata.version without
+UnregisterControllerRecord. It is never finalized.
+"""
 SNAPSHOT_FORMAT: Final = "quorate.snapshot.format"
-"""A mark, not a level: the highest version in a registration is the newest format of snapshots that the node reads.
-Its lowest is 0, which Kafka's controllers accept for a feature that they do not know. Never finalized."""
+"""A marker feature whose highest version is the newest snapshot format that the node reads. Its lowest is 0, which
+Kafka controllers accept for an unknown feature. It is never finalized.
+"""
 
 # The first level with …
 FEATURE_RECORDS_SINCE: Final = 4
@@ -165,8 +168,9 @@ SUPPORTED: Final[Mapping[str, SupportedRange]] = {
 
 
 NEEDED_METADATA_VERSION: Final[Mapping[str, tuple[tuple[int, int], ...]]] = {ELR_VERSION: ((1, ELR_SINCE),)}
-"""feature: (its level, the lowest metadata.version with which that level works). The other features need none, whatever
-a new cluster has at which level (`default_features`)."""
+"""For each feature, pairs of a level and the lowest metadata.version that it needs. Other features need none,
+whatever their defaults are (`default_features`).
+"""
 
 
 _DEFAULTS_SINCE: Final = (

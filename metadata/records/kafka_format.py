@@ -100,7 +100,7 @@ def decoded(batch: RecordBatch) -> KafkaBatch:
 
 
 def decode_batches(data: bytes) -> Iterator[KafkaBatch]:
-    """As `read_batches`, with the records decoded."""
+    """Yields the batches of `read_batches` with their records decoded."""
     return map(decoded, read_batches(data))
 
 

@@ -1,5 +1,4 @@
-"""Encodes and decodes records in Kafka's format, from the declarations in `records`. `kafka_format` handles
-batches.
+"""Encodes and decodes single records in Kafka's record format. `kafka_format` handles batches.
 
 Kafka's nodes follow the log in this form, at the same offsets. No record has code of its own: the declarations give
 its fields, their order, their types and their tags.
@@ -228,9 +227,9 @@ class _Body:
     """The fields of a record or struct at one version."""
 
     untagged: tuple[tuple[str, _Codec], ...]
-    """(name, form)."""
+    """The name and the codec of each untagged field."""
     tagged: tuple[tuple[int, str, Any, _Codec], ...]
-    """(tag, name, default, form), by tag."""
+    """The tag, name, default and codec of each tagged field, sorted by tag."""
     never_null: frozenset[str]
 
     @classmethod
@@ -317,7 +316,7 @@ def decode_record(value: bytes) -> AnyDataRecord:
 
 
 def encode_control(record: ControlRecord) -> tuple[bytes, bytes]:
-    """(key, value) of a control record in Kafka's log."""
+    """Returns the key and the value of a control record in Kafka's record format."""
     out = bytearray(_VERSION.pack(record.version))
     _BODIES[record.type_number, record.version].write(out, record)
     return _CONTROL_KEY.pack(0, record.control_type), bytes(out)

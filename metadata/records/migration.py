@@ -1,8 +1,8 @@
 """The operator's orders for the migration from ZooKeeper. The migration state is Kafka's record (`flow`).
 
 Kafka's migration starts automatically when the last broker has registered, and is rolled back by deleting znodes by
-hand. In Quorate both are orders in the log, which survive leader changes and name their operator. Kafka's form has a
-NoOp at their offsets.
+hand. In Quorate both are orders in the log, which survive leader changes and name their operator. Kafka's record
+format has a NoOp at their offsets.
 """
 
 import enum
