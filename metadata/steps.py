@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 
 STEP_ITEMS: Final = 256
-"""Ops, changes, watches or events in one step: about a millisecond."""
+"""The number of operations, changes, watches or events in one step, which takes about a millisecond."""
 STEP_ZNODES: Final = 32
 """Znodes whose ACLs one step checks. The longest ACL takes as long as dozens of other items."""
 

@@ -378,7 +378,7 @@ def release_free_memory() -> None:
 
 
 def free_ticket_cache(extension: str | None, name: bytes) -> None:
-    """Frees a cache of Kerberos, if the extension's file is linked to libkrb5. Otherwise a few kilobytes stay."""
+    """Frees a Kerberos ticket cache, if the extension module is linked to libkrb5. Otherwise a few kilobytes leak."""
     with contextlib.suppress(ImportError, OSError, AttributeError):
         import ctypes
 
@@ -393,12 +393,12 @@ def free_ticket_cache(extension: str | None, name: bytes) -> None:
 
 
 def die_with_parent() -> None:
-    """This process gets SIGKILL when the thread that started it ends, also after exec. Only Linux offers that."""
+    """Asks Linux to send this process SIGKILL when the thread that started it exits. The request survives exec."""
     _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def adopt_orphans() -> None:
-    """A descendant whose parent exits becomes a child of this process, not of init. Only Linux offers that."""
+    """Asks Linux to make orphaned descendants children of this process instead of init."""
     _prctl(_PR_SET_CHILD_SUBREAPER, 1)
 
 

@@ -4,7 +4,7 @@ import re
 from typing import Final
 
 MAX_NAME_LENGTH: Final = 249
-"""A topic's name is part of a directory's name on Kafka's brokers."""
+"""The longest topic name. Kafka brokers use the name as part of a directory name."""
 ILLEGAL_CHARACTER: Final = re.compile(r"[^a-zA-Z0-9._-]")
 
 

@@ -1,6 +1,6 @@
 """The records of a recovery without a majority of the old quorum (`quorate storage recover|restore`).
 
-Kafka has no such records: its form has a NoOp at their offsets (`DataRecord.in_kafka`).
+Kafka has no such records, so Kafka's record format has a NoOp at their offsets (`DataRecord.in_kafka`).
 """
 
 import uuid
