@@ -2,7 +2,7 @@
 
 - `RequestRejected`: the request gets an error response with one of Kafka's codes.
 - `RemoteProtocolError`: the peer broke the protocol. Only its connection is closed.
-- `InvariantViolated`: a bug or a corrupt disk. The process ends, since the node's state cannot be trusted.
+- `InvariantViolated`: a bug or a corrupt disk. The process exits, since the node's state cannot be trusted.
 
 `assert` is not used for this, since `python -O` removes it.
 """

@@ -142,7 +142,7 @@ def try_lock(fd: int, *, shared: bool) -> bool:
     """Locks a file until it is closed; False if another process or another descriptor has the lock.
 
     flock separates two users in one process, and lockf is the lock that Kafka's programs use. On Linux they are
-    independent. On macOS each excludes the other: flock is enough, and lockf would fail against our own flock.
+    independent. On macOS each excludes the other: flock is enough, and lockf would fail against that flock.
     """
     kind = (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB
     try:

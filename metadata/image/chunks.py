@@ -12,7 +12,7 @@ store it; they are read, but no longer written. Numbers are big-endian:
 Format 2 has these blocks in place of those of format 3 (`packed`), in the order F, (T, C…)…, I…, N:
 
     T  the next topics by name: id · name's bytes u16 · chunks u16 · name · each chunk's length u32
-    C  the next bytes of those topics' chunks, cut anywhere
+    C  the next bytes of those topics' chunks, split anywhere
     I  an index from brokers to chunk numbers. Release 0.2.0 could store a wrong one, and no node reads it
     N  the next chunk number u64; it ends the topics
 """

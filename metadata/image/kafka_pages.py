@@ -2,7 +2,7 @@
 
 Kafka writes each topic, and then its partitions from number 0 up. Its numbers have a fixed width, so all partitions
 whose lists have the same lengths share a *layout*. One regular expression checks a run of their entries, and one
-`Struct` cuts them into the bytes of the columns.
+`Struct` splits them into the bytes of the columns.
 
 This is a shortcut past `read_plainly`, which must give the same image. That function gets every stretch of a batch in
 which anything is unusual, so it alone reports errors. The shortcut is at least three times as fast.

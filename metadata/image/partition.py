@@ -14,7 +14,7 @@ LAST_EPOCH: Final = 2**31 - 1
 def epoch_after(epoch: int) -> int:
     """Returns the next leader epoch or partition epoch.
 
-    It wraps around like Java's int, because Kafka's nodes compute the epochs themselves from the same records.
+    It wraps around like Java's int, because Kafka nodes compute the epochs themselves from the same records.
     """
     return epoch + 1 if epoch < LAST_EPOCH else -LAST_EPOCH - 1
 

@@ -7,5 +7,5 @@ class ReplayError(UnreadableLog):
     """Raised when a record changes something that does not exist, or creates something that already exists.
 
     Before an append, this is a bug in the handler. For a committed record, this node's state differs from the quorum's,
-    and the process must end.
+    and the process must exit.
     """

@@ -1,7 +1,7 @@
 """The table of all partitions (pure).
 
 A million partitions as objects would take a gigabyte, and keep the garbage collector busy. So each partition is a
-*row* of one table, and a topic is a name with row numbers. The table is cut into *pages* of 128 rows, whatever their
+*row* of one table, and a topic is a name with row numbers. The table is split into *pages* of 128 rows, whatever their
 topics. A page stores its rows column by column:
 
     topic "a": rows 0, 1        topic "b": row 3

@@ -4,7 +4,7 @@ One link per address and expected replica, connected on demand. A peer reports i
 another replica gets no requests (`core.addresses`). A link never retries: the core decides whether and when to do so,
 and needs to know immediately that a connection was refused (REFUSED) or broke (RESET).
 
-The form of a fetch belongs to the connection: one of Apache Kafka's controllers is asked in its `Dialect`.
+The encoding of a fetch depends on the connection: a Kafka controller gets it in its own `Dialect`.
 
 The response to a fetch is awaited while its bytes arrive (`core.transfers`). If the core has given up on it, the
 connection is closed: the rest would take the link, and later requests would wait for it.

@@ -9,8 +9,8 @@ so every reader checks the leader's CRC.
 `length` counts everything after itself; the crc covers everything after itself. The payload is one canonical
 CBOR array of records (`codec`). One offset per record, control records included.
 
-A batch that one of Apache Kafka's controllers has sealed is stored in format 2: its payload is that whole batch. So its
-boundaries and its unknown fields survive, Kafka's nodes get their own bytes back, and no acknowledgement waits for
+A batch that a Kafka controller has sealed is stored in format 2: its payload is that whole batch. So its
+boundaries and its unknown fields survive, Kafka nodes get their own bytes back, and no acknowledgement waits for
 decoding. Kafka limits a batch by bytes only, so format 2 has no limit of records.
 """
 

@@ -5,7 +5,7 @@
   array.
 - The codec accepts exactly what it emits: `encode_payload(decode_payload(b)) == b`, anything else is
   `MalformedRecord`. Two encodings of one record would be two CRCs and two digests for the same log.
-- Nothing is encoded that could not be decoded by every replica, or written in Kafka's form: ranges, the length
+- Nothing is encoded that could not be decoded by every replica, or written in Kafka's format: ranges, the length
   of strings, and fields that the version lacks (silently dropped, the leader's image would differ from all
   others).
 

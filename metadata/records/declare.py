@@ -1,7 +1,7 @@
 """The building blocks of record declarations: field types, versions and tags.
 
 A record is declared once, as a value class. Each field's attrs metadata holds a `Declared`: Kafka's type, the first
-version with the field, its tag, a description, and whether it is a secret. The CBOR rows (`cbor_rows`), Kafka's form
+version with the field, its tag, a description, and whether it is a secret. The CBOR rows (`cbor_rows`), Kafka's format
 (`kafka_format`) and what may be printed (`redaction`) are derived from it.
 
 Source of every declaration: the schemas in Kafka's own jars (`common/metadata/*.json` and

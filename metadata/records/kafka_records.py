@@ -1,6 +1,6 @@
 """Encodes and decodes single records in Kafka's record format. `kafka_format` handles batches.
 
-Kafka's nodes follow the log in this form, at the same offsets. No record has code of its own: the declarations give
+Kafka nodes follow the log in this format, at the same offsets. No record has code of its own: the declarations give
 its fields, their order, their types and their tags.
 
     data record   unsigned varint frame (1) · unsigned varint api key · unsigned varint version · body
@@ -8,8 +8,8 @@ its fields, their order, their types and their tags.
     body          the untagged fields in order · count of tagged fields · (tag · size · value)*
 
 Flexible encoding throughout (KIP-482): lengths are unsigned varints plus one, 0 is null. A tagged field that has its
-default is left out. Fields of our own (in snapshot headers and footers) do not exist here and come back as defaults;
-for a record of our own there is a NoOp at its offset.
+default is left out. Quorate-only fields (in snapshot headers and footers) are omitted and come back as defaults;
+a record that only Quorate has becomes a NoOp at its offset.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -7,18 +7,18 @@ address that the voter advertises, the address in the log, the bootstrap servers
 - *Node id and directory id identify a replica, its address does not.* Each request to a voter names both
   (`Peer.replica`). The connection compares them with what the process reports when it opens. Two quorums formatted with
   the same cluster id have the same name: without this check a voter would follow the other quorum's leader and truncate
-  committed records. Kafka's controllers and nodes of release 0.1 do not report their identity: they are accepted only
+  committed records. Kafka controllers and nodes of release 0.1 do not report their identity: they are accepted only
   at the address in the log or at the one they advertise (`Peer.must_identify`).
 - *An observer asks any voter of its own log* (`Peer.voters`): a bootstrap server may belong to the other quorum, whose
-  records would be appended after ours.
+  records would be appended to this log.
 - *Vote and BeginQuorumEpoch carry the directory id of the receiving voter.* It is checked before anything else, also
-  before the epoch: a persisted epoch of the other quorum would depose our leader.
+  before the epoch: a persisted epoch of the other quorum would depose this quorum's leader.
 - *An untested address never replaces a working one.* An address that a voter advertises enters the log only after that
   replica has responded there: one wrong line, rolled out to all controllers, would leave no reachable address in the
   log. The leader tests its followers' new addresses. Another voter tests the leader's, because a host can reach itself
   at addresses that mean nothing elsewhere. Only a sole voter's address is accepted untested.
-  Kafka's leader tests nothing, and Raft knows one listener, so a controller also decides (`EndpointsApproved`).
-- *A leader reports one address for a whole epoch*: Kafka's brokers keep the first one. It is the address in the log,
+  A Kafka leader tests nothing, and Raft knows one listener, so a controller also decides (`EndpointsApproved`).
+- *A leader reports one address for a whole epoch*: Kafka brokers keep the first one. It is the address in the log,
   unless the leader has reached itself at its new address and not at the one in the log. If its new address enters the
   log and it has not reached itself at the reported one, it resigns: observers would never find it in this epoch.
 
@@ -265,7 +265,7 @@ def own_endpoint(core: CoreState) -> Endpoint | None:
 def announced(core: CoreState, role: Leader) -> tuple[Endpoint, ...]:
     """Returns the address of this epoch, and an address for each other listener that any voter has.
 
-    Kafka's controller exits if its leader announces no address for the listener that it uses itself, and so does a
+    A Kafka controller exits if its leader announces no address for the listener that it uses itself, and so does a
     broker that asks that controller. So the address of this epoch stands in for a listener that this leader lacks.
     """
     entry = _last_listing(core).voters.get(core.id)

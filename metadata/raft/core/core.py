@@ -113,7 +113,7 @@ class RaftCore(CoreState):
 
         Raises:
             RequestRejected: a proposal by a controller that does not lead this epoch; nothing has changed.
-            InvariantViolated: the process must end.
+            InvariantViolated: the process must exit.
         """
         check(
             self.installing is None or isinstance(event, SnapshotInstalled),

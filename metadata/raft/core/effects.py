@@ -1,7 +1,7 @@
 """What the Raft core wants done after an event: writes to the disk, messages, and news for the state machine.
 
 The core does no I/O. Each step returns one `Effects`, and `effects_executor.effect_steps` executes its fields in their
-order here; only notes and warnings are logged first. If an effect fails the process ends, because the core already
+order here; only notes and warnings are logged first. If an effect fails the process exits, because the core already
 believes that it has happened.
 """
 

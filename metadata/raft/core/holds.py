@@ -49,7 +49,7 @@ class SnapshotHolds:
     ) -> OffsetAndEpoch | None:
         """The snapshot whose conversion this reader has asked for.
 
-        Kafka's broker starts again with a Fetch if the conversion outlasts its timeout. If it were offered the newest
+        A Kafka broker starts again with a Fetch if the conversion outlasts its timeout. If it were offered the newest
         snapshot each time, it would never get one from a busy leader.
         """
         if reader is None or not self._lasts(reader, now_ms):

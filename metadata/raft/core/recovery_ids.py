@@ -129,7 +129,7 @@ class Generation(NamedTuple):
 
     quorum_name: str
     epoch: int
-    """It is -1 for a release that does not report it."""
+    """The quorum's epoch, or -1 for a release that does not report it."""
     began_ms: int = BEGAN_UNKNOWN
     """See `ElectionState.log_began_ms`."""
 

@@ -152,7 +152,7 @@ def on_flushed(core: CoreState, event: LogFlushed, now_ms: int) -> None:
     """Records that everything appended before the start of a flush is now durable.
 
     Safety rule: a flush from before a truncation counts for nothing; `generation` tells them apart. Otherwise: a flush
-    up to offset 20 ends, but its report is late. The log is cut to 10, and grows to 20 again. The report would then
+    up to offset 20 ends, but its report is late. The log is truncated to 10 and regrows to 20. The report would then
     acknowledge ten records that are not on disk. This is a second defence: `may_fetch` already waits for the report.
     """
     log = core.log

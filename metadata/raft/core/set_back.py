@@ -11,7 +11,7 @@ then has other records at equal offsets and epochs, and Raft's log matching no l
   leads (`read_index`).
 - A replica whose committed records the leader lacks objects, instead of truncating them.
 
-The side without a majority stops, and keeps its log: it may be the last copy of acknowledged records. Kafka's brokers
+The side without a majority stops, and keeps its log: it may be the last copy of acknowledged records. Kafka brokers
 and earlier releases send none of these fields. A controller judges the former by `lacks_record`, before Raft sees them.
 
 Writes: `fetch_at_ms`, `role`.

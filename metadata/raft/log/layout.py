@@ -11,7 +11,7 @@
     reserve                                         disk space for a controlled shutdown when the disk is full
     successor                                       the node has met the quorum that replaces its own
     joins                                           from `storage join`: the controller makes itself a voter, once
-    refused-logs                                    where the logs of Kafka's brokers end that contradict this one
+    refused-logs                                    where the logs of Kafka brokers end that contradict this one
 
 Prefix: `magic u32 · flushed_to i64 · crc32c u32`. `flushed_to` is the flushed end offset when the batch was written. So
 a corrupt batch below any such bound is lost data, not a torn tail. The CRC also covers the position (segment, byte) and

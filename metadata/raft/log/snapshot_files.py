@@ -35,9 +35,12 @@ from quorate.metadata.records.batch import MAX_STORED_BATCH_BYTES, CorruptBatch,
 
 _LENGTH_BYTES: Final = 4
 _HASHED_AT_START: Final = 16 * 1024 * 1024
-"""For a larger snapshot, a starting node checks only CRCs, offsets and the footer's count. The SHA-256 would take four
-times as long. It is checked when the snapshot is loaded or fetched, and by `quorate log verify`. Of such a snapshot
-that is not the newest, the node reads only the header: it will neither load nor offer it."""
+"""The largest snapshot whose SHA-256 a starting node checks.
+
+For a larger snapshot, a starting node checks only CRCs, offsets and the footer's count. The SHA-256 would take four
+times as long. It is checked when the snapshot is loaded or fetched, and by `quorate log verify`. If such a snapshot
+is not the newest, the node reads only the header: it will neither load nor offer it.
+"""
 
 Failing = Callable[[str, Path], AbstractContextManager[None]]
 """A function like `failing_storage` that also marks the whole log as failed. It takes an action and a path."""
