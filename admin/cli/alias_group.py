@@ -25,7 +25,7 @@ _SAME_VERBS: Final = (
     ("alter", "set", "update", "edit", "modify"),
     ("delete", "remove", "unregister", "rm", "del", "drop"),
 )
-"""A verb that a group lacks means the first verb of its row that the group has."""
+"""Rows of synonyms. If a group lacks the typed verb, the first verb of the row that it has is used."""
 _VERBS: Final = frozenset(itertools.chain(*_SAME_VERBS))
 _PHRASES: Final[Mapping[tuple[str, ...], tuple[str, ...]]] = {
     ("kafka-topics",): ("topics",),
@@ -57,7 +57,7 @@ _NO_COMMANDS: Final = {
     "lock": "did you mean `quorate zookeeper lock`?",
     "locks": "did you mean `quorate zookeeper lock`?",
 }
-"""Kafka's scripts and likely guesses that are no command here, and the remedy."""
+"""The advice for Kafka scripts and likely guesses that are not Quorate commands."""
 _MISSING_OPTIONS: Final = {
     (
         "format",
@@ -88,7 +88,7 @@ _OPTION_SYNONYMS: Final = {
     "--controller-directory-id": "--directory-id",
     "--node-id": "--id",
 }
-"""Each applies to the commands that have the second option and lack the first."""
+"""Maps an alias to a Quorate option. It applies to commands that have that option but not the alias."""
 _ARGUMENT_OPTIONS: Final = {
     "CONFIG": _CONFIG_OPTIONS,
     "CONFIG|DIRECTORY": _CONFIG_OPTIONS,
@@ -99,7 +99,7 @@ _PATH_OPTIONS: Final = ("--file", "--files", "--path", "--dir", "--directory", "
 _JSON: Final = "--json"
 _OUTPUT: Final = ("--output", "-o", "--write-out", "-w", "--format")
 _YES_OPTIONS: Final = ("--yes", "-y")
-"""Accepted by every command; without effect where there is no confirmation."""
+"""Options that every command accepts. They have no effect if it asks for no confirmation."""
 _UNSUPPORTED_OPTIONS: Final = {
     "--zookeeper": "use --bootstrap-server HOST:PORT of a broker or controller, as in Kafka's tools since 3.0",
     "--authorizer-properties": "use --bootstrap-server HOST:PORT of a broker or controller",
@@ -155,7 +155,10 @@ class Unparsable(ExplainedError):
 
 @attrs.frozen
 class _Token:
-    """An option with its value, or a word (`name` is empty). `typed` is what it was before dashes became hyphens."""
+    """An option with its value, or a positional argument, whose `name` is empty.
+
+    `typed` is the original text, before typographic dashes were replaced with hyphens.
+    """
 
     name: str
     words: tuple[str, ...]

@@ -18,4 +18,4 @@ EXIT_CODES: Final = {
     "unhealthy": UNHEALTHY,
     "interrupted": INTERRUPTED,
 }
-"""The keys are the values of `metadata.explained.Kind`."""
+"""The exit code for each value of `metadata.explained.Kind`."""

@@ -24,7 +24,7 @@ class Entry:
     name: str
     summary: str
     where: str
-    """MODULE:NAME below `package`: of the command's function, or of a typer app."""
+    """The location of the command's function or typer app, as MODULE:NAME relative to `package`."""
     package: str = attrs.field(default="commands", kw_only=True)
 
     def load(self) -> Any:

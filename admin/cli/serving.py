@@ -32,7 +32,7 @@ StopAtEof = Annotated[
 ]
 _STDIN: Final = 0
 _YOUNG_OBJECTS: Final = 50_000
-"""More than the records of one batch take. These are freed before a garbage collection would visit them."""
+"""The allocations between young garbage collections, enough that a batch's records are freed first."""
 _YOUNG_COLLECTIONS: Final = 1
 """Young collections per collection of the next generation. It is low, because that one is also a single pause."""
 

@@ -87,7 +87,7 @@ async def expanded(session: Session, texts: Sequence[str], *, if_exists: bool) -
 
 
 async def literal(session: Session, command: str, topics: list[str] | None, *, if_exists: bool) -> list[str]:
-    """The topics to change. For a pattern, the error has the command with the matching names.
+    """Returns the names of the topics to change. A pattern is rejected with a command that lists its matches.
 
     Raises:
         WrongUsage: there is a pattern, or no topic.
