@@ -44,7 +44,7 @@ async def read_brokers(session: Session) -> BrokerList:
     response, has_fenced = await session.brokers()
     check_response("Could not list the brokers.", response.error_code, response.error_message)
     controllers = await session.read(DescribeClusterRequest(endpoint_type=_CONTROLLERS))
-    # None from a broker, which rejects this request.
+    # The list is empty if a broker responded, because brokers reject this request.
     controller_keys = {
         (controller.broker_id, controller.host, controller.port) for controller in controllers.brokers
     }

@@ -50,6 +50,7 @@ class _Topic:
 
 
 async def of_topic_configs(session: Session, names: Sequence[str], changes: _Changes) -> Impact:
+    """Returns the impact of changing these topics' configs: a warning for each way that they lose messages."""
     changes = [change for change in changes if change.name in KEYS]
     if not names or not changes:
         return Impact()

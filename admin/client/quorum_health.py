@@ -29,7 +29,7 @@ DISPLAY_NAMES: Final = {
 }
 """The roles and states that people see, where the JSON document keeps an older word."""
 EMPTY_MEMBER: Final = "run `quorate storage set-aside` for it, and start it"
-"""What a member of an ensemble needs where a controller is formatted again."""
+"""The advice for emptying an ensemble member, which corresponds to reformatting a controller."""
 _SEVERAL_ENSEMBLES_REMEDY: Final = (
     f"keep one of them. On every member of the others: stop it, {EMPTY_MEMBER}. Changes that were written to the "
     "other ensembles are lost"
@@ -64,14 +64,14 @@ class Kind(enum.StrEnum):
 
 @attrs.frozen(kw_only=True)
 class Replica:
-    """One node of the quorum. Times are measured by the leader's clock; None: never."""
+    """The status of one node of the quorum. Times use the leader's clock, and None means never."""
 
     id: int | None
     role: str
     address: str | None
     directory_id: uuid.UUID | None = None
     kind: Kind | None = None
-    """None: the node could not be asked. The leader knows no address of an observer."""
+    """The node's implementation, or None if it could not be asked. The leader knows no observer's address."""
     leads: bool = False
     log_end_offset: int | None = None
     lag: int | None = None
@@ -82,16 +82,16 @@ class Replica:
     flush_slow_ms: int | None = None
     """The flush time from which the node considers its disk slow."""
     disk_stalled: bool = False
-    """It reports a flush that is overdue. Its remark says for how long."""
+    """Whether the node reports an overdue flush. `QuorumView.remarks` says for how long."""
     error: str | None = None
     not_asked: str | None = None
     """Why it could not be asked, although it is probably running."""
     leaderless: bool = False
-    """There is no leader that reports its lag."""
+    """Whether the node's lag is unknown because there is no leader to report it."""
     no_vote: str | None = None
     """Why the process at this voter's address cannot cast its vote."""
     is_replaced: bool = False
-    """That process is the same node on a new directory, so starting or reaching it brings no vote back."""
+    """Whether the node now runs on a new directory, so that starting or reaching it cannot restore the vote."""
 
     @property
     def can_vote(self) -> bool:
@@ -150,11 +150,11 @@ class QuorumView:
     remarks: tuple[str, ...] = ()
     """Problems that the leader or a given server reports."""
     warnings: tuple[str, ...] = ()
-    """What they report that does not make the quorum unhealthy."""
+    """Reported conditions that do not make the quorum unhealthy."""
     is_ensemble: bool = False
-    """Its nodes are members of a ZooKeeper ensemble."""
+    """Whether the nodes are members of a ZooKeeper ensemble."""
     is_unused: bool = False
-    """Every node that has described the quorum is a formatted controller that has seen no election."""
+    """Whether every node that described the quorum is a formatted controller that has seen no election."""
 
     @property
     def has_no_voters(self) -> bool:

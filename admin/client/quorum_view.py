@@ -70,7 +70,7 @@ from quorate.metadata.server.reported_quorums import (
 
 _DENIES_VOTERS: Final = "it denies the requests of Kafka's voters; correct its super.users"
 IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
-"""A request that every node responds to in any state, except Kafka's controllers."""
+"""A request that every node except a Kafka controller responds to, in any state."""
 
 
 async def describe_quorum(
@@ -146,7 +146,7 @@ def has_members(responses: Iterable[Any]) -> bool:
 
 
 def kind_of(versions: ApiVersionsResponse | Failure | None) -> Kind | None:
-    """Returns the kind of the replica that sent this response; None for a failure, and for Kafka's brokers."""
+    """Returns the implementation that sent this response, or None for a failure or a Kafka broker."""
     if not isinstance(versions, ApiVersionsResponse):
         return None
     if versions.is_from_kafka_controller:
@@ -284,9 +284,9 @@ def _distinct_lines(texts: Iterable[str]) -> tuple[str, ...]:
 
 
 def unreachable_reason(response: Any, *, has_leader: bool) -> str | None:
-    """Why a node counts as unreachable; None: it is running, though it may reject this client.
+    """Returns why a node counts as unreachable, or None if it runs, even if it rejects this client.
 
-    `has_leader`: the leader gets its fetches, which counts more than a failed connection from here.
+    With `has_leader`, the leader's report on the node's fetches outweighs a failed connection from this client.
     """
     if not isinstance(response, Failure) or response.kind in ACCEPTED_CONNECTION:
         return None
@@ -352,7 +352,10 @@ def replicas_of(
 
 
 def _without_dead_address(replica: Replica) -> Replica:
-    """An observer that fetches while the voter with its id is unreachable runs at another address, which is unknown."""
+    """Clears the address and error that a fetching observer shares with the unreachable voter of the same id.
+
+    Such an observer must run at another address, which is unknown.
+    """
     if replica.role == "observer" and replica.error is not None and _fetches(replica):
         return attrs.evolve(replica, address=None, error=None)
     return replica

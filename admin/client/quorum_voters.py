@@ -38,7 +38,7 @@ _RETRIABLE: Final = frozenset(
 _CONTROLLERS: Final = 2  # DescribeCluster's endpoint type
 _PROBE_TIMEOUT_MS: Final = 2_000
 _UNKNOWN_ID: Final = -1
-"""Kafka's controllers do not report their node id."""
+"""The replica id in responses from Kafka controllers, which do not report their node id."""
 
 
 @attrs.frozen(kw_only=True)
@@ -102,7 +102,7 @@ class Step:
     other_endpoints: tuple[Endpoint, ...] = ()
     """The endpoints of the new voter's further listeners."""
     already: bool = False
-    """The voter set already has the change; but only the leader's response confirms that it is committed."""
+    """Whether the voter set already shows the change. Only the leader's response confirms that it is committed."""
 
     def done_in(self, report: VoterReport) -> bool:
         return report.votes(self.key) if self.adds else not report.votes(self.key)
