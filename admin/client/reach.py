@@ -56,6 +56,7 @@ async def hidden_topic_warnings(session: Session) -> list[str]:
 
 
 async def of_topic_deletion(session: Session, names: Sequence[str], *, if_exists: bool) -> Impact:
+    """Returns the impact of deleting topics, with a warning for each internal topic."""
     targets, warnings, missing = [], [], []
     for topic in await _topics(session, names):
         item = f"topic {topic.name}"
@@ -76,6 +77,7 @@ async def of_topic_deletion(session: Session, names: Sequence[str], *, if_exists
 
 
 async def of_added_partitions(session: Session, names: Sequence[str], count: int) -> Impact:
+    """Returns the impact of raising the partition count, which is harmful for internal topics."""
     internal = [name for name in names if name in _INTERNAL_CONTENTS]
     if not internal:
         return Impact()
@@ -89,6 +91,7 @@ async def of_added_partitions(session: Session, names: Sequence[str], count: int
 
 
 async def of_unregistration(session: Session, broker: int) -> Impact:
+    """Returns the impact of unregistering a broker, with warnings about the replicas that it still holds."""
     listed, has_fenced = await session.brokers()
     is_complete = has_fenced and listed.error_code is ErrorCode.none
     missing = []

@@ -13,7 +13,7 @@ _REMEDIES: Final = {
     ErrorCode.delegation_token_auth_disabled: "set the same delegation.token.secret.key on all nodes",
     ErrorCode.delegation_token_request_not_allowed: "log in with a password or certificate (--command-config)",
 }
-"""For responses that have no field for a message."""
+"""Remedies by error code, for responses that have no field for an error message."""
 
 
 @attrs.frozen(kw_only=True)

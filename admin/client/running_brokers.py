@@ -33,7 +33,7 @@ _DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BRO
 _NO_ANSWER: Final = (NoResponse, CallFailed, RequestRejected)
 _AT_ONCE: Final = 100
 _ALWAYS_SET: Final = "min.insync.replicas"
-"""With eligible leader replicas the controller sets this default by itself. No file makes a broker reject it."""
+"""A default that the controller sets itself for eligible leader replicas, and that no broker rejects."""
 
 _Configs = Sequence[DescribeConfigsResourceResult]
 _Answers = dict[int, _Configs | str]
@@ -114,6 +114,7 @@ def rejected_values(configs: _Configs) -> Iterator[str]:
 
 
 def has_hold(configs: _Configs) -> bool:
+    """Tells whether the broker still has the log cleanup delays that `migrate offline prepare` configured."""
     in_file = {
         config.name: config.value for config in configs if config.config_source == ConfigSource.STATIC_BROKER
     }

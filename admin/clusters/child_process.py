@@ -32,7 +32,7 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
     """A restartable child process. It has its own session, so Ctrl-C in a terminal does not reach it."""
 
     stop_within_s: float
-    """Timeout of a shutdown; then the process is killed."""
+    """How long a graceful shutdown may take before the process is killed."""
     _stdin = subprocess.DEVNULL
 
     def __init__(self, files: AnyFiles) -> None:

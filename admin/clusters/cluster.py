@@ -36,7 +36,7 @@ QUORATE: Final = (sys.executable, "-P", "-m", "quorate.admin")
 """The command of this installation. -P: nothing is imported from the current directory."""
 STOP_AT_EOF: Final = "--stop-at-eof"
 STOP_WITHIN_S: Final = 20.0
-"""Timeout of a shutdown; then the process is killed."""
+"""How long a graceful shutdown may take before the process is killed."""
 _LAST_LINES: Final = 12
 
 

@@ -44,7 +44,7 @@ Role = Literal["controller", "broker"]
 DEFAULT_CONTROLLERS: Final = 3
 DEFAULT_BROKERS: Final = 2
 FIRST_BROKER_ID: Final = 101
-"""The id shows the role."""
+"""The id of the first broker. It is far above the controller ids, so that an id shows the node's role."""
 _SUMMARY: Final = "cluster.json"
 _CLIENT: Final = "client.properties"
 _UNFINISHED: Final = "cluster.json.unfinished"
@@ -91,7 +91,7 @@ class ClusterFiles:
 
     @property
     def bootstrap(self) -> str:
-        """For clients: the brokers, or the controllers if there are no brokers."""
+        """The bootstrap servers for clients: the brokers, or the controllers if there are no brokers."""
         return ",".join(node.address for node in self.brokers or self.controllers)
 
     @property

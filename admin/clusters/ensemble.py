@@ -44,9 +44,9 @@ class MemberFiles:
     port: int
     """The client port."""
     quorum_port: int | None = None
-    """Where the other members reach it. None: it is standalone."""
+    """The port to which the other members connect, or None for a standalone server."""
     hidden_port: int | None = None
-    """Where it listens for them if a proxy has `quorum_port`."""
+    """The port on which the member listens for its peers if a proxy occupies `quorum_port`."""
 
     @property
     def role(self) -> str:
@@ -173,7 +173,9 @@ class Ensemble:
             await member.start()
 
     async def ready(self, *, within_s: float, without: Collection[int] = ()) -> MemberProcess:
-        """Waits until the running members serve clients, and returns their leader. `without`: paused or cut off.
+        """Waits until the running members serve clients, and returns their leader.
+
+        `without` has the ids of paused or disconnected members, which are ignored.
 
         Raises:
             Refused: a member has exited, or no majority is left. TimedOut: the text says what was missing.

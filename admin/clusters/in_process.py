@@ -37,7 +37,11 @@ class NodeTask:
     def __init__(
         self, files: NodeFiles, nursery: trio.Nursery, log: TextIO | None = None, *, nodes: int = 1
     ) -> None:
-        """`log`: None leaves the logging of the process as it is. `nodes`: how many share its open files."""
+        """Creates a stopped node.
+
+        If `log` is None, logging is not reconfigured. `nodes` is the number of nodes that share the open file
+        limit.
+        """
         self.files = files
         self._log = log
         self._nodes = nodes

@@ -66,7 +66,10 @@ _NEWER_ZOOKEEPER: Final = """    <dependency>
 _POM_BEFORE_2_4: Final = _POM.replace("kafka_2.13", "kafka_2.12").replace(
     "  </dependencies>\n", _NEWER_ZOOKEEPER
 )
-"""These releases were not built for Scala 2.13, and their ZooKeeper 3.4 resolves no address on Java 14 and newer."""
+"""The Maven project for Kafka before 2.4.
+
+These releases were not built for Scala 2.13, and their ZooKeeper 3.4 resolves no address on Java 14 and newer.
+"""
 _TOOLS: Final = """    <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-tools</artifactId>

@@ -150,6 +150,8 @@ async def rehearse_migration(
 
 
 class _RehearsalRun:
+    """Runs and times the steps of one rehearsal: copy, dual write, rollback and comparison."""
+
     def __init__(
         self,
         tree: Tree,
