@@ -1,4 +1,4 @@
-"""A cluster of Apache Kafka's brokers on loopback that begins on ZooKeeper and can be moved off it (shell).
+"""Runs a local Apache Kafka cluster that starts on ZooKeeper and can be migrated off it (shell).
 
     zookeeper/      zoo.cfg, data and log of the ZooKeeper server that comes with the release
     broker-N/       server.properties, data-0, …, and the log; the first broker has two log directories

@@ -28,7 +28,7 @@ CLIENTS: Final = Party("clients")
 
 _CHUNK_BYTES: Final = 64 * 1024
 _CHUNKS: Final = 64
-"""The most bytes in flight in one direction; beyond it the proxy stops reading from the sender."""
+"""The maximum number of chunks queued in one direction. Beyond it, the proxy stops reading from the sender."""
 _ROUNDS_PER_ADMISSION: Final = 16
 """Rounds of trio's scheduler between two admissions: about what a new connection needs for its first response."""
 _HEAD: Final = struct.Struct(">ihhih")
@@ -140,7 +140,8 @@ class Network:
             try:
                 first = await _first_request(stream)
                 source = self._party_of(client_id_of(first))
-                # A stall delivers late, also for a caller that has left: that is the fault which it imitates.
+                # A stalled network delivers late even if the caller has disconnected, so a stall skips the
+                # admission.
                 if not self.rule(source, target).stalled and not await admission.admits(stream):
                     self.counts["closed by the caller while the proxy was busy"] += 1
                     return
@@ -181,7 +182,10 @@ class Admission:
         self._arrivals = trio.Semaphore(0)
 
     async def admits(self, stream: trio.SocketStream) -> bool:
-        """Waits for the connection's turn, or for more bytes. False: the caller has closed it, and others wait."""
+        """Waits for the connection's turn, or for more bytes.
+
+        Returns False if the caller has closed the connection while other connections are waiting.
+        """
         with trio.CancelScope() as waiting:
             self._waiting[waiting] = None
             self._arrivals.release()

@@ -48,6 +48,7 @@ def _differing(before: Contents, after: Contents) -> list[str]:
 
 
 def sort_changes(before: Contents, after: Contents, is_planned_removal: Callable[[str], bool]) -> Changes:
+    """Classifies the znodes that differ between the original tree and the tree after the rollback."""
     changed = _differing(before, after)
     removed = {path for path in changed if path not in after and is_planned_removal(path)}
     states = [path for path in changed if path in after and _STATE.fullmatch(path)]

@@ -36,7 +36,7 @@ from quorate.metadata.server.config.files import read
 DEFAULT_BROKERS: Final = 3
 CHROOT: Final = "/kafka"
 SESSION_MS: Final = 3_000
-"""Short, so that a killed controller is replaced soon."""
+"""The brokers' ZooKeeper session timeout. It is short, so that a killed controller is replaced soon."""
 _SUMMARY: Final = "zookeeper.json"
 _QUORUM: Final = "cluster.json"
 _SERVES_WITHIN_S: Final = 60.0

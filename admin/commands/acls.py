@@ -431,7 +431,7 @@ def _grantees(access: _Access) -> list[tuple[Permission, str, str]]:
 
 
 def _rights(targets: Sequence[_Target], access: _Access) -> list[tuple[_Target, Operation]]:
-    """The resources and operations. Without --operation and the short forms: All (Kafka's default)."""
+    """Returns each (resource, operation) that the options name. The default operation is All, as in Kafka."""
     named = [_operation(text) for text in parsing.names(access.operation or ())]
     producer, consumer = access.producer, access.consumer
     if not (producer or consumer):

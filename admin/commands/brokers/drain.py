@@ -59,6 +59,7 @@ async def drain(
     dry_run: bool,
     yes: bool,
 ) -> None:
+    """Plans, cancels or runs the drain of these brokers, and prints the result."""
     command = MoveCommand(
         session=session,
         goal=Drain(drained),
