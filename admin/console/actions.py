@@ -32,7 +32,7 @@ class Plan:
 
     words: Sequence[str]
     effect: str = ""
-    """What the command will do. Empty if it has --validate-only, which says so itself."""
+    """A description of the command's effect. If it is empty, the preview runs --validate-only instead."""
     confirmation: str = ""
     """What must be typed: the topic's name where messages may be lost."""
     stdin: str = ""

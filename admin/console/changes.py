@@ -28,11 +28,13 @@ _MAX_CHARACTERS: Final = 500
 
 
 class Change(NamedTuple):
+    """A change to one part of the metadata, such as a topic or a broker, identified by `kind` and `key`."""
+
     kind: str
     key: Any
     verb: str
     tone: str
-    """Empty, or "bad": something stopped working; "warn": it may have; "good": it recovered."""
+    """The severity: "bad" if something stopped working, "warn" if it may have, "good" for a recovery, or empty."""
     brokers: frozenset[int]
     """The brokers that the change is about."""
 

@@ -1,8 +1,8 @@
-"""Distinguishes a signal sent to the whole process group, such as Ctrl-C, from one sent to this process (shell).
+"""Tells a signal sent to the whole process group, such as Ctrl-C, from one sent to this process (shell).
 
-A command in the same group has the first kind already, and many take a second SIGINT or SIGTERM as an order to skip
-their cleanup. No system call tells the two apart. So a witness waits in the group, and reports what it gets. It is a
-shell, because `pkill python` or `pkill -f quorate` must not reach it.
+A command in the same group has already received a group signal, and many programs skip their cleanup on a second
+SIGINT or SIGTERM. No system call tells the two kinds apart, so a helper process, the witness, waits in the group
+and reports its signals. It is a shell, because `pkill python` or `pkill -f quorate` must not reach it.
 """
 
 import contextlib

@@ -1,5 +1,4 @@
-"""The parent process of a command that runs under a lock. It stops the command if the lock holder stops responding
-(shell).
+"""The guard: the parent of a command under a lock, which stops it if the lock holder stops responding (shell).
 
 It is a process in a session of its own, so it also acts when the holder or the holder's process group is killed or
 stopped. The command stays in that group, as under flock(1): the terminal and the shell treat both as one job.
@@ -43,14 +42,14 @@ FORWARDED: Final = (
     signal.SIGUSR1,
     signal.SIGUSR2,
 )
-"""The guard is started with these blocked, and never receives them."""
+"""The signals that the holder forwards to the command. They stay blocked in the guard."""
 NOT_EXECUTABLE: Final = 126
 NOT_FOUND: Final = 127
 SHELL: Final = "/bin/sh"
 _SIGNALLED: Final = 128
-"""A shell adds it to the number of the signal that has ended a process."""
+"""The offset that a shell adds to a signal's number to form the exit code of a killed process."""
 _LOOK_EVERY_S: Final = 0.1
-"""Timers stand still while the machine is suspended, so the deadline's clock is read this often."""
+"""The interval for checking the deadline. A timer would stand still while the machine is suspended."""
 _POLL_S: Final = 0.02
 _FINISH_S: Final = 1.0
 """How long descendants may outlive a command that has exited: the reader of `exec > >(gzip > log)` still has input."""
@@ -116,6 +115,7 @@ class Descendants:
         return not self._spared
 
     def end(self, sigkill_at: float, is_held: Callable[[], bool]) -> None:
+        """Sends SIGTERM to all descendants and waits for them. Those still running at `sigkill_at` are killed."""
         self.send(signal.SIGTERM, signal.SIGCONT)
         while self.reap() or self.find():
             if system.elapsed_s() + _POLL_S >= sigkill_at:

@@ -43,6 +43,7 @@ class Guarded:
             self._descendants.command = int(pid)
 
     async def allow(self, sigterm_at: float, sigkill_at: float) -> None:
+        """Sends new deadlines to the guard. The first call starts the command."""
         self._allowed_until = sigterm_at
         await self._send(guard.DEADLINES.pack(sigterm_at, sigkill_at))
 

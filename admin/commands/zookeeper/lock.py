@@ -42,7 +42,7 @@ TOKEN: Final = "QUORATE_FENCING_TOKEN"
 ZNODE: Final = "QUORATE_LOCK_ZNODE"
 _SIGTERM_SHARE: Final = 1 / 2
 _SIGKILL_SHARE: Final = 2 / 3
-"""Both are shares of the session timeout."""
+"""The deadlines for SIGTERM and SIGKILL, as fractions of the session timeout."""
 _NO_CHECK: Final = (
     "no check of the lock succeeded for half of the session timeout: "
     "the ensemble was silent, or this job was stopped"
@@ -123,7 +123,10 @@ class _LockedRun:
     conflict_code: int | None
 
     is_interrupted: bool = False
-    """The process group got SIGINT. Only without a terminal may the command choose another outcome."""
+    """Whether to exit by SIGINT because the process group received one.
+
+    Without a terminal, a command that handled the signal keeps its own exit code.
+    """
     _waiting: trio.CancelScope = attrs.Factory(trio.CancelScope)
     _signal: int = 0
     """The signal that ended the wait for the lock."""
