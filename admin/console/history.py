@@ -172,6 +172,7 @@ class History:
         self.end_offset, self._end_ms = batch.end_offset - 1, batch.append_time_ms
 
     def _visible(self, batch: RecordBatch, records: Sequence[r.AnyRecord]) -> _Run:
+        """Returns the records that take effect with this batch. A transaction's records wait until it ends."""
         visible: list[tuple[int, r.AnyRecord]] = []
         for part, first, _, run in self._transactions.split(batch.base_offset, records):
             self._held += enumerate(run, first)

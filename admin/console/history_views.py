@@ -84,6 +84,7 @@ def newest_steps(steps: Sequence[Step], last: int, change_filter: Filter) -> Ite
 
 
 def history(query: Query) -> Document:
+    """Returns one page of the changes that match the query, newest first."""
     last = min(query.index, query.window.index_at(query.text("until")))
     matching_steps = newest_steps(query.window.steps, last, Filter.of(query))
     steps = list(itertools.islice(matching_steps, _STEPS_OF_A_PAGE))
@@ -91,6 +92,7 @@ def history(query: Query) -> Document:
 
 
 def compare(query: Query) -> Document:
+    """Returns one page of the differences between the cluster states at two moments."""
     window, change_filter = query.window, Filter.of(query)
     first, last = sorted((window.index_at(query.text("from")) if query.text("from") else 0, query.index))
     before, after = window.steps[first], window.steps[last]
@@ -114,7 +116,7 @@ def compare(query: Query) -> Document:
 
 
 def timeline(query: Query) -> Document:
-    """For equal spans of time: the number of batches, and the worst health of the cluster or of one topic."""
+    """Returns the batch count and the worst health of the cluster or a topic, for equal spans of time."""
     window, topic = query.window, query.text("topic")
     topic = topic if Filter.of(query).exact else ""
     start, span = window.start_ms, window.end_ms - window.start_ms
@@ -137,6 +139,7 @@ def timeline(query: Query) -> Document:
 
 
 def quorum(query: Query) -> Document:
+    """Returns the quorum's state at the requested moment, and the most recent elections up to then."""
     steps = query.window.steps
     starts = [index for index in range(1, len(steps)) if steps[index].election]
     epochs = [(a, b) for a, b in itertools.pairwise([*starts, len(steps)]) if a <= query.index]

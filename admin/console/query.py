@@ -16,6 +16,8 @@ T = TypeVar("T")
 
 @attrs.frozen
 class Query:
+    """The parameters of one request, and the history from which it is answered."""
+
     window: Window
     parameters: Mapping[str, str]
 

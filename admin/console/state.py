@@ -56,13 +56,15 @@ class TopicSet:
 
 @attrs.frozen
 class State:
+    """The cluster's metadata image, quorum and partition health at one offset."""
+
     image: MetadataImage = MetadataImage.EMPTY
     quorum: Quorum = attrs.field(factory=Quorum)
     health: Health = HEALTHY
     unhealthy: Map[str, Health] = attrs.field(factory=Map)
     """The health of each unhealthy topic, by name."""
     load: Map[tuple[int, str], int] = attrs.field(factory=Map)
-    """(broker, "leaders" or "replicas" or "in sync") -> partitions."""
+    """Partition counts by broker id and category: "leaders", "replicas" or "in sync"."""
     topic_set: TopicSet = attrs.field(factory=TopicSet)
     """States that share this object have the same topic names."""
 

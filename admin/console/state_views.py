@@ -64,6 +64,7 @@ class Search:
 
 
 def overview(query: Query) -> Document:
+    """Returns the overview page: totals, brokers, the least healthy topics and the latest changes."""
     state = query.state
     worst = heapq.nlargest(8, sorted(state.unhealthy), key=state.health_of)
     return {
@@ -98,6 +99,7 @@ def _replica_counts(topic: TopicImage) -> tuple[int, int]:
 
 
 def topic(query: Query) -> Document:
+    """Returns a topic's page: its partitions, configs, ACLs and latest changes."""
     name, state = query.text("topic"), query.state
     topic_image, required = state.image.topics.by_name(name), min_isr(state.image, name)
     steps = list(itertools.islice(newest_steps(query.window.steps, query.index, Filter(name)), 8))
@@ -133,7 +135,7 @@ def topic(query: Query) -> Document:
 
 
 def _onsets(query: Query, name: str) -> Iterator[Document]:
-    """The batch since which the topic has been unavailable, and that since which it has lacked replicas."""
+    """Yields the batches at which the topic became unavailable or under-replicated, if it still is."""
     steps, index = query.window.steps, query.index
     for tone, tones in (("bad", ("bad",)), ("warn", ("bad", "warn"))):
         if index < 0 or steps[index].state.health_of(name).tone != tone:

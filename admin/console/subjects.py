@@ -21,7 +21,7 @@ from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 Subject = tuple[str, Any]
 """A kind and a key, such as ("broker", 101). ("partition", NAME) stands for all partitions of a topic."""
 Fields = dict[str, str]
-"""Empty if the subject does not exist."""
+"""A subject's displayed values, by field name. It is empty if the subject does not exist."""
 
 
 def listed(values: Iterable[object]) -> str:

@@ -66,6 +66,8 @@ class _Event(NamedTuple):
 
 
 class _Worker(QuorateProcess[_WorkerFiles]):
+    """The process of an `election_worker`, whose events are read from its log."""
+
     def _command(self) -> list[str]:
         hosts = ",".join(member.files.address for member in self.files.members)
         return [sys.executable, "-P", election_worker.__file__, hosts, self.name]
@@ -83,6 +85,8 @@ class _Worker(QuorateProcess[_WorkerFiles]):
 
 @attrs.define
 class _Demo:
+    """Runs the steps of the election demo, and checks the outcome of each."""
+
     ensemble: Ensemble
     directory: pathlib.Path
     workers: list[_Worker] = attrs.Factory(list)

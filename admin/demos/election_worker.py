@@ -18,7 +18,7 @@ from quorate.library.coordination.coordinator import Coordinator
 
 ELECTION: Final = "/election"
 SESSION_S: Final = 10.0
-"""A leader keeps its tenure through a failover that takes less than about a third of this."""
+"""The session timeout. A worker stays the leader through a failover shorter than about a third of it."""
 _CONNECT_S: Final = 60.0
 _WRITE_EVERY_S: Final = 0.05
 
