@@ -29,7 +29,7 @@ class TimedOut(ExplainedError):
 
 
 class Interrupted(ExplainedError):
-    """Ctrl-C where nothing had to be shut down. Prints no message."""
+    """The command was interrupted by Ctrl-C or another signal. An empty message is not printed."""
 
     kind = Kind.INTERRUPTED
 

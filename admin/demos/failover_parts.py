@@ -44,10 +44,10 @@ TOPICS: Final = {TOPIC: 6, "payments": 3, "clicks": 12}
 KEY: Final = "retention.ms"
 _FIRST_VALUE: Final = 1_000_000
 _TIMEOUT_MS: Final = 30_000
-"""Long enough for a slow machine to restart all nodes."""
+"""The request timeout, which is long enough for a slow machine to restart all nodes."""
 _POLL_INTERVAL_S: Final = 0.005
 _RETRIABLE: Final = (ErrorCode.request_timed_out, ErrorCode.not_controller, ErrorCode.kafka_storage_error)
-"""After the first one the outcome is unknown; the others mean that nothing was changed."""
+"""The errors that the writer retries. A timeout leaves the outcome unknown, and the others change nothing."""
 
 
 # --- the client
@@ -100,7 +100,7 @@ class Writer:
                 yield writer
 
     def paused(self) -> trio.Lock:
-        """Nothing is written inside `async with writer.paused()`."""
+        """Returns a lock that pauses the writer while it is held."""
         return self._writing
 
     def go(self) -> None:
@@ -112,7 +112,7 @@ class Writer:
         await self._stopped.wait()
 
     async def acknowledged_after(self, moment: float) -> None:
-        """Waits for a change that was sent and acknowledged after a given time."""
+        """Waits until a change has been acknowledged after this monotonic time."""
         while not self.acknowledged or self.acknowledged[-1].at <= moment:
             await self._progress.wait()
 

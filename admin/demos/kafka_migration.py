@@ -79,6 +79,8 @@ def check_orders(written: Sequence[Order], read: Sequence[Order]) -> None:
 
 @attrs.define
 class _Demo:
+    """Runs the steps of the offline migration demo, and records the orders that clients write and read."""
+
     cluster: MigratingKafkaCluster
     old: Release
     new: Release

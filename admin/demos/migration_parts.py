@@ -56,7 +56,7 @@ _RETRIABLE: Final = frozenset({
 _AUTHORIZER: Final = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 _SUPER_USERS: Final = {"super.users": "User:ANONYMOUS"}
 _HEARTBEATS: Final = {"broker.heartbeat.interval.ms": str(SESSION_MS // 6)}
-"""The sessions are short. With the default interval, a delay of one second would fence a broker."""
+"""A heartbeat interval for the demo's short sessions. With the default, a one-second delay would fence a broker."""
 
 
 @attrs.define
@@ -112,7 +112,7 @@ class Deployment:
             await trio.sleep(0.1)
 
     async def steer(self, step: str) -> dict[str, Any]:
-        """Repeats the request until the step is complete."""
+        """Requests a migration step, retries it after timeouts, and returns the driver's status."""
         assert self.controllers is not None
         servers = tuple(Address(LOOPBACK, node.port) for node in self.controllers.files.controllers)
         request = migration.SteerMigrationRequest(step=step)

@@ -38,7 +38,7 @@ from quorate.metadata.ids import random_uuid, uuid_to_text
 from quorate.metadata.network.addresses import parse_servers
 
 _RELEASES: Final = re.compile(r"3\.9\.[1-9][0-9]?|4\.[0-4]\.[0-9]{1,2}")
-"""Kafka 3.9.0 cannot format a node with --no-initial-controllers."""
+"""The supported Kafka versions. 3.9.0 is excluded, because it cannot format with --no-initial-controllers."""
 _STORAGE_TOOL: Final = "kafka.tools.StorageTool"
 _QUORUM_TOOL: Final = "org.apache.kafka.tools.MetadataQuorumCommand"
 _QUIET: Final = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"

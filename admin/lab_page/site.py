@@ -28,6 +28,7 @@ def as_usage_error() -> Iterator[None]:
 
 
 def lab_site(lessons: Sequence[Lesson]) -> Site:
+    """Builds the lab's site, with routes that list the lessons and replay a run."""
     limiter = trio.CapacityLimiter(_REPLAYS_AT_ONCE)
 
     async def menu(_: dict[str, Any]) -> object:
