@@ -128,7 +128,10 @@ def _close_output() -> None:
 
 
 def _crash_output() -> int:
-    """Stderr for the stacks of a crash. A pipe is opened again, non-blocking: a full one must not delay the end."""
+    """Returns the descriptor for the stack traces of a crash.
+
+    If stderr is a pipe, it is reopened as non-blocking, so that a full pipe cannot delay the exit.
+    """
     with contextlib.suppress(OSError):
         if stat.S_ISFIFO(os.fstat(2).st_mode):
             return system.reopen_non_blocking(2)

@@ -85,7 +85,7 @@ class Verdict:
     node_id: int | None = None
     cluster_id: str | None = None
     replaces_voter: bool = False
-    """A voter has the controller's id. Otherwise the controller begins as a standby."""
+    """Whether a voter already has the controller's id. If not, the controller starts as a standby."""
     compared_with: Sequence[int] = ()
     """The ids of Kafka's controllers whose settings are known."""
 

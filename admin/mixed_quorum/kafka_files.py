@@ -112,10 +112,10 @@ class WrittenFile:
     source: pathlib.Path
     changed: Mapping[str, str]
     dropped: Mapping[str, str]
-    """The reason for each key."""
+    """The reason why each dropped key was left out."""
     directory: pathlib.Path
     lacks_host: bool
-    """A listener has no advertised host, so the controller would use its machine's name."""
+    """Whether a listener has no advertised host, so that the controller would use its machine's name."""
 
     def document(self) -> dict[str, Any]:
         return {

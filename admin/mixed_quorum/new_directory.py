@@ -1,7 +1,7 @@
-"""Chooses the metadata directory of a controller whose file is written from Kafka's.
+"""Chooses the metadata directory of a controller whose configuration is derived from a Kafka controller's.
 
-A default never moves the log to another volume: beside a mount point lies the root disk, or a container's own layer.
-It is never inside a broker's log directory either, because a broker takes each folder there for a partition.
+The default stays on Kafka's volume, because a sibling of a mount point is on the root disk or in a container's
+writable layer. It is never inside a broker's log directory, where every folder is treated as a partition.
 """
 
 import os
@@ -14,7 +14,7 @@ from quorate.metadata.system import mount_point
 
 UNIT_FILE: Final = Path("/etc/quorate/controller.toml")
 UNIT_DIRECTORY: Final = Path("/var/lib/quorate/controller")
-"""The shipped systemd unit reads that file, and can write only in this directory."""
+"""The only directory in which the shipped systemd unit, which reads `UNIT_FILE`, can write."""
 
 
 def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partitions: bool) -> Path:

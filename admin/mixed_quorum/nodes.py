@@ -1,4 +1,4 @@
-"""Asks running controllers of either kind what they are, and which settings they run with."""
+"""Asks running Kafka and Quorate controllers for their settings, and checks a new one's id and address."""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -49,7 +49,7 @@ class DescribedNode:
 
     @property
     def involves_kafka(self) -> bool:
-        """Tells whether it is Kafka's, or knows of a voter that is."""
+        """Tells whether the node is a Kafka controller, or knows of a voter that is one."""
         return self.kind is Kind.KAFKA or (self.report is not None and bool(self.report.unmarked_voters))
 
 

@@ -38,16 +38,18 @@ _ROLES: Final = "process.roles"
 _LISTENERS: Final = ("listeners", "advertised.listeners")
 _KEYS: Final = (_SERVERS, _VOTERS, _ROLES, AUTO_JOIN, *_LISTENERS)
 _LIST_OFFSETS: Final = 2
-"""The key of an API that Kafka's brokers offer, and lightweight brokers do not."""
+"""The key of an API that Kafka brokers offer, and lightweight brokers do not."""
 _AT_ONCE: Final = 100
 _CONNECTIONS_PER_SERVER: Final = 12
-"""A load balancer may pass several connections in a row to the voter that is being removed."""
+"""How often a server is probed. A load balancer may repeatedly pick the voter that is being removed."""
 _LOOKUP_TIMEOUT_S: Final = 3.0
 _ADD_SERVERS: Final = f"add the remaining voters to {_SERVERS} of these brokers, and restart them in turn"
 
 
 @attrs.frozen(kw_only=True)
 class _Harm:
+    """A problem that a voter's removal may cause. Only a certain one blocks the removal."""
+
     what: str
     remedy: str
     is_certain: bool = False
@@ -268,7 +270,10 @@ async def _brokers(
 
 
 async def _broker_addresses(session: Session) -> dict[int, Address] | None:
-    """Returns None if they are unknown. Kafka's controllers list no brokers, but their log does."""
+    """Returns the brokers' addresses, or None if they are unknown.
+
+    Kafka controllers do not list brokers, so the addresses are then read from the metadata log.
+    """
     with contextlib.suppress(ExplainedError):
         cluster, _ = await session.brokers()
         if cluster.error_code is ErrorCode.none:

@@ -23,7 +23,7 @@ from quorate.metadata.network.connection import Failure
 
 
 async def fetched_image(admin: Session, own: Session, listener: str) -> MetadataImage:
-    """Returns the committed metadata. `own` has the controller's bootstrap servers and its login.
+    """Returns the committed metadata. `own` has the controller's bootstrap servers and credentials.
 
     Raises:
         RequestRejected: INCONSISTENT_CLUSTER_ID, if a bootstrap server belongs to another cluster.

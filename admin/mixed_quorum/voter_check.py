@@ -1,7 +1,7 @@
-"""Checks a running controller before it gets a vote beside controllers of the other kind.
+"""Checks a running controller before it becomes a voter in a quorum of Kafka and Quorate controllers.
 
-A replacement removes the old voter first, and a quorum of three then survives no failure. So the check waits until
-nothing is left for which the leader could reject the new voter. It does that in a quorum of Quorate alone too.
+A replacement removes the old voter first, and a quorum of three then survives no failure. The check therefore waits
+until the leader has no reason to reject the new voter. It also waits in a quorum without Kafka controllers.
 """
 
 from collections.abc import Callable, Iterator, Sequence
