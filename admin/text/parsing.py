@@ -58,7 +58,7 @@ def names(texts: Iterable[str]) -> list[str]:
 
 
 def replica_assignment(option: str, text: str | None) -> list[tuple[int, ...]]:
-    """`1:2,2:3`: the brokers of partition 0, of partition 1, …; the first of each is its preferred leader.
+    """Parses `1:2,2:3` into the replicas of each partition. The first replica is the preferred leader.
 
     Raises:
         WrongUsage: a part is not a broker id, or a partition has a broker twice.
@@ -101,7 +101,7 @@ def broker_ids(option: str, texts: Iterable[str]) -> list[int]:
 
 
 def principal(option: str, text: str) -> tuple[str, str]:
-    """(type, name) of `User:alice`. The name is taken literally: certificate names have commas and equals signs.
+    """Splits `User:alice` into type and name. The name is literal, because certificate names have commas.
 
     Raises:
         WrongUsage: there is no type, or no name.
@@ -142,7 +142,7 @@ def _add(pairs: dict[str, str], option: str, text: str) -> None:
 
 
 def _stray_text_error(option: str, parts: list[str], index: int) -> WrongUsage:
-    """`cleanup.policy=compact,delete`: the text after the comma is not a pair, and probably belongs to the value."""
+    """Returns the error for a comma that probably belongs to a value, as in `cleanup.policy=compact,delete`."""
     key, _, value = parts[index - 1].partition("=")
     rest = next((at for at in range(index, len(parts)) if "=" in parts[at]), len(parts))
     whole = ",".join((value.strip(), *parts[index:rest]))

@@ -24,7 +24,7 @@ from quorate.metadata.server.config.files import read_text
 from quorate.metadata.server.config.settings import InvalidSettings
 
 TopicPartition: TypeAlias = tuple[str, int]
-"""Topic, partition."""
+"""A topic name and a partition index."""
 Assignments: TypeAlias = Mapping[TopicPartition, tuple[int, ...]]
 
 _PRINTED: Final = "Current partition replica assignment"
@@ -255,7 +255,7 @@ def _found(holder: Any, member: str) -> str:
 
 
 def _shown(value: Any) -> str:
-    """A value as the file has it, cut to fit in a message."""
+    """Formats a JSON value for an error message, and truncates it if it is long."""
     if isinstance(value, list | dict) and value:
         return "a list" if isinstance(value, list) else "an object"
     text = json.dumps(value)

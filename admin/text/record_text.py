@@ -1,6 +1,6 @@
-"""Records as text and as JSON, with Kafka's type and field names, as kafka-dump-log prints them.
+"""Formats records as text and as JSON, with the type and field names that kafka-dump-log prints.
 
-Fields that a record does not change are omitted. Secrets are never printed: access to the log must not give a login.
+Fields that a record does not change are omitted. Secrets are redacted, so that the output exposes no credentials.
 The records of a ZooKeeper member are shown as operations on paths; `reveal` adds their data and secrets.
 """
 
@@ -30,7 +30,7 @@ _WORD: Final = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 
 
 def type_name(record: AnyRecord | type[AnyRecord]) -> str:
-    """`TOPIC_RECORD` for a TopicRecord, `KRAFT_VERSION_RECORD` for a KRaftVersionRecord."""
+    """Returns Kafka's name of a record type, such as `TOPIC_RECORD` or `KRAFT_VERSION_RECORD`."""
     kind = record if isinstance(record, type) else type(record)
     return _WORD.sub("_", kind.__name__.replace("KRaft", "Kraft")).upper()
 

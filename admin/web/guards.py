@@ -26,7 +26,7 @@ RESPONSE_HEADERS: Final = {
 
 @attrs.frozen
 class Guarded:
-    """An ASGI application that passes on only the requests of our own page."""
+    """An ASGI middleware that checks each request's host, origin and token, and adds security headers."""
 
     app: ASGIApp
     port: int

@@ -25,7 +25,7 @@ def script_json(value: object) -> str:
 
 
 def render(folder: pathlib.Path, template: str, **context: Any) -> str:
-    """A template of the folder. It may extend base.html."""
+    """Renders a template from the folder. The template may extend the shared base.html."""
     environment = jinja2.Environment(
         loader=jinja2.FileSystemLoader([folder, _SHARED]), autoescape=True, undefined=jinja2.StrictUndefined
     )

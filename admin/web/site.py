@@ -35,9 +35,9 @@ class Site:
     context: Mapping[str, Any] = attrs.field(factory=dict)
     """The template's variables. They are served without the token, so they must hold no data."""
     reads: Mapping[str, Handler] = attrs.field(factory=dict)
-    """GET /api/NAME."""
+    """The handlers of GET /api/NAME, by name."""
     changes: Mapping[str, Handler] = attrs.field(factory=dict)
-    """POST /api/NAME."""
+    """The handlers of POST /api/NAME, by name."""
 
 
 def application(site: Site, port: int, token: str) -> ASGIApp:
