@@ -198,7 +198,7 @@ async def _describe(
     results: dict[_Entity, DescribeConfigsResult] = {}
     elsewhere = [entity for entity in entities if _address_of(entity, brokers) is None]
     if any(entity.type is ResourceType.BROKER and entity.name for entity in elsewhere):
-        # One of Kafka's controllers has listed only controllers; this finds a broker or says that one is needed.
+        # A Kafka controller lists only controllers. This request finds a broker, or reports that one is needed.
         listed = await session.read(MetadataRequest(topics=(), allow_auto_topic_creation=False))
         brokers |= {str(broker.node_id): Address(broker.host, broker.port) for broker in listed.brokers}
         elsewhere = [entity for entity in elsewhere if _address_of(entity, brokers) is None]

@@ -219,7 +219,10 @@ async def _update(
 
 
 async def _brokers_min_isr(session: CommandSession) -> dict[int, int | None]:
-    """Each listed broker's min.insync.replicas, apart from the cluster's value. None: it did not respond in time."""
+    """Returns each broker's own min.insync.replicas, or None for one that did not respond in time.
+
+    A broker that uses the cluster-wide default counts as 1.
+    """
     try:
         brokers = (await session.brokers())[0].brokers
     except RequestRejected:  # Kafka's controllers do not list brokers
@@ -254,8 +257,8 @@ def _own_min_isr(response: Any) -> int | None:
 def _min_isr_warnings(response: UpdateFeaturesResponse, min_isr: Mapping[int, int | None]) -> list[str]:
     """Returns warnings about how eligible leader replicas affect min.insync.replicas.
 
-    It prefers the controller's own warning. Kafka controllers and earlier releases report neither one nor their
-    value.
+    The controller's own warning is preferred. Kafka controllers and earlier releases do not compare the values, so
+    for them the warning is built from the brokers' values.
     """
     if response.min_isr_compared:
         return [response.warning] if response.warning else []

@@ -243,7 +243,7 @@ async def _feature_warnings(session: CommandSession, broker: KafkaBrokerFiles) -
 
 
 def missing_groups(found: ApiVersionsResponse, bootstrap: str) -> list[str]:
-    """The kinds of groups that the broker supports and whose features are not finalized, in one line."""
+    """Returns a warning about the group types that the broker supports, but whose features are not finalized."""
     finalized = {feature.name: feature.max_version_level for feature in found.finalized_features}
     supported = {feature.name: feature.max_version for feature in found.supported_features}
     levels = {

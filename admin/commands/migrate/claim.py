@@ -1,4 +1,7 @@
-"""`--replace CLAIM` of `migrate plan`, `rehearse` and `run`: the claim of an earlier attempt to take over."""
+"""The option `--replace CLAIM` of `migrate plan`, `rehearse` and `run`.
+
+A claim records in ZooKeeper which migration attempt controls the cluster. The option takes over an earlier one.
+"""
 
 import uuid
 from typing import Annotated
