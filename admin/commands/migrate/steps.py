@@ -270,7 +270,7 @@ _BEFORE: Final[Mapping[str, tuple[str, ...]]] = {
     RUN: ("WAIT_FOR_CONTROLLER_QUORUM", "WAIT_FOR_BROKERS", "WAIT_FOR_ORDER"),
     ROLL_BACK: ("DUAL_WRITE",),
 }
-"""Step -> the states in which it has an effect."""
+"""The states in which each step has an effect."""
 
 _FAILED: Final[Mapping[str, str]] = {
     STATUS: "Could not get the migration's status.",

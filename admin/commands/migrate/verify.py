@@ -58,9 +58,9 @@ class BothSides:
     tree: LoadedTree
     image: MetadataImage
     cluster_id: str | None
-    """None: unknown."""
+    """The cluster id of the log, or None if it is unknown."""
     again: "Callable[[], BothSides] | None" = None
-    """Reads both again; None: they come from files, which do not change."""
+    """A function that reads both sides again, or None if either comes from files."""
 
 
 def _reads_both(function: Callable[Concatenate[BothSides, P], None]) -> Callable[..., None]:

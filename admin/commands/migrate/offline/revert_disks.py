@@ -41,6 +41,8 @@ def revert_disks(
     *,
     dry_run: bool,
 ) -> None:
+    """Reverts one broker's log directories to ZooKeeper mode, and prints the result and the next step."""
+
     def ask(work: Callable[[ZooKeeper], Awaitable[_T]]) -> _T | None:
         return ensemble.ask(_UNREPORTED, work)
 

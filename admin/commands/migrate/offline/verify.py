@@ -145,6 +145,7 @@ def _ways_to_controllers(session: CommandSession, config: pathlib.Path | None) -
 
 
 async def _started(session: CommandSession, manifest: Manifest, wait_s: int) -> Placement:
+    """Polls the cluster until it serves the manifest's partitions or `wait_s` ends. Returns the last observation."""
     deadline = trio.current_time() + wait_s
     total = sum(len(topic.partitions) for topic in manifest.topics.values())
     with session.printer.progress("Reading end offsets", total) as progress:
