@@ -43,7 +43,7 @@ _EXACT: Final = 0
 _DEFAULT_MATCH: Final = 1
 
 _Parts: TypeAlias = tuple[tuple[str, str | None], ...]
-"""(type, name) of a quota entity; no name is the default entity of the type."""
+"""A quota entity as (type, name) pairs. A name of None means the default entity of that type."""
 
 
 @attrs.frozen

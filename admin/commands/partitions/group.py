@@ -87,7 +87,7 @@ class ElectionType(enum.StrEnum):
 _Outcomes = Mapping[TopicPartition, tuple[ErrorCode, str | None]]
 
 _MAX_NAMES: Final = 20
-"""Partitions named in one warning."""
+"""The maximum number of partitions that one warning names."""
 _NUMBERS: Final = {ElectionType.PREFERRED: elections.PREFERRED, ElectionType.UNCLEAN: elections.UNCLEAN}
 
 

@@ -45,6 +45,7 @@ async def recover(
 async def recover_partitions(
     session: CommandSession, at_brokers: Session, *, allows_uncertain: bool, dry_run: bool, yes: bool
 ) -> None:
+    """Compares the logs of each offline partition's former ISR, and elects the longest after confirmation."""
     # The image is slow to import, and no other command of this group needs it.
     from quorate.admin.recovery.former_isr_election import plan_election
 

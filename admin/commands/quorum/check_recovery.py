@@ -28,7 +28,7 @@ _PAUSE_S: Final = 2
 _WAITING_TIMEOUT_MS: Final = 40_000
 """The longest request timeout with --wait, so that a silent node cannot use up the whole wait."""
 _PROBE_ROUNDS: Final = 5
-"""One check probes nodes in up to four rounds, and needs time to read the log too."""
+"""The number of shares of the timeout: up to four rounds of probes, and one for reading the log."""
 
 _InventoryOption = Annotated[
     list[pathlib.Path] | None,

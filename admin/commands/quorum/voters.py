@@ -184,6 +184,7 @@ async def _change(
     dry_run: bool,
     force: bool,
 ) -> None:
+    """Checks and applies the voter changes, and prints the new voters. `nothing` is the text for no change."""
     if not force:
         await voters.check_majority(session, steps)
     session.printer.warn(await check_removal(session, before, steps, force=force))

@@ -83,7 +83,7 @@ def read_running(
     *,
     has_inventories: bool,
 ) -> Running:
-    """Returns what --brokers-running knows. Of two copies of one broker's log, the newer one counts."""
+    """Collects the log ends for --brokers-running. Of two copies of a broker's log, the newer one counts."""
     if has_inventories:
         raise WrongUsage(
             "--brokers-running goes with neither --inventory nor --topic-id.",
