@@ -1,4 +1,4 @@
-"""`quorate storage inspect`: the inventory of one of Kafka's brokers, for `recover` and `restore`."""
+"""`quorate storage inspect`: writes an inventory of a Kafka broker's disks, for `recover` and `restore`."""
 
 import contextlib
 import os

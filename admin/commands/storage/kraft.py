@@ -1,4 +1,4 @@
-"""`quorate storage import-kraft` and `export-kraft`: moves between Apache Kafka's controllers and Quorate's."""
+"""`quorate storage import-kraft` and `export-kraft`: convert metadata directories from and to Apache Kafka."""
 
 import pathlib
 import random

@@ -246,6 +246,7 @@ def _approve(choice: recover.Choice, order: _Order, report: Sequence[str | Table
 def _recover_controller(
     printer: Printer, choice: recover.Choice, disks: Disks | Running | Uncompared, order: _Order
 ) -> None:
+    """Plans a controller's recovery, carries it out after confirmation, and prints the remaining steps."""
     voter = recovered_controller.new_voter(choice, order.node)
     servers = order.servers(voter.endpoints[0] if voter is not None and voter.endpoints else None)
     homes = [source.directory for source in (*choice.shown, voter) if source is not None]

@@ -125,7 +125,7 @@ def _print_created(
 
 
 def created_text(result: CreatableTopicResult, verb: str) -> str:
-    """A topic that was created, or could be. Its details require DESCRIBE_CONFIGS (KIP-525)."""
+    """Returns the message for a created or validated topic. Its details require DESCRIBE_CONFIGS (KIP-525)."""
     if result.topic_config_error_code is not ErrorCode.none:
         return f"{verb} topic {result.name}; its details require DESCRIBE_CONFIGS on the topic."
     partitions = plural(result.num_partitions, "partition")

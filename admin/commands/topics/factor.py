@@ -25,6 +25,7 @@ async def change_factor(
     dry_run: bool,
     yes: bool,
 ) -> None:
+    """Plans, cancels or runs the moves that give these topics a new replication factor."""
     present = {topic for topic, _ in await read_partitions(session, topics)}
     first = quote(min(topics, default=""), safe="")
     command = MoveCommand(
