@@ -75,7 +75,7 @@ async def _stop_on_signal(signals: AsyncIterator[int], stop: trio.Event) -> None
 
 async def _stop_at_eof(stop: trio.Event) -> None:
     async with trio.lowlevel.FdStream(os.dup(_STDIN)) as stdin:
-        with contextlib.suppress(trio.BrokenResourceError):  # a terminal that is gone, or not ours to read
+        with contextlib.suppress(trio.BrokenResourceError):  # the terminal is closed or not readable
             while await stdin.receive_some():
                 pass
     _log.info("stdin was closed")

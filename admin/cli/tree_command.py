@@ -3,7 +3,7 @@
     @tree_command
     def plan(printer: Printer, found: LoadedTree, ...) -> None:
 
---zookeeper-config FILE has the logins and secrets.
+--zookeeper-config FILE has the credentials and secrets.
 """
 
 import pathlib

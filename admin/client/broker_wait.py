@@ -120,7 +120,7 @@ async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Addres
     """Returns an obstacle for each broker that does not respond.
 
     Raises:
-        NoResponse: the login fails at all of them. Waiting cannot help then.
+        NoResponse: authentication fails at all of them. Waiting cannot help then.
     """
     responses = await session.ask_each(dict(sorted(addresses.items())), lambda _: _NO_TOPICS)
     failures = {id: response for id, response in responses.items() if isinstance(response, Failure)}

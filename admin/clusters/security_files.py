@@ -6,8 +6,9 @@
     USER.properties         for --command-config, of quorate and of Kafka's tools
     USER.librdkafka.conf    for kcat -F and confluent-kafka
 
-Users log in with SCRAM. Nodes use PLAIN, because SCRAM credentials are in the log that they need a login to read.
-librdkafka uses PLAIN too: the SCRAM login of old releases, such as the 2.0 in Debian 12's kcat, is rejected.
+Users authenticate with SCRAM. Nodes use PLAIN, because they must authenticate before they can read the log, which
+holds the SCRAM credentials.
+librdkafka uses PLAIN too: the SCRAM exchange of old releases, such as the 2.0 in Debian 12's kcat, is rejected.
 """
 
 import pathlib

@@ -2,7 +2,7 @@
 
 The servers, the client and the tools of the rollback are Kafka's own. The steps are those of docs/mixed-quorum.md.
 
-    broker-N/       Kafka's brokers, which never restart
+    broker-N/       Kafka brokers, which never restart
     controller-N/   Kafka's controllers
     quorate-N/      Quorate's controllers, with the same ids and addresses
 """

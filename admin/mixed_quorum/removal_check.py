@@ -1,6 +1,6 @@
 """Checks that after a voter's removal, brokers can still find the leader, and the voter does not rejoin by itself.
 
-Kafka's brokers look for a leader only at their bootstrap servers. Kafka's controller with auto-join asks for a vote
+Kafka brokers look for a leader only at their bootstrap servers. A Kafka controller with auto-join asks for a vote
 whenever it has none, and first removes a voter that has its id. `quorum_voters.check_majority` counts the majority.
 
 Only a harm that is certain refuses the removal. An unknown server may be a load balancer, so it is asked who it is,

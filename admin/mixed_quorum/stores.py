@@ -72,7 +72,7 @@ def _java_pem(store: Store) -> bytes:
     """Returns the certificates that Java uses of a JKS or JCEKS store. They are not encrypted.
 
     Raises:
-        ValueError: it is cut short, or has a secret key.
+        ValueError: the store is truncated, or has a secret key.
     """
     stream = io.BytesIO(store.content[len(_JAVA_STORES[0]) :])
 

@@ -37,7 +37,7 @@ async def fetched_image(admin: Session, own: Session, listener: str) -> Metadata
         if isinstance(versions, Failure):
             continue
         candidate = attrs.evolve(leader, address=server, is_kafka=versions.is_from_kafka_controller)
-        with contextlib.suppress(LeaderMoved):  # a follower has checked the login and the cluster id by then
+        with contextlib.suppress(LeaderMoved):  # a follower first checks the credentials and cluster id
             await candidate.fetch(LOG_START, max_bytes=1)
     return await replayed(LiveLog(own, find=find_leader))
 

@@ -3,7 +3,7 @@
 Assignments: `{"version": 1, "partitions": [{"topic": …, "partition": …, "replicas": […], "log_dirs": […]}]}`; topics to
 move: `{"version": 1, "topics": [{"topic": …}]}`; elections: `{"partitions": [{"topic": …, "partition": …}]}`.
 
-The whole output of `reassign generate` and `execute`, ours and Kafka's, is accepted too: of `generate` the proposed
+The whole output of `reassign generate` and `execute`, also from Kafka, is accepted too: of `generate` the proposed
 assignment is used, of `execute` the one to roll back to.
 A file with any further plan, or with a repeated JSON key, is rejected instead of being read in part.
 """
