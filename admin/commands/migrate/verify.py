@@ -39,7 +39,7 @@ P = ParamSpec("P")
 
 _SHOWN = 50
 _READINGS = 3
-"""How often running systems are read until they are equal. A difference counts if it persists while others write."""
+"""The maximum number of comparisons of running systems. During writes, only a persistent difference counts."""
 
 
 class PhaseChoice(enum.StrEnum):
