@@ -54,7 +54,10 @@ _REFUSED_HANDSHAKES: Final = {
 
 
 class Connections:
-    """All connections to one tree. A member that loads a snapshot replaces the tree and this object together."""
+    """Manages all client connections to one znode tree.
+
+    A member that loads a snapshot replaces the tree and this object together.
+    """
 
     def __init__(
         self,
@@ -83,11 +86,11 @@ class Connections:
         self.leases: Final = Leases(send, self.close, self._on_renewed, now_ms)
         self.leases.on_applied(state.last_zxid)
         self._by_ticket: dict[int, Connection] = {}
-        """These open connections wait for the record of their handshake."""
+        """The open connections that wait for the record of their handshake."""
         self._by_session: dict[int, Connection] = {}
-        """All other open connections are here."""
+        """The open connections that have a session."""
         self._unflushed: dict[Connection, None] = {}
-        """This ordered set has the connections with new output. One without a lease leaves it until `_on_renewed`."""
+        """The ordered set of connections with new output. Those without a lease are removed until `_on_renewed`."""
         self._event_count = 0
         """The number of watch events caused by the transaction that is being applied."""
 
@@ -167,7 +170,7 @@ class Connections:
     def _may_answer_ping(self, connection: Connection) -> bool:
         """Tells whether a ping may bypass the queue.
 
-        Not if the client reads nothing: responses would fill the memory.
+        It may not if the client reads nothing, because the responses would fill the memory.
         """
         return bool(connection.session) and self._logins.admits(connection) and not connection.is_congested
 
@@ -241,7 +244,7 @@ class Connections:
         return connection if connection is not None and connection.attachment == entry.origin else None
 
     def owed_reads(self, entry: Entry) -> Connection | None:
-        """Returns the connection of this record's write, if that has passed reads which are not answered yet."""
+        """Returns the connection that sent this record's write, if the write overtook reads that are unanswered."""
         connection = self.client_of(entry)
         if connection is None or not connection.requests.passed_count:
             return None

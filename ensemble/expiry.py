@@ -21,11 +21,13 @@ class _Stall(NamedTuple):
 
 
 class SessionExpiry:
+    """Tracks when each session expires, and extends sessions after a leader stall."""
+
     def __init__(self) -> None:
         self._queue: Final = ExpiryQueue()
         self._timeouts_ms: Final[dict[int, int]] = {}
         self._stalls: Final[list[_Stall]] = []
-        """Each is shorter and later than the one before it. A stall is dropped when a later one is at least as long."""
+        """Past stalls, from the oldest and longest to the newest and shortest."""
 
     @property
     def due_ms(self) -> int | None:

@@ -25,7 +25,7 @@ from quorate.metadata.zookeeper.znodes import JUTE_MAXBUFFER, Create
 MAX_ITEMS: Final = 10_000
 """The most items in each list of a Forward."""
 LIGHT_WORK: Final = 8
-"""A connection with more short writes to send is a heavy one; see `Turns` and `Intake`."""
+"""The most work, counted in short writes, that a *light* connection has to send; see `Turns` and `Intake`."""
 RETRY_MS: Final = 10
 """The delay before a member retries a Forward that the leader has not accepted."""
 _MAX_IDENTITIES: Final = 1024
@@ -79,7 +79,7 @@ class Writes(NamedTuple):
     first_number: int
     frames: Sequence[bytes]
     requests: Sequence[Request] = ()
-    """These are the frames decoded, without the ops of a multi. Only the leader's own member passes them on."""
+    """The decoded frames, without the operations of a multi. Only the leader's own member provides them."""
 
 
 class Touch(NamedTuple):
@@ -106,17 +106,20 @@ class Forward(NamedTuple):
 
 
 class Taken(NamedTuple):
-    """The result of an accepted Forward: the leader has queued its handshakes and writes, and extended its
-    sessions.
+    """The result of an accepted Forward.
+
+    The leader has queued the handshakes and writes, and extended the touched sessions.
     """
 
     zxid: int = 0
-    """In the answer to touches, it covers every record that was committed when they arrived."""
+    """In a response to touches, a zxid that covers every record that was committed when they arrived."""
     refused: Sequence[int] = ()
-    """These touched sessions have ended, or have another attachment."""
+    """The touched sessions that have ended or moved to another connection."""
 
 
 class NotTaken(enum.Enum):
+    """The result of a Forward that the leader is not known to have accepted."""
+
     REFUSED = "the node does not lead, is busy, or was not reached"
     UNKNOWN = "no response came: the Forward may have been taken"
 

@@ -33,16 +33,18 @@ class _Sent(NamedTuple):
 
     connection: Connection
     earlier_number: int = 0
-    """Its `sent_number` goes back to this one if the leader does not take the Forward."""
+    """The value to which `sent_number` is reset if the leader does not accept the Forward."""
 
 
 class _Channel:
+    """The connections that wait to send one kind of Forward, and the Forward in flight."""
+
     def __init__(self) -> None:
         self.waiting: Final = Turns()
         self.refused: Final[deque[Connection]] = deque()
         """The connections whose last Forward was refused. They go first, or a heavy one could starve."""
         self.in_flight: list[_Sent] | None = None
-        """The leader has not answered this Forward yet."""
+        """The parts of the Forward that the leader has not answered yet."""
         self.retry_ms = 0
         """No Forward is sent before this time."""
 
@@ -57,6 +59,8 @@ class _Channel:
 
 
 class Forwarder:
+    """Batches handshakes and writes into Forward requests, and retries them where that is safe."""
+
     def __init__(
         self, limits: ServerLimits, send: Send, close: Callable[[Connection], None], now_ms: Callable[[], int]
     ) -> None:

@@ -97,7 +97,7 @@ async def wait_for_peers(
 async def look_for_successor(
     config: MemberConfig, rivals: Rivals, security: PeerSecurity, timeout_ms: int | None = None
 ) -> None:
-    """Asks every peer once, and tells `rivals` the answers."""
+    """Queries every peer once, and records the responses in `rivals`."""
     answers = await ask_peers(config, security.login, timeout_ms)
     for peer, answer in answers.items():
         rivals.note(peer, answer)

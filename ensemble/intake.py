@@ -45,6 +45,8 @@ def _sender_key(forward: Forward) -> int:
 
 
 class Intake:
+    """The leader's write queue, which admits the members' Forward requests in rounds."""
+
     def __init__(self, limits: ServerLimits, claim_number: Callable[[Writes, int], bool]) -> None:
         """`claim_number` is called once for each write, in order. If it returns False, the write is dropped."""
         self.work = 0
@@ -55,9 +57,9 @@ class Intake:
         self._front: Final[deque[Queued]] = deque()
         """The rest of the earlier rounds, followed by the light writes of the newest round."""
         self._heavy: Final[deque[Queued]] = deque()
-        """The heavy writes of the newest round come last."""
+        """The heavy writes of the newest round, which are processed last."""
         self._heavy_sessions: Final[set[int]] = set()
-        """These sessions have had heavy writes in the newest round."""
+        """The sessions that have had heavy writes in the newest round."""
         self._held: deque[_Held] = deque()
         self._rounds = 0
         """The number of rounds that have begun."""
@@ -90,7 +92,7 @@ class Intake:
             respond(NotTaken.REFUSED)
 
     def add(self, forward: Forward) -> None:
-        """Queues its writes in the newest round, however long the queue is."""
+        """Queues the writes of a Forward in the newest round, however long the queue is."""
         for writes in forward.writes:
             self._add_writes(writes)
 

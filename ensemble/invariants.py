@@ -68,8 +68,9 @@ def wait_for_the_leader_is_limited(connection: Connection) -> None:
 
 
 def wait_for_records_is_limited(connection: Connection) -> None:
-    """Checks that a wait for committed records has a deadline, so that a lagging member cannot block reads for
-    ever.
+    """Checks that a wait for committed records has a deadline.
+
+    Otherwise a lagging member could block reads for ever.
     """
     lease = connection.lease
     check(

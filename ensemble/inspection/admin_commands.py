@@ -127,7 +127,7 @@ def _watch_summary(status: Status) -> Fields:
 
 class _Command(NamedTuple):
     names: tuple[str, ...]
-    """The first is the one that a response has, and the others are its aliases."""
+    """The command's name in responses, followed by its aliases."""
     report: Callable[[Status], Fields]
     shows_disk_usage: bool = False
 

@@ -15,6 +15,8 @@ _MAX_FILES: Final = 100_000
 
 
 class DirectorySizes:
+    """Measures dataDir and dataLogDir in a worker thread, and keeps the last result."""
+
     def __init__(self, data_dir: Path, log_dir: Path) -> None:
         self.last = DiskUsage()
         self._data_dir = data_dir

@@ -33,7 +33,7 @@ class DiskUsage(NamedTuple):
 
 @attrs.frozen(kw_only=True)
 class Status:
-    """What the words and commands report of a member that serves."""
+    """The state of a serving member, as the four letter words and the AdminServer report it."""
 
     member: Member
     mode: Mode
