@@ -69,7 +69,7 @@ class _Destination(NamedTuple):
 
 @attrs.define
 class _Channel:
-    """What is known about one connection to one leader. The times are trio's."""
+    """The health of one connection to one leader. Times are on trio's clock."""
 
     destination: _Destination
     unanswered: int = 0
@@ -115,7 +115,7 @@ class ForwardLinks:
         self._warnings = RateLimitedWarnings(LISTENER)
         self._channels: dict[_Kind, _Channel] = {}
         self._channels_lead_to: tuple[int, Endpoint] | None = None
-        """`_channels` belong to the leader of this epoch, at this address."""
+        """The epoch and address of the leader to which `_channels` connect."""
         self.pool: Final = LinkPool(self._connect, self._send_on, _fail, timeout_ms=self._timeout_ms)
 
     def send(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
@@ -126,7 +126,7 @@ class ForwardLinks:
             on_result(NotTaken.REFUSED)
 
     def _turn_to(self, leader: LeaderAndEpoch) -> bool:
-        """Makes `_channels` those of this leader. Returns False if it has no address."""
+        """Points `_channels` at this leader. Returns False if the leader has no address."""
         endpoint = leader.endpoint
         if endpoint is None and leader.leader_id is not None:
             endpoint = self._node().voters.last.endpoint(leader.leader_id)

@@ -118,6 +118,8 @@ class _Appended(NamedTuple):
 
 
 class Leader:
+    """Validates the handshakes and writes of one epoch, and turns them into record batches."""
+
     def __init__(
         self,
         state: ServerState[Any],
@@ -139,7 +141,7 @@ class Leader:
         self._rng = rng
         self._formats = formats
         self._now_ms = host.now_ms()
-        """The last turn began at this time."""
+        """The time at which the last turn began."""
         self._pulse_ms = self._now_ms
         """The next turn should begin by this time. If it is much later, the process was paused."""
 
@@ -153,7 +155,7 @@ class Leader:
         self._lifetime_check_ms = self._now_ms + settings.lifetime_check_ms
         """The next check of containers and TTL nodes begins at this time."""
         self._unchecked_paths: Iterator[str] | None = None
-        """The check that is under way has these paths left."""
+        """The paths that the current check of containers and TTL nodes has yet to visit."""
         self._job: Steps[None] | None = None
         self._turn_number = 0
         self._work_left = 0
@@ -452,8 +454,9 @@ class Leader:
         )
 
     def _require_readable_by_all(self, changes: Sequence[Change], pending: PendingWrite) -> Steps[None]:
-        """Rejects a write that is too large for an older member, which could never fetch past it in the log or a
-        snapshot.
+        """Rejects a write that is too large for a member of an older release.
+
+        That member could never fetch past the write in the log or in a snapshot.
 
         Raises:
             ZooKeeperError: the record, or the row of a znode, needs a format that some member may not read.
@@ -498,7 +501,7 @@ class Leader:
     def _publish_voters(self, voters: VoterSet) -> Steps[None]:
         """Writes /zookeeper/config, and marks a new ensemble as bootstrapped.
 
-        Its commit implies that of the voters.
+        Once this record is committed, the voter set is committed too.
         """
         changes: list[Change] = []
         if not self._is_bootstrapped:
@@ -573,8 +576,9 @@ def _decoded_at_once(queued: Queued) -> Request | None:
 
 
 def _has_outlived(node: Node, wall_ms: int) -> bool:
-    """Tells whether a childless znode is due for deletion: a container that has had children, or an expired TTL
-    node.
+    """Tells whether a childless znode is due for deletion.
+
+    That applies to a container that has had children, and to an expired TTL node.
     """
     if node.children or not node.lifetime:
         return False

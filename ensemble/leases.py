@@ -167,15 +167,15 @@ class Leases:
         self._now_ms = now_ms
         self._leader: LeaderAndEpoch | None = None
         self._unreported: dict[Connection, None] = {}
-        """This ordered set has the connections that were heard after their last touch was sent."""
+        """The ordered set of connections with a heartbeat since their last touch was sent."""
         self._touch_due_ms: int | None = None
         """The next touches are sent at this time, or as soon as the leader has answered the last ones."""
         self._in_flight: list[_Heartbeat] | None = None
-        """The leader has not answered these touches yet. Only one Forward of touches is under way."""
+        """The heartbeats that the leader has not confirmed yet. Only one Forward of touches is in flight."""
         self._sent_ms = 0
-        """The last touches were sent at this time."""
+        """The time at which the last touches were sent."""
         self._committed_zxid = 0
-        """The leader's last confirmation has named this zxid."""
+        """The committed zxid in the leader's last confirmation."""
         self._applied_zxid = 0
         self._awaited_records: deque[_AwaitedRecords] = deque()
         """The pending waits, oldest first. A connection is in at most one of them."""
@@ -228,7 +228,7 @@ class Leases:
         self._set_timer(connection, now_ms)
 
     def await_leader(self, connection: Connection, now_ms: int) -> None:
-        """Has the connection closed unless the leader answers in time. A wait that has begun earlier goes on."""
+        """Sets a deadline for the leader's response, at which the connection is closed. An earlier wait continues."""
         if connection.lease.awaits_leader_since_ms is None:
             connection.lease.awaits_leader_since_ms = now_ms
             self._set_timer(connection, now_ms)

@@ -41,7 +41,7 @@ class ServerLimits:
     client_request_bytes: int = 2 * _MIB
     """These two bound the unanswered requests of one connection. Above either, the member stops reading from it."""
     read_ahead_requests: int = 50_000
-    """It replaces `client_requests` while memory is spare and the client takes its responses.
+    """The limit that replaces `client_requests` while memory is available and the client reads its responses.
 
     A member that does not read cannot tell a dead client from a live one, and must keep its session.
     """

@@ -28,9 +28,11 @@ class _NewEphemeral(NamedTuple):
 
 @attrs.define
 class LiveSession:
+    """The leader's state of one session, including uncommitted changes."""
+
     timeout_ms: int
     password: bytes = attrs.field(repr=False)
-    """It is empty if the session was imported or recovered, and so cannot be resumed."""
+    """The session's password. An imported or recovered session has an empty one, and cannot be resumed."""
     attachment: int
     queued_number: int = 0
     """The leader has queued the attachment's writes up to this number."""
@@ -50,6 +52,8 @@ class LiveSession:
 
 
 class LiveSessions:
+    """Opens, resumes, extends and closes sessions on the leader."""
+
     def __init__(self, committed: Mapping[int, Session], now_ms: int) -> None:
         """`committed` has the sessions of the applied records, now and later.
 

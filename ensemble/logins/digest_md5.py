@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import Final
 
 REALM: Final = b"zk-sasl-md5"
-"""ZooKeeper's clients use it as the server's name."""
+"""The SASL realm, which ZooKeeper clients also use as the server's name."""
 _URI: Final = b"zookeeper/" + REALM
 _MAX_RESPONSE_BYTES: Final = 4096
 _DIRECTIVE: Final = re.compile(

@@ -10,7 +10,7 @@ from quorate.ensemble.settings import KerberosSettings
 from quorate.metadata.network.security.kerberos.sasl import KerberosError, ServerLogin
 
 _MAX_TICKET_BYTES: Final = 64 * 1024
-"""Active Directory has the largest tickets, and the same limit."""
+"""The size limit of a ticket. It equals that of Active Directory, which issues the largest tickets."""
 
 
 class KerberosExchange:
@@ -37,7 +37,7 @@ class KerberosExchange:
             try:
                 self._outcome = self._login.respond(token)
             except KerberosError as error:
-                self._outcome = KerberosError(str(error))  # Its traceback would make a cycle with this login.
+                self._outcome = KerberosError(str(error))  # Its traceback would make a reference cycle.
         self.is_being_checked = False
 
     def respond(self, token: bytes) -> bytes | None:
