@@ -246,6 +246,7 @@ def running_on(directory: Path) -> str | None:
 
 
 def read_identity(directory: Path) -> MetaProperties:
+    """Reads the cluster, node and directory ids. Raises `StorageRefused` if meta.properties is unusable."""
     path = node_directory(directory) / META_PROPERTIES
     try:
         values = salvage_meta_values(path.parent)
@@ -310,6 +311,7 @@ def check_votes(directory: Path, info: DirectoryInfo) -> None:
 
 
 def describe(directory: Path) -> DirectoryInfo:
+    """Checks the whole log, and returns the directory's identity, election state and voters."""
     meta = read_identity(directory)
     log, history = _survey(directory)
     election, static_voters = read_election(directory)

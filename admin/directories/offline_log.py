@@ -138,7 +138,7 @@ def described(directory: pathlib.Path) -> DirectoryInfo:
 
 
 def described_member(directory: pathlib.Path) -> DirectoryInfo | None:
-    """As `described`, for the directory of a ZooKeeper member; None: it is not one."""
+    """Describes a ZooKeeper member's directory, or returns None if it is another kind of directory."""
     try:
         read_meta(_FILES, directory, ENSEMBLE_FORMAT)
     except StorageRefused:
@@ -148,7 +148,7 @@ def described_member(directory: pathlib.Path) -> DirectoryInfo | None:
 
 
 def described_either(directory: pathlib.Path) -> DirectoryInfo:
-    """As `described`, also for the directory of a ZooKeeper member."""
+    """Describes the directory of a controller, a broker or a ZooKeeper member."""
     if directory.is_file():
         LogFiles.at(directory)  # names the commands for a backup
         raise Refused(

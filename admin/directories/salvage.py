@@ -70,7 +70,7 @@ class Salvage:
 
     files: LogFiles
     info: DirectoryInfo
-    """Its `log` describes only the usable part."""
+    """The directory's description, whose `log` covers only the usable part."""
     has_identity: bool
     """Whether meta.properties was readable. If not, `info.meta` has `UNKNOWN_CLUSTER`, and `UNKNOWN_NODE` unless
     other files name the node.
@@ -82,7 +82,7 @@ class Salvage:
     damage: tuple[str, ...]
     """One sentence for each damaged file."""
     cut_short: str | None
-    """Says which records the node had beyond the usable log. None: the damage has cost nothing."""
+    """A description of the records that the node had beyond the usable log, or None if none were lost."""
     unknown_record: str | None = None
     """Names the intact batch of Kafka at which the usable log ends, because this release cannot decode it."""
 

@@ -74,7 +74,7 @@ def set_aside(files: Files, directory: Path) -> Path | None:
 
 
 def set_aside_for_kafka_broker(files: Files, directory: Path, epoch: int) -> Path | None:
-    """As `set_aside`, for the metadata log alone. The broker then ignores every leader of an epoch below `epoch`."""
+    """Sets aside only a Kafka broker's metadata log. The broker then ignores leaders of epochs below `epoch`."""
     log = directory / METADATA_LOG
     with failing_storage("Setting the metadata log aside", log), _stopped(files, directory):
         files.make_directory(log)

@@ -1,10 +1,11 @@
 """Converts batches written by Kafka controllers (format 2) to format 1, which releases before 0.4.0 can read.
 
-A batch keeps its offsets, its epoch, its time and its flush mark. So the node's log still matches those of its peers,
-and an uncommitted tail stays what it is: the quorum may commit it or truncate it. Each file is replaced atomically.
+A batch keeps its offsets, epoch, time and flush mark. The node's log therefore still matches those of its peers,
+and the quorum may still commit or truncate an uncommitted tail. Each file is replaced atomically.
 
-Safety rule: a batch that is too large for format 1 is cut only if a snapshot covers it. Otherwise: the node leads, and
-commits the first piece alone. Its peers have the whole batch, and can neither keep nor truncate half of it.
+Safety rule: a batch that is too large for format 1 is split only if a snapshot covers it. Otherwise the node could
+become the leader and commit only the first piece. Its peers have the whole batch, and can neither keep nor truncate
+half of it.
 """
 
 import contextlib
