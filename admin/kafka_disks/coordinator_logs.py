@@ -36,6 +36,8 @@ _MAX_BATCH_BYTES: Final = 128 * 1024 * 1024
 
 
 class TooNew(NamedTuple):
+    """A record that an old release cannot read, with its segment and the release that it needs."""
+
     segment: str
     what: str
     needs: Release
@@ -65,7 +67,7 @@ def too_new(replica: str, topic: str, release: Release) -> TooNew | None:
 def _versions_in(path: str) -> Iterator[tuple[int, int | None]]:
     with open(path, "rb") as file:
         for batch in segments.pieces(file, path):
-            # Kafka cuts off a torn end, and only the old release wrote the formats v0 and v1.
+            # Kafka truncates a torn end, and only the old release wrote the formats v0 and v1.
             if isinstance(batch, Batch) and batch.magic == 2 and not batch.attributes & _CONTROL:
                 try:
                     if batch.size > _MAX_BATCH_BYTES:

@@ -1,9 +1,9 @@
-"""Computes a broker's effective configuration in ZooKeeper mode, which the checks, `prepare` and `verify` use
-(pure).
+"""Computes a broker's effective configuration in ZooKeeper mode, for the checks, `prepare` and `verify` (pure).
 
-In ZooKeeper mode, dynamic configs are start values. In KRaft mode the broker starts with its file, and takes them as a
-live change. It rejects all of them together if one is no legal change: a number of threads that is not within half and
-double of the file's (KAFKA-20890), another advertised listener, a listener's login. So the new file has them already.
+In ZooKeeper mode, a broker starts with its dynamic configs. In KRaft mode it starts with its file, and applies them
+as a live change. It rejects all of them if one is an illegal change: a thread count outside half to double the
+file's value (KAFKA-20890), another advertised listener, or a listener's credentials. The new file therefore already
+contains the dynamic values.
 """
 
 from collections.abc import Mapping
@@ -15,7 +15,7 @@ from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import base_name, key_for
 
 Configs = Mapping[str, str | None]
-"""None: the value is hidden."""
+"""Config values by key. A hidden value is None."""
 
 UNCLEAN_ELECTION: Final = "unclean.leader.election.enable"
 LISTENER_KEYS: Final = ("listeners", "advertised.listeners", "listener.security.protocol.map")
@@ -46,7 +46,7 @@ ONLY_DYNAMIC: Final = frozenset({
     "follower.replication.throttled.rate", "leader.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
 })  # fmt: skip
-"""In a file, a throttle would outlast its reassignment."""
+"""The keys that are never written to a file, where a throttle would outlast its reassignment."""
 _NO_SECRETS: Final = frozenset({
     "advertised.host.name", "advertised.port", "allow.everyone.if.no.acl.found", "auto.include.jmx.reporter",
     "confluent.tier.enable", "confluent.tier.feature", "control.plane.listener.name", "host.name",

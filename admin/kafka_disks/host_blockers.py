@@ -20,6 +20,8 @@ _SHOWN: Final = 20
 
 @attrs.frozen(kw_only=True)
 class Blocker:
+    """One problem that blocks a step, with its location and remedy."""
+
     code: str
     path: str
     words: str

@@ -21,6 +21,8 @@ from quorate.metadata.ids import uuid_to_text
 
 @attrs.frozen(kw_only=True)
 class Inspection:
+    """A broker's inventory, and the warnings that arose while it was taken."""
+
     inventory: Inventory
     warnings: tuple[str, ...]
 
@@ -32,7 +34,7 @@ class ReplicaReader:
     progress: Progress
     has_started: bool
     drops_lost_epochs: bool = False
-    """After a power loss the checkpoint may have an epoch that begins beyond the log's end. Kafka drops it too."""
+    """Whether to ignore epochs that begin beyond the log's end, as Kafka does after a power loss."""
     up_since_ms: int | None = None
     """The disks have lost no write since then (`segments.read_log_end`)."""
     blockers: list[Blocker] = attrs.field(factory=list)

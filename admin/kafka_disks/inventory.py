@@ -41,12 +41,12 @@ class Replica(NamedTuple):
     topic_id: Id | None = None
     """From partition.metadata; None without that file."""
     leader_epoch: Int32OrNone = NONE
-    """The highest in leader-epoch-checkpoint and in the log's tail."""
+    """The highest leader epoch in leader-epoch-checkpoint and in the log's tail."""
     end_offset: Int64 = 0
     producer_id: Int64OrNone = NONE
-    """The highest that the replica knows."""
+    """The highest producer id that the replica knows."""
     message_format: Int32OrNone = NONE
-    """The oldest that was seen: 0, 1 or 2."""
+    """The oldest message format that was seen: 0, 1 or 2."""
 
     @property
     def name(self) -> str:
@@ -91,7 +91,7 @@ class DirectoryInventory:
     start_offsets: Mapping[FileName, Int64] | None = attrs.field(default=None, metadata=ADDED)
     """The log start offsets of the replicas that do not begin at 0."""
     extents: Mapping[FileName, Extent] | None = attrs.field(default=None, metadata=ADDED)
-    """Only `storage inspect` writes them, for the replicas that have messages."""
+    """The extent of each replica that has messages. Only `storage inspect` writes this field."""
 
 
 @attrs.frozen(kw_only=True)

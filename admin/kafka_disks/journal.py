@@ -25,6 +25,8 @@ _Size = Annotated[int, Rule("a small file's size", lambda size: ABSENT <= size <
 
 @attrs.frozen(kw_only=True)
 class Journal:
+    """The state of one log directory before `prepare`, which `revert` needs to restore it."""
+
     manifest: str
     """The manifest's digest."""
     fingerprint: str

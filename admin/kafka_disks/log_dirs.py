@@ -55,7 +55,7 @@ class LogDir:
 
     path: str
     meta: Meta
-    """As in ZooKeeper mode, also after `prepare`."""
+    """The contents of meta.properties. In a migration, these are the contents from before `prepare`."""
     journal: Journal | None
     reverted: Journal | None
     """The journal that `revert` has left after a start in KRaft mode."""
@@ -70,6 +70,8 @@ class LogDir:
 
 @attrs.frozen(kw_only=True)
 class Broker:
+    """A Kafka broker's configuration, identity and log directories."""
+
     config: pathlib.Path
     settings: Mapping[str, str]
     id: int

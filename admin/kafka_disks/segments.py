@@ -82,11 +82,13 @@ class Torn(NamedTuple):
 
 @attrs.frozen(kw_only=True)
 class LogEnd:
+    """The end of a replica's log, as Kafka will find it at its next start."""
+
     end_offset: int
     batch_epoch: int
     """The highest leader epoch of the batches that were read, or -1."""
     producer_id: int
-    """The highest in the producers' state; -1: none."""
+    """The highest producer id in the producer state, or -1."""
     torn: Torn | None
     dropped_segments: int
     """The number of segments after `torn`, which Kafka deletes."""
