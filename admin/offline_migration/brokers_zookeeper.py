@@ -31,7 +31,7 @@ class BrokersZooKeeper:
     config: pathlib.Path | None
     """The broker's server.properties."""
     hosts: str | None
-    """None: the file's zookeeper.connect."""
+    """The ZooKeeper connect string, or None to use zookeeper.connect from `config`."""
     login: pathlib.Path | None
     """The file with the settings of the connection. None: the broker's."""
     timeout_s: float | None = None

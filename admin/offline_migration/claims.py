@@ -1,7 +1,8 @@
 """A conversion's claim on a cluster: a persistent `/controller` with the digest of its manifest (pure).
 
-While it exists, no broker in ZooKeeper mode becomes the controller, so none leads a partition. On the way back it stays
-until every broker's disks have been compared with the metadata. A disk on another host reports its result here.
+While the claim exists, no broker in ZooKeeper mode becomes the controller, so none leads a partition. During a
+rollback it stays until every broker's disks have been compared with the metadata. Brokers on other hosts record
+their results in the claim. The module also checks for running brokers and for a live migration.
 """
 
 import json
@@ -20,7 +21,7 @@ from quorate.metadata.zookeeper.znodes import Tree
 UNSTARTED: Final = 0
 """The report of a broker that has not run in KRaft mode."""
 UNKNOWN: Final = -1
-"""The report of one that has, and whose metadata log cannot be read."""
+"""The report of a broker that has run in KRaft mode, but whose metadata log cannot be read."""
 
 _MEMBER: Final = "quorateConversion"
 _RETURNING: Final = "quorateReturning"
@@ -54,7 +55,7 @@ class Claim:
     backup_sha256: str = attrs.field(default="", eq=False)
     """The SHA-256 of the conversion's backup. Release 0.2.0 did not write it."""
     reports: Mapping[int, int] = attrs.field(factory=dict, eq=False)
-    """By broker whose disks are reverted: how far it had fetched the metadata log."""
+    """The metadata log end offset that each reverted broker has reported."""
 
     @property
     def waits_for(self) -> tuple[int, ...]:

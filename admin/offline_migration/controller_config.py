@@ -69,9 +69,9 @@ class ControllerChoices:
     """The operator's overrides for the controllers' configuration."""
 
     security: Protocol | None = None
-    """None: as between brokers."""
+    """The controller listener's security protocol, or None to use the inter-broker protocol."""
     settings: Mapping[str, str] = attrs.field(factory=dict, repr=False)
-    """These values are final, and settle a blocker of their key. An empty one leaves its key out."""
+    """Final values, which also resolve a blocker about their key. An empty value omits the key."""
 
     @property
     def for_brokers(self) -> Choices:
@@ -82,6 +82,8 @@ class ControllerChoices:
 
 @attrs.frozen(kw_only=True)
 class OldBroker:
+    """A broker's configuration in ZooKeeper mode, with its location for messages."""
+
     where: str
     config: OldConfig
     is_complete: bool = True

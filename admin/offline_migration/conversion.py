@@ -89,7 +89,7 @@ class Order:
     """The brokers' server.properties that are at hand: inventories have no secrets."""
     choices: ControllerChoices = attrs.field(factory=ControllerChoices)
     is_java_store: Callable[[str], bool | None] = lambda _: None
-    """As for `check_stores`."""
+    """Tells whether a file is a JKS or JCEKS store, or returns None if the file is unavailable."""
 
 
 @attrs.frozen(kw_only=True)
@@ -197,6 +197,8 @@ def _chroot(connect: str) -> str:
 
 
 class _Converter:
+    """Combines ZooKeeper's metadata and the inventories into metadata records and manifest entries."""
+
     def __init__(self, surveyed: Survey, order: Order, issues: IssueCollector) -> None:
         self.topics: dict[str, TopicPlan] = {}
         self._found = surveyed

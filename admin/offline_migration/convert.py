@@ -204,8 +204,9 @@ async def publish(
 
 
 async def _changes(zookeeper: ZooKeeper, tree: Tree) -> tuple[str, ...]:
-    """Returns the znodes that have changed. Partitions are skipped: only brokers write them, and /brokers/ids shows
-    those.
+    """Returns the znodes that have changed.
+
+    Partition znodes are skipped. Only brokers write them, and a broker's start shows in /brokers/ids.
     """
 
     def is_watched(path: str) -> bool:
