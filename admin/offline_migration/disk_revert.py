@@ -45,7 +45,7 @@ from quorate.metadata.zookeeper.interface import ZooKeeper
 _RELEASE = re.compile(r"([0-9]{1,2})\.([0-9]{1,2})(?:\.([0-9]{1,2}))?")
 _OLDEST: Release = (2, 0, 0)
 _KNOWS_STRAYS: Release = (3, 7, 0)
-"""An older broker does not start with a directory of such a name."""
+"""The first Kafka release that starts with a -stray directory in its log directory."""
 _T = TypeVar("_T")
 
 
@@ -61,10 +61,10 @@ class Reversal:
 
     broker_id: int
     journals: Mapping[str, Journal]
-    """By log directory; none if nothing was prepared."""
+    """The journals by log directory. It is empty if nothing was prepared."""
     after_start: bool
     release: Release
-    """The given one, or the oldest that can have written the directories."""
+    """The requested Kafka release, or else the oldest one that can have written the directories."""
     renames: Mapping[str, str]
     """Strays that get their names back."""
     unannounced_strays: tuple[str, ...]
@@ -75,7 +75,7 @@ class Reversal:
     has_reported: bool = False
     """ZooKeeper was compared with the disks, and its claim knows of them."""
     claim: Claim | None = None
-    """As this step has left it."""
+    """The conversion's claim in ZooKeeper after this step."""
 
 
 def parse_release(text: str) -> Release:

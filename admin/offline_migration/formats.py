@@ -59,7 +59,7 @@ class DirectoryPlan:
 
     path: str
     directory_id: Id
-    """The existing one, or a new one."""
+    """The directory's existing id, or a newly derived one."""
     fingerprint: str
     """The fingerprint from the inventory."""
     replicas: Mapping[TopicName, tuple[Int32, ...]] = attrs.field(factory=dict)
@@ -92,7 +92,7 @@ class PartitionPlan(NamedTuple):
     leader: Int32OrNone
     """The broker that is expected to lead it first."""
     end_offset: Int64
-    """In that broker's inventory."""
+    """The log end offset in the expected leader's inventory."""
 
 
 @attrs.frozen(kw_only=True)
@@ -103,9 +103,9 @@ class TopicPlan:
     partitions: tuple[PartitionPlan, ...] = ()
     configs: Mapping[str, str] = attrs.field(factory=dict)
     start_offsets: tuple[Int64, ...] | None = attrs.field(default=None, metadata=ADDED)
-    """Of each partition: the highest among the brokers that may lead it."""
+    """Each partition's highest log start offset among the brokers that may lead it."""
     leader_epochs: tuple[Int32, ...] | None = attrs.field(default=None, metadata=ADDED)
-    """Of each partition: the first in KRaft mode. Every message of ZooKeeper mode has a lower one."""
+    """Each partition's first leader epoch in KRaft mode. All messages from ZooKeeper mode have a lower epoch."""
 
 
 class Acl(NamedTuple):

@@ -1,4 +1,4 @@
-"""Which replicas may lead a partition after the stop, judged by its state and by what the disks hold (pure)."""
+"""Chooses each partition's ISR after the shutdown, from its stored state and the replicas on disk (pure)."""
 
 from collections.abc import Mapping
 from typing import Final, NamedTuple

@@ -52,7 +52,7 @@ class Placement:
     brokers: Mapping[int, Address]
     topic_ids: Mapping[str, str]
     leaders: Mapping[Partition, int]
-    """Of the partitions that have one."""
+    """The leader of each partition that has one."""
     end_offsets: Mapping[Partition, int | ErrorCode]
     start_offsets: Mapping[Partition, int | ErrorCode]
 
@@ -62,13 +62,13 @@ class Settings:
     """The observed configs, ACLs, SCRAM users and quotas."""
 
     topic_configs: Mapping[str, Configs | ErrorCode]
-    """As they are stored, like those of the brokers."""
+    """The stored configs of each topic, or the error that prevented reading them."""
     broker_configs: Mapping[str, Configs | ErrorCode]
     brokers: Mapping[int, Running]
     topics: Mapping[str, tuple[int, Running]]
-    """With the broker that was asked."""
+    """For each topic, the id of the broker that was asked and the effective configs that it reported."""
     acls: frozenset[Acl] | None
-    """None: the broker has no authorizer."""
+    """The ACLs, or None if the broker has no authorizer."""
     users: Mapping[str, Mapping[str, int]]
     quotas: Mapping[Entity, Mapping[str, float]]
 
@@ -80,7 +80,7 @@ class Controllers:
     has_authorizer: Mapping[int, bool]
     configs: Mapping[int, Running]
     active_has_authorizer: bool | None = None
-    """Asked through a broker, if a controller did not answer."""
+    """Whether the active controller has an authorizer. A broker is asked only if a controller did not respond."""
     running: frozenset[int] = frozenset()
     """Those that accepted a connection, even if they then rejected this client."""
 

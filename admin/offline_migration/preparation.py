@@ -48,9 +48,11 @@ _AGAIN = (
 
 @attrs.frozen(kw_only=True)
 class DirectoryWork:
+    """The changes that `prepare` makes in one log directory."""
+
     directory: LogDir
     plan: DirectoryPlan
-    """With the id that the directory gets."""
+    """The directory's manifest entry, with the id that the directory will get."""
     journal: Journal
     contents: Mapping[str, bytes]
     """The partition.metadata of each replica in the journal."""
@@ -58,6 +60,8 @@ class DirectoryWork:
 
 @attrs.frozen(kw_only=True)
 class Preparation:
+    """The changes that `prepare` makes on one broker."""
+
     broker_id: int
     directories: tuple[DirectoryWork, ...]
     config_path: pathlib.Path
