@@ -99,9 +99,9 @@ class Choices:
     """The operator's overrides for a broker's new configuration."""
 
     controller_security: Protocol | None = None
-    """None: as the old file maps the controllers' listener, or else as between brokers."""
+    """The controller listener's protocol. None uses the old file's mapping, or else the inter-broker protocol."""
     settings: Mapping[str, str] = attrs.field(factory=dict)
-    """These values are final. They also settle a blocker of their key."""
+    """The values of --set. They are final, and also resolve a blocker about their key."""
 
 
 @attrs.frozen(kw_only=True)
@@ -116,6 +116,8 @@ class Change:
 
 @attrs.frozen(kw_only=True)
 class NewConfig:
+    """A broker's new server.properties, with its changes, notices and blockers."""
+
     content: bytes
     changes: tuple[Change, ...]
     notices: tuple[str, ...]
@@ -124,7 +126,7 @@ class NewConfig:
     from_dynamic: Mapping[str, str] = attrs.field(repr=False)
     """The values of the keys that were dynamic configs."""
     secrets: tuple[str, ...]
-    """Those of these keys that are passwords, or may be."""
+    """The keys of `from_dynamic` that are or may be passwords."""
 
 
 def rewrite(
@@ -207,6 +209,8 @@ def comment(text: str) -> str:
 
 @attrs.define
 class _Draft:
+    """A new configuration while it is being built. It records the reason for each change."""
+
     path: str
     file: Mapping[str, str | None]
     old: Mapping[str, str]

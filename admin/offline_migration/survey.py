@@ -59,9 +59,9 @@ class Survey:
     """ZooKeeper's metadata, its configs as converted for the target release, and the issues in it."""
 
     reading: Reading
-    """Every topic has an id in it."""
+    """The metadata read from ZooKeeper, with an id for every topic."""
     configs: Mapping[Resource, Mapping[str, str]] = attrs.field(repr=False)
-    """As the target release gets them."""
+    """The topic and broker configs, converted for the target release."""
     file_configs: Mapping[str, Mapping[str, str]]
     """The brokers' dynamic configs that move only into their files, by id; "" is the default of all."""
     issues: tuple[Issue, ...]

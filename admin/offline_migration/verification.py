@@ -49,7 +49,7 @@ class Finding:
 
 
 def is_serving(manifest: Manifest, seen: Placement) -> bool:
-    """Whether the start is over: waiting could not change the findings."""
+    """Returns whether every broker of the manifest is listed, and every partition has reported its end offset."""
     return all(broker.id in seen.brokers for broker in manifest.brokers) and all(
         isinstance(end := seen.end_offsets.get((name, index)), int) and not isinstance(end, ErrorCode)
         for name, topic in manifest.topics.items()

@@ -1,10 +1,12 @@
 """`repair`: undoes the damage of a broker that ran in KRaft mode before `prepare`. It checks before it writes.
 
-That broker has set aside its replicas as strays, and begun empty ones. Where it led, the other brokers have cut their
-logs too. The controllers may count any of these as in sync, so every short replica is replaced: by the broker's own
-stray, or by a copy from another broker. A whole replica stays, because it may have newer messages than its stray.
+That broker has set aside its replicas as strays, and created empty ones. Where it was the leader, the other brokers
+have truncated their logs too. The controllers may count any of these replicas as in sync, so every short replica is
+replaced by the broker's own stray or by a copy from another broker. A complete replica stays, because it may have
+newer messages than its stray.
 
-An unprepared broker ends as `revert` leaves one that has run. From there `prepare` leads on, and so does the way back.
+An unprepared broker is left in the same state as after a `revert` that follows a start. From there, both `prepare`
+and a rollback are possible.
 """
 
 import contextlib
@@ -55,6 +57,8 @@ class RepairRequest:
 
 @attrs.frozen(kw_only=True)
 class BrokerRepair:
+    """The findings and planned replacements for one broker."""
+
     broker: Broker
     plan: BrokerPlan
     holdings: Sequence[Holding]
@@ -71,6 +75,8 @@ class BrokerRepair:
 
 @attrs.frozen(kw_only=True)
 class Repair:
+    """The result of `repair` on this host."""
+
     brokers: Sequence[BrokerRepair]
     waits_for: Sequence[int]
     """The brokers, on any host, that lack a replica or have not been looked at."""

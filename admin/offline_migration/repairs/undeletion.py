@@ -35,9 +35,9 @@ class Undeleted:
     bases: tuple[int, ...]
     """The base offsets of the restored segments."""
     start_offset: int
-    """Where it begins afterwards."""
+    """The log start offset after the segments are restored."""
     missing: int
-    """The number of offsets before that which it had at the stop."""
+    """The number of offsets before `start_offset` that existed at the shutdown but cannot be restored."""
 
 
 @attrs.frozen(kw_only=True)
