@@ -74,7 +74,7 @@ OnResponse = Callable[[Any], None]
 OnArriving = Callable[[int], None]
 """Gets the rate, in bytes a second, of a response that is not complete yet; must not raise."""
 Check = Callable[["Connection"], ConnectFailed | None]
-"""Why the node at one address is not the wanted one; None: it is."""
+"""Checks that a connection reached the expected node. Returns the error if it did not, and otherwise None."""
 
 
 class AuthenticationFailed(ExplainedError):
@@ -94,7 +94,7 @@ class SecuredStream:
 
     stream: trio.abc.Stream
     renew_after_ms: int = 0
-    """0: never."""
+    """The delay before reauthentication, or 0 if the session never expires."""
     logged_in: bool = False
 
 
@@ -112,7 +112,7 @@ class ClientSecurity(Protocol):
         ...
 
     async def renew(self, call: Callable[[Any], Awaitable[Any]], address: Address) -> int:
-        """Reauthenticates by such calls; returns in how many ms it is due again (0: never).
+        """Reauthenticates through `call`, and returns the delay in ms until the next reauthentication (0: never).
 
         Raises:
             AuthenticationFailed: it is rejected.
@@ -173,7 +173,7 @@ async def negotiate(
     client_id: str = CLIENT_ID,
     security: ClientSecurity | None = None,
 ) -> "Connection":
-    """The part of `connect` after TCP, for other streams too. Closes the stream if it fails.
+    """Authenticates and negotiates API versions on an open stream. Closes the stream if that fails.
 
     Raises:
         ConnectFailed: the other side disconnected or is not a Kafka node.
@@ -223,7 +223,7 @@ class ApiCodec(Protocol):
     def api_key(self) -> int: ...
 
     def write(self, request: Any, version: int, number: int) -> bytes:
-        """The frame with its length prefix.
+        """Encodes a request as a frame with its length prefix.
 
         Raises:
             UnencodableValue: this version lacks a field.
@@ -231,7 +231,7 @@ class ApiCodec(Protocol):
         ...
 
     def read(self, version: int, frame: bytes) -> Any:
-        """The value for `on_response`, from a response frame without its length prefix.
+        """Decodes a response frame, given without its length prefix, into the value for `on_response`.
 
         Raises:
             RemoteProtocolError: the bytes are not such a response.
@@ -257,7 +257,7 @@ class Connection:
         """The other side's ApiVersions response when the connection was opened."""
         self.route = Route(address, address.host, 1)
         self.out_of_use = trio.Event()
-        """Set once it is closed or retired."""
+        """Set when the connection is closed or retired."""
         self._security = security
         self._renew_after_ms = secured.renew_after_ms
         self._held: list[tuple[_Request, bytes]] | None = None  # requests that wait for a reauthentication
@@ -400,7 +400,7 @@ class Connection:
             self._set_deadline(number, now + entry.timeout_s)
 
     def _next_id(self) -> int:
-        """Correlation ids wrap around, as in Kafka. Those of pending requests are skipped."""
+        """Returns the next correlation id that is not in flight. The ids wrap around, as in Kafka."""
         number = self._last_id + 1
         while number > MAX_CORRELATION_ID or number in self._in_flight:
             self._ids_have_wrapped = True
@@ -559,6 +559,7 @@ class Connection:
         self._close_if_drained()
 
     async def _watch_health(self) -> None:
+        """Probes the connection while it is idle, and closes it if it is unreachable or has long been unused."""
         while True:
             await trio.sleep(_HEALTH_CHECK_S)
             now, used_at = trio.current_time(), self._used_at
@@ -589,6 +590,7 @@ class Connection:
                 await self._earlier.park()
 
     def _on_deadline(self, number: int) -> None:
+        """Fails a request that has timed out, unless a transfer in progress extends its deadline."""
         entry = self._in_flight[number]
         moved_at = max(self._progress_at, self._progress.uploading_at)
         extended = min(moved_at + entry.timeout_s, entry.latest)

@@ -18,14 +18,17 @@ import attrs
 
 _FEW_PIPELINES: Final = 8
 _REQUESTS_OF_MANY_PIPELINES: Final = 96
-"""Enough for large batches, and served within a tenth of a second."""
+"""The requests that many pipelining connections share: enough for large batches, and served within 0.1 s."""
 _MEBIBYTE: Final = 1024 * 1024
 UNREAD_BYTES_OF_PEERS: Final = 64 * _MEBIBYTE
-"""One Fetch response may exceed the lowest limit of unread bytes; its replica would then never catch up."""
+"""The allowance for peers' unread responses.
+
+One Fetch response may exceed the lowest limit for clients, and its replica would then never catch up.
+"""
 _FIRST_REQUEST_MS: Final = 3_000
 """After this time a connection without a request loses its place on a full node."""
 _FULL_PAUSE_MS: Final = 2
-"""Between two accepted connections while no spare one is left: each has time for its first request."""
+"""The pause between two accepts while all spare connections are taken, so that each can send its first request."""
 TOO_MANY: Final = "too many connections; new ones are closed"
 TOO_MANY_FROM_ADDRESS: Final = "too many connections from one address; its new ones are closed"
 DISPLACED: Final = "too many connections; idle ones are closed"
@@ -46,7 +49,7 @@ class Limits:
     connections_of_addresses: Mapping[str, int] = attrs.field(factory=dict)
     """The addresses that have a limit of their own (max.connections.per.ip.overrides)."""
     connections_per_second: int = 2**31 - 1
-    """Above it the listener delays accepting (max.connection.creation.rate)."""
+    """The connection rate above which the listener delays accepting (max.connection.creation.rate)."""
     pipelined: int = 256
     """Requests of one connection without a response; above it nothing more is read."""
     share: int = 32
@@ -55,8 +58,10 @@ class Limits:
     unread_bytes: int = 32 * _MEBIBYTE
     """Responses that the client of one connection has not read; above it nothing more is read from it."""
     unread_bytes_of_all: int = 512 * _MEBIBYTE
-    """The same for all connections; above it the connection with most is closed. One response may have 100 MiB
-    (Metadata of two million partitions), so the limit is high."""
+    """The limit on the unread responses of all connections. Above it, the connection with the most is closed.
+
+    One response may have 100 MiB (Metadata of two million partitions), so the limit is high.
+    """
     idle_ms: int = 600_000
     """A connection without a byte in either direction for this time is closed (connections.max.idle.ms)."""
     authentication_ms: int = 10_000
@@ -91,7 +96,7 @@ class LimitedConnection(Protocol):
 
 @attrs.frozen
 class Refusal:
-    """Why a connection is rejected. `first`: the first since the limit was reached; only such ones are logged."""
+    """The reason for rejecting a connection. Only the `first` refusal after a limit is reached is logged."""
 
     what: str
     limit: int
@@ -109,13 +114,13 @@ class ConnectionLimiter:
         self._pipelines = 0
         """Connections with more than one request in progress."""
         self._by_address: Counter[str] = Counter()
-        """The admitted connections."""
+        """The number of admitted connections from each address."""
         self._connections: dict[LimitedConnection, str] = {}
         self._admitted: dict[LimitedConnection, ConnectionKind] = {}
         self._silent: dict[LimitedConnection, int] = {}
         """The admitted ones without a request, and when they were accepted; the oldest first."""
         self._spare: dict[LimitedConnection, int] = {}
-        """The same for those above the limit."""
+        """The connections above the limit, and when they were accepted, the oldest first."""
         self._full_logged = False
         self._logged_addresses: set[str] = set()
         self._credit = float(limits.connections_per_second)
@@ -265,7 +270,7 @@ class ConnectionLimiter:
         return connection.in_progress >= limits.share and self.pipelined >= limits.pipelined
 
     def request_started(self, connection: LimitedConnection) -> None:
-        """Another request of the connection is in progress."""
+        """Counts another request of the connection as in progress."""
         if connection.in_progress:
             self.pipelined += 1
             self._pipelines += connection.in_progress == 1

@@ -1,10 +1,10 @@
-"""Fast access to a connection's socket: writes without a task switch, reads with one system call (shell).
+"""Accepts, reads and writes sockets directly, to avoid task switches and extra system calls (shell).
 
-A response is written in the turn that created it, unless another write is running: a writer task would cost a round of
-the scheduler, a large part of the latency of a durable write. The writer task writes what the socket does not accept
-immediately. Reads wait first and then read once, because there is rarely data already.
+A response is written in the event loop iteration that created it, unless another write is running. The writer task
+sends only what the socket does not accept immediately. If every write goes through that task, a single client's
+durable writes take 1.3 times as long.
 
-If every write goes through the writer task, a single client's durable writes take 1.3 times as long.
+A read first waits until the socket is readable, because data has rarely arrived yet.
 """
 
 import os
@@ -18,9 +18,10 @@ from quorate.metadata.network.poller import READ_BYTES, Poller
 
 
 def accept_now(source: trio.abc.Listener[Any]) -> trio.SocketStream | None:
-    """Accepts a connection that is already queued, without a turn of the event loop for each.
+    """Accepts a connection that is already queued, without yielding to the event loop.
 
-    None: there is none, the source is no socket, or there is an error, which the source's own `accept` will raise.
+    Returns None if no connection is queued, if `source` is not a socket, or on an error. The source's own `accept`
+    then raises that error.
     """
     if not isinstance(source, trio.SocketListener):
         return None
@@ -54,8 +55,8 @@ class DirectSocket:
     def write(self, data: bytes | memoryview) -> int:
         """Writes without waiting, and returns the number of bytes written.
 
-        0: the buffer is full, the connection broke, or the stream has no direct write. The caller leaves the rest to
-        its writer task, which reports any error.
+        Returns 0 if the send buffer is full, the connection is broken, or the stream cannot be written directly.
+        The caller leaves the remaining bytes to its writer task, which reports any error.
         """
         if self._socket is None:
             return 0 if self._write is None else self._write(data)
@@ -88,8 +89,10 @@ class DirectSocket:
                 raise trio.BrokenResourceError(f"socket connection broken: {error}") from error
 
     async def feed(self, take: Callable[[bytes], bool]) -> bool:
-        """Passes received data to `take` immediately, until `take` returns False (True) or the stream ends (False).
-        Raises what `take` raises.
+        """Passes data to `take` as soon as it arrives.
+
+        Returns True when `take` returns False, and False at the end of the stream. Exceptions from `take`
+        propagate.
 
         Do not close the stream before this ends: unlike `read` it may not notice.
 

@@ -44,7 +44,7 @@ class FailureKind(Enum):
 
 @attrs.frozen(kw_only=True)
 class Failure:
-    """No response: the kind, whether the request may have been seen, and a text with reason and remedy."""
+    """Describes a request that got no response: why, whether it may have been received, and what to do."""
 
     kind: FailureKind
     written: bool

@@ -1,9 +1,9 @@
-"""Connects to a host name with several addresses. All are tried, and a retry begins with another one (shell).
+"""Connects to a host name by trying up to `MAX_HOSTS` of its IP addresses (shell).
 
-One name may stand for all controllers, or for several routes to one of them. An accepted connection proves nothing: the
-process may be paused, or be another node. So an attempt counts only when the node has responded. Attempts overlap, as
-in RFC 8305, so that a silent address does not use up the timeout. An address that failed or was passed over is tried
-last from then on, by every connection of this process.
+One name may stand for all controllers, or for several routes to one of them. An attempt succeeds only when the node
+has responded, because a paused process or the wrong node also accepts connections. Attempts overlap, as in RFC
+8305, so that an unresponsive address does not use up the timeout. If an address fails, or its node cannot serve the
+caller, later connections of this process try it last.
 """
 
 import math
@@ -55,7 +55,9 @@ class Route:
         return trio.current_time() - self._opened
 
     def pass_over(self) -> bool:
-        """Notes that the node there was of no use. True: a new connection may reach another one."""
+        """Records that this node could not serve the caller. Returns whether a new connection may reach another
+        node.
+        """
         now = trio.current_time()
         if now - self._useless_last > LOOK_AGAIN_S:
             self._useless_since = now

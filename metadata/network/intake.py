@@ -15,14 +15,17 @@ from quorate.metadata.network.workers import NO_FULL_COLLECTIONS
 from quorate.metadata.protocol.sizes import LARGE_REQUEST_BYTES
 
 SMALL_REQUEST_BYTES: Final = 512
-"""Votes, heartbeats and Fetch requests are smaller, so they never wait for the requests of others."""
+"""The largest request that never waits for other connections. Votes, heartbeats and Fetch requests are smaller."""
 TURN_BYTES: Final = 64 * 1024
 BUDGET_BYTES: Final = 8 * 1024 * 1024
 """The total size of the large requests in progress. Decoded, they may take fifty times as much memory."""
 MAX_RECEIVED_BYTES: Final = 256 * 1024 * 1024
 """The total size of the requests that are not decoded yet. It is raised to hold at least four frames."""
 MAX_CHARGE_BYTES: Final = BUDGET_BYTES // 4
-"""A frame of this size may reach the limit of elements, so a larger one takes little more memory."""
+"""The most that one request counts against the budget.
+
+A frame of this size may already reach the limit on elements, so a larger one takes little more memory.
+"""
 _HUGE_BYTES: Final = 256 * 1024
 """Full garbage collections wait while a larger request is in progress. Its objects make one due as soon as it is
 decoded, and visiting a million of them stops the event loop for a fifth of a second."""

@@ -1,4 +1,4 @@
-"""Links to other nodes, one for each destination, connected on demand (shell).
+"""Keeps one link to each destination node: a connection that is opened on demand, and its request queue (shell).
 
 Requests wait while their link connects. A link never retries: the sender decides whether and when to do so.
 
@@ -30,7 +30,7 @@ R = TypeVar("R")
 class _Link(Generic[R]):
     def __init__(self) -> None:
         self.connection: Connection | None = None
-        """The last one; it may be closed."""
+        """The most recent connection, which may be closed."""
         self.waiting: deque[R] = deque()
         self.wanted = trio.Event()
         self.has_long_attempt = False
@@ -56,7 +56,8 @@ class LinkPool(Generic[D, R]):
         *,
         timeout_ms: int,
     ) -> None:
-        """`put` writes a request to an open connection. `fail` gets it instead if `connect` raises.
+        """Creates the pool. `put` writes a request to an open connection; `fail` gets the request if `connect`
+        raises.
 
         `connect` gets the timeout of its attempt, which is `timeout_ms` for a short one.
         """
@@ -75,6 +76,7 @@ class LinkPool(Generic[D, R]):
             await trio.sleep_forever()
 
     def send(self, destination: D, request: R) -> None:
+        """Sends a request at once if its link is connected, and otherwise queues it and starts to connect."""
         link = self._links.get(destination)
         if link is None:
             if self._nursery is None:
