@@ -13,7 +13,7 @@ HASHES: Final[Mapping[int, str]] = {SCRAM_SHA_256: "sha256", SCRAM_SHA_512: "sha
 
 
 def saslprep_warning(password: str) -> str | None:
-    """What to tell the user of a SCRAM password that SASLprep changes, such as `pw²`. It never has the password."""
+    """Returns a warning if SASLprep changes a SCRAM password, such as `pw²`. The warning omits the password."""
     try:
         if saslprep(password) == password:
             return None

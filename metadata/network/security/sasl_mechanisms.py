@@ -40,8 +40,11 @@ _CLIENT_FIRST: Final = re.compile(
 _CLIENT_FINAL: Final = re.compile(
     rf"(?P<signed>c={_BASE64},r=(?P<nonce>{_NONCE})(?:{_EXTENSION})*),p=(?P<proof>{_BASE64})"
 )
-"""As in Kafka, `c=` is not compared with the first message: no channel is bound, and an authorization id can only name
-the user."""
+"""Matches the client's final SCRAM message.
+
+As in Kafka, `c=` is not compared with the first message: there is no channel binding, and an authorization id can
+only name the user.
+"""
 _OLD_LIBRDKAFKA: Final = (
     "Authentication failed: the client repeated its nonce in the final SCRAM message, as librdkafka before 2.6.1 does "
     "(also in kcat and Confluent's clients). Upgrade to librdkafka 2.6.1 or newer, or use PLAIN over TLS"
@@ -193,7 +196,7 @@ class ScramServer:
         proof = base64.b64decode(message["proof"], validate=True)
         if message["nonce"] != nonce or not self._is_proven(challenge.credential, signed, proof):
             raise self._invalid()
-        # Checked after the proof: the error would tell a stranger who owns a token.
+        # Checked after the proof, or the error would tell an unauthenticated client who owns a token.
         if challenge.authorization_id not in (None, challenge.identity.principal.partition(":")[2]):
             raise SaslAuthenticationError(
                 "Authentication failed: Client requested an authorization id that is different from username"
@@ -211,7 +214,7 @@ class ScramServer:
 
     def _invalid(self) -> SaslAuthenticationError | RemoteProtocolError:
         if not self._credentials.is_loaded():
-            # Clients take every error of a login as final, but they connect again after a closed connection.
+            # Clients treat every authentication error as final, but they reconnect after a closed connection.
             return RemoteProtocolError("this node has not loaded the SCRAM credentials yet")
         return SaslAuthenticationError(
             f"Authentication failed during authentication due to invalid credentials with SASL mechanism {self._name}"

@@ -46,8 +46,11 @@ class SaslServer:
         lifetime_ms: Callable[[str, Identity], int],
         before: "SaslSession | None" = None,
     ) -> None:
-        """`lifetime_ms`: the lifetime of a session with this mechanism; 0: no expiry. `before`: the current
-        identity; a reauthentication may change neither the principal nor the mechanism."""
+        """Starts an authentication.
+
+        `lifetime_ms` returns the lifetime of a session, or 0 if it never expires. `before` is the current session
+        in a reauthentication, which may change neither the principal nor the mechanism.
+        """
         self._mechanisms = mechanisms
         self._lifetime_ms = lifetime_ms
         self._before = before
@@ -57,11 +60,13 @@ class SaslServer:
         self.session: SaslSession | None = None
         """Set when authentication has succeeded."""
         self.failure: str | None = None
-        """Set when it has failed, for the log: nothing more may be read from the connection."""
+        """The reason why authentication failed, for the log. Once it is set, nothing more may be read from the
+        client.
+        """
 
     @property
     def takes_bare_tokens(self) -> bool:
-        """The next frame is a token, not a request."""
+        """Whether the next frame is a SASL token without a request header."""
         return self._state is _State.BARE_TOKENS
 
     def handshake(self, request: SaslHandshakeRequest, version: int) -> SaslHandshakeResponse:

@@ -32,12 +32,12 @@ SASL_PROTOCOLS: Final = frozenset({SecurityProtocol.SASL_PLAINTEXT, SecurityProt
 
 _VERSIONS: Final = ("TLSv1.2", "TLSv1.3")
 _OLD_VERSIONS: Final = ("SSLv2Hello", "SSLv2", "SSLv3", "TLSv1", "TLSv1.1")
-"""A list may name them, but they are never negotiated. Java disables them too."""
+"""Obsolete protocol versions. A configuration may list them, but they are never negotiated, as in Java."""
 _STORE_TYPES: Final = ("PKCS12", "PEM", "JKS", "JCEKS")
-"""JKS is Kafka's default, under which Java reads PKCS12 too."""
+"""The accepted store types. JKS is Kafka's default, under which Java reads PKCS12 too."""
 
 OnProblem = Callable[[str, str], None]
-"""(key, the reason): never with the value, which may be a secret."""
+"""Receives a key and what is wrong with it. The reason never includes the value, which may be a secret."""
 
 
 @attrs.frozen(kw_only=True)
@@ -45,7 +45,7 @@ class StoreKeys:
     """The keys that configure a store, for errors."""
 
     location: str = "ssl.keystore.location"
-    """For a store in the configuration, the keys that hold it."""
+    """The key of the store's path, or the keys that hold an inline store."""
     store_password: str = "ssl.keystore.password"
     key_password: str = "ssl.key.password"
 
@@ -59,7 +59,7 @@ class StoreSource:
     store_password: str | None = attrs.field(default=None, repr=False)
     key_password: str | None = attrs.field(default=None, repr=False)
     reread: "Callable[[StoreSource], StoreSource] | None" = attrs.field(default=None, repr=False, eq=False)
-    """Returns this source with the passwords that other files have now. It raises ValueError."""
+    """Returns this source with its passwords read again from their files. May raise ValueError."""
     keys: StoreKeys = StoreKeys()
     as_zookeeper: bool = False
     """Whether a truststore is read as in ZooKeeper, which trusts no key's certificate and knows fewer layouts."""
@@ -81,7 +81,7 @@ class TlsSettings:
     check_caller: bool = False
     """For a server: whether a client's certificate must match its address, or the name of that address."""
     reverse_dns: bool = True
-    """Whether that name is looked up."""
+    """Whether the client's host name is looked up by reverse DNS."""
     as_zookeeper: bool = False
     """Whether hosts are matched by ZooKeeper's rules, not by Java's."""
 
@@ -133,7 +133,7 @@ class SaslClientSettings:
     mechanism: str
     login: LoginEntry
     server_principal: str | None = None
-    """For Kerberos. `_HOST` stands for the server's host."""
+    """The server's Kerberos principal. `_HOST` stands for the server's host."""
 
 
 @attrs.frozen(kw_only=True)
@@ -221,7 +221,7 @@ class SecurityValues:
     def __init__(
         self, texts: Mapping[str, str], problem: OnProblem, *prefixes: str, warn: OnProblem | None = None
     ) -> None:
-        """`warn` gets the keys that lose against another one, if that changes neither trust nor identity."""
+        """Wraps `texts`. `warn` receives keys without effect, if ignoring them changes neither trust nor identity."""
         self._texts = texts
         self._problem = problem
         self._warn = warn
@@ -233,7 +233,7 @@ class SecurityValues:
         return SecurityValues(self._texts, self._problem, *prefixes, warn=self._warn)
 
     def key_of(self, key: str) -> str:
-        """The key that the configuration uses for it; the key itself if there is none."""
+        """Returns the most specific prefixed form of `key` that is set, or else `key` itself."""
         return next((prefix + key for prefix in self._prefixes if prefix + key in self._texts), key)
 
     def has(self, key: str) -> bool:

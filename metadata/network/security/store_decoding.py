@@ -53,7 +53,7 @@ def keystore_as_pem(content: bytes, source: StoreSource) -> bytes:
 
 
 def truststore_as_pem(content: bytes, source: StoreSource) -> bytes:
-    """What Java trusts in a PKCS12 store: see `pkcs12_trust`.
+    """Returns, as PEM, the certificates that Java trusts in a PKCS12 store. See `pkcs12_trust`.
 
     Raises:
         UnusableStore: with the reason.
@@ -112,7 +112,7 @@ def _declared_length(der: bytes) -> int:
 
 
 def keystore_fault(blocks: Sequence[Block], source: StoreSource) -> UnusableStore | None:
-    """What is wrong with the key and the certificates of a PEM keystore; None: nothing that shows here."""
+    """Returns the problem with a PEM keystore's key or certificates, or None if none is found."""
     block = next(entry for entry in blocks if entry.is_key)
     password = (source.key_password or "").encode(errors="replace") if block.is_encrypted else None
     try:

@@ -1,7 +1,7 @@
-"""Reads keystores and truststores, and makes TLS contexts of them (shell).
+"""Reads keystores and truststores, and builds SSL contexts from them (shell).
 
-A store is read once into memory. So the bytes that were checked are the bytes that are used, even if the file changes
-in between.
+Each store is copied into memory, and that copy is both checked and used. A concurrent change of the file therefore
+cannot bypass the checks.
 """
 
 import errno
@@ -48,7 +48,10 @@ class TlsConfigError(ExplainedError):
 
 @attrs.frozen(slots=False)
 class Store:
-    """The content of a keystore or a truststore. It is decoded on first use: a node reads it every second."""
+    """The content of a keystore or a truststore.
+
+    Decoding is deferred until first use, because a node rereads its stores every second to detect renewals.
+    """
 
     source: StoreSource
     content: bytes = attrs.field(repr=False)
@@ -87,7 +90,7 @@ class Store:
 
 
 class Keystore(Store):
-    """A certificate with its chain and its key."""
+    """A store that holds a certificate, its chain and its private key."""
 
     def password(self) -> str:
         """Returns the password of the key in `pem`. OpenSSL asks for it only if that key is encrypted."""
@@ -98,12 +101,12 @@ class Keystore(Store):
 
 
 class Truststore(Store):
-    """The certificates that are trusted."""
+    """A store that holds trusted certificates."""
 
 
 @attrs.frozen(kw_only=True)
 class Stores:
-    """A keystore and a truststore; None: it is not configured."""
+    """A keystore and a truststore. Each is None if it is not configured."""
 
     keystore: Keystore | None = None
     truststore: Truststore | None = None
@@ -126,6 +129,7 @@ def read_stores(settings: TlsSettings, in_use: Stores | None = None) -> Stores:
 
 
 def _read(kind: type[_Store], source: StoreSource | None, in_use: _Store | None) -> _Store | None:
+    """Reads one store with its current passwords. Returns None if the store is not configured."""
     if source is None:
         return None
     if (reread := source.reread) is not None:
@@ -205,7 +209,10 @@ def make_context(settings: TlsSettings, stores: Stores, *, serves: bool) -> ssl.
 
 @contextmanager
 def _as_file(store: Store) -> Iterator[str]:
-    """A file in memory that can be opened once, for OpenSSL. Errors of the block become TlsConfigError."""
+    """Yields the path of an in-memory PEM copy of the store, which OpenSSL may open once.
+
+    Errors in loading it are converted to TlsConfigError.
+    """
     try:
         with system.memory_file(store.pem) as path:
             yield path

@@ -37,7 +37,7 @@ _PEER_TIMEOUT_S: Final = 2.0
 _FATAL: Final = frozenset({FaultKind.DATES, FaultKind.SERVER_USAGE, FaultKind.HANDSHAKE})
 """Faults with which no connection succeeds. Any renewal without one of them is better."""
 _KNOWN_TO_PEERS: Final = frozenset({FaultKind.CLIENT_USAGE, FaultKind.KEY_USAGE, FaultKind.TRUST})
-"""Faults of a client that rest on a guess about its servers' settings."""
+"""Problems of a client certificate that are only suspected, because they depend on the servers' settings."""
 
 
 @attrs.frozen(kw_only=True)
@@ -115,7 +115,7 @@ def fatal_faults(faults: Sequence[Fault]) -> list[Fault]:
 def new_faults(
     renewal: Inspection, in_use: Inspection, settings: TlsSettings, use: TlsUse, now_s: float
 ) -> list[Fault]:
-    """The faults that a renewal would bring. A fault that the stores in use have too is no reason to keep them.
+    """Returns the problems that renewed stores would introduce, ignoring those that the current stores have too.
 
     Raises:
         TlsConfigError: the renewal cannot be loaded.

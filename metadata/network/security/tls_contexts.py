@@ -137,7 +137,7 @@ class TlsContexts:
         return faults_of(self._in_use(), self.settings, self.use, now_s)
 
     def expiring(self, now_s: float) -> "dict[str, Certificate]":
-        """See `Inspection.expiring`."""
+        """Returns, for each store, the certificate whose expiry makes that store stop working."""
         return self._in_use().expiring(now_s)
 
     def renew(self, now_s: float) -> bool:
