@@ -79,7 +79,9 @@ class NodeCertificates:
             for name, tls in settings.items()
         }
         self.zookeeper = None if zookeeper is None else self._for_zookeeper(zookeeper)
-        """None: there is no TLS, or the client has to read the files for each connection."""
+        """The TLS contexts for ZooKeeper, or None if TLS is off or the client must read the files for each
+        connection.
+        """
         if self.zookeeper is not None:
             self.by_listener[_ZOOKEEPER] = self.zookeeper
         self._checked: set[str] = set()

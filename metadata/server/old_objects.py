@@ -21,8 +21,9 @@ _LARGE_PARTITIONS: Final = 100_000
 _RECORDS: Final = 5_000
 """The minimum number of records between two freezes."""
 _RECORDS_WITHOUT_GROWTH: Final = 200_000
-"""The same without new partitions. Elections and deletions add few objects, but copy many pages that a freeze
-visits.
+"""The minimum number of records between two freezes if no partitions were added.
+
+Elections and deletions add few objects, but copy many pages of the image, which a freeze visits.
 """
 _FREEZES: Final = 1_000
 """The number of freezes between two collections that include frozen objects."""
@@ -68,7 +69,7 @@ class ChangingState(NamedTuple):
     """A summary of a mutable state, such as a znode tree, from which the next freeze is scheduled."""
 
     identity: int
-    """It changes when a snapshot replaces the state. The former one may be cyclic garbage."""
+    """Identifies the state object. It changes when a snapshot replaces the state, which may leave cyclic garbage."""
     items: int
     offset: int
     leads: bool

@@ -1,4 +1,4 @@
-"""Metrics and health over HTTP: GET and HEAD of /metrics, /livez and /readyz, and nothing else (shell).
+"""An HTTP server, and the endpoint that serves /metrics, /livez and /readyz with it (shell).
 
 h11 implements the protocol; this moves its bytes over trio's streams. There is no authentication, so no request changes
 anything, and a client cannot harm the node: headers, connections and time are limited, a body is rejected
@@ -98,7 +98,7 @@ class HttpServer(abc.ABC):
         self.cut = 0
         """Connections closed because of what their client sent, or did not send in time."""
         self._open: list[trio.CancelScope] = []
-        """One for each connection, the oldest first."""
+        """The cancel scope of each open connection, the oldest first."""
         self._limits = HttpLimits() if limits is None else limits
         self._warnings = RateLimitedWarnings(self.name)
 

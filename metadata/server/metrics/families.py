@@ -20,7 +20,7 @@ class Kind(enum.Enum):
 
     GAUGE = "gauge"
     COUNTER = "counter"
-    """Grows until the process ends."""
+    """A value that only grows until the process exits."""
     STATE = "state set"
     """One series for each state: 1 for the current one, 0 for the others. The label has the metric's name."""
     HISTOGRAM = "histogram"
@@ -28,13 +28,13 @@ class Kind(enum.Enum):
 
 @attrs.frozen(kw_only=True)
 class Family:
-    """One metric."""
+    """The declaration of a metric: its name, type, description and labels."""
 
     name: str
     kind: Kind
     meaning: str
     unit: str = ""
-    """Empty: a plain number."""
+    """The unit, or an empty string for a plain number."""
     labels: tuple[str, ...] = ()
     states: tuple[str, ...] = ()
     kafka: str = ""

@@ -14,8 +14,9 @@ from quorate.metadata.protocol.acls import (
 
 
 def describe_acls_response(image: MetadataImage, request: DescribeAclsRequest) -> DescribeAclsResponse:
-    """Raises:
-    RequestRejected: INVALID_REQUEST, for a filter with an unknown enum value.
+    """Lists the ACLs that match the request's filter.
+
+    Raises RequestRejected with INVALID_REQUEST if the filter has an unknown enum value.
     """
     acl_filter = convert_acl(request, AclFilter)
     check_filter(acl_filter)

@@ -63,7 +63,7 @@ class DescribingNode:
     observed: Callable[[], Mapping[str, str]] = dict
     """Observations of the node, which a client can request by name like configs."""
     log_levels: Callable[[], Mapping[str, str]] | None = None
-    """By logger; None: they cannot be changed here, and are not listed."""
+    """Returns the level of each logger. It is None if this node's levels can be neither listed nor changed."""
 
     def on_behalf_of(self, node_id: NodeId, static: Mapping[str, str]) -> "DescribingNode":
         """The node on whose behalf this one responds: a broker in ZooKeeper mode, which has no image."""

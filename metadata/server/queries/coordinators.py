@@ -47,9 +47,10 @@ _SHARE_SINCE: Final = 6
 def find_coordinator_response(
     image: MetadataImage, request: FindCoordinatorRequest, viewpoint: AtBroker, version: int, permits: Permits
 ) -> FindCoordinatorResponse:
-    """Raises:
-    RequestRejected: INVALID_REQUEST, for a type of keys that this version does not have;
-        CLUSTER_AUTHORIZATION_FAILED, for a share key without CLUSTER_ACTION.
+    """Finds the coordinator for each key of the request.
+
+    Raises RequestRejected with INVALID_REQUEST for a key type that this version lacks, and with
+    CLUSTER_AUTHORIZATION_FAILED for a share key without the CLUSTER_ACTION permission.
     """
     if request.key_type not in _TOPICS or (request.key_type == SHARE and version < _SHARE_SINCE):
         raise RequestRejected(

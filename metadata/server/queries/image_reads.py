@@ -1,6 +1,7 @@
-"""Serves the reads that depend only on an image, on every kind of node (shell: large ones run in a thread).
+"""Serves read requests from a metadata image, and triggers topic auto-creation for Metadata requests (shell).
 
-The servers decide which clients may read at which time; this module knows what each response depends on.
+Brokers and controllers both use this module, after deciding whether a client may read at this time. Expensive reads
+run in a thread.
 """
 
 import itertools
@@ -71,7 +72,7 @@ class ImageReads:
     def __init__(
         self, context: ReadContext, scheduler: ReadScheduler, more: Mapping[type, Read] | None = None
     ) -> None:
-        """`more`: the reads that only this server supports."""
+        """Builds the dispatch table. `more` adds the reads that only this server supports."""
         self._context = context
         self._scheduler = scheduler
         self._reads: Final[Mapping[type, Read]] = {
@@ -108,7 +109,7 @@ class ImageReads:
                 context.authorizer.cache_key(call),
                 forwarded_configs(call),
             )
-            # An operator's authorizer may change its mind while the image stays the same.
+            # A custom authorizer's decisions may change while the image stays the same.
             sources = sources_of(request, image, asked_from) if call.verdicts is None else None
             self._scheduler.submit_slow(call, lambda: read(call, image), sources)
         else:
@@ -121,7 +122,7 @@ class ImageReads:
 
         find = partial(self._topics_to_create, call, image)
         if call.uses_workers and call.elements > SLOW_PARTITIONS:
-            # The next large request waits for it, which bounds these.
+            # The next large request waits for the same worker, which limits how many of these jobs queue up.
             Worker.DECODER.submit(find, create_all, partial(survive, "creating topics automatically"))
         else:
             create_all(find())
