@@ -41,7 +41,8 @@ class ConnectionBudget:
     def of(cls, open_files: int, in_use: int) -> "ConnectionBudget":
         reserved = min(open_files // 3, _MAX_RESERVED)
         spare = max(2, min(open_files // 16, _MAX_SPARE))
-        # Twice the spare ones: a connection that lost its place is closed some turns of the event loop later.
+        # Spare connections count twice, because a displaced connection is closed only a few event loop iterations
+        # later.
         connections = max(1, open_files - in_use - reserved - 2 * spare)
         return cls(open_files=open_files, connections=connections, spare=spare)
 

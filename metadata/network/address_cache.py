@@ -27,7 +27,7 @@ class Answer(Generic[Found]):
 
     found: tuple[Found, ...]
     problem: str | None
-    """Why they are missing or may be outdated. None: the newest lookup has returned them."""
+    """Why the addresses are missing or may be outdated, or None if the latest lookup returned them."""
 
 
 @attrs.define
@@ -46,7 +46,7 @@ class AddressCache(Generic[Name, Found]):
 
     def __init__(self) -> None:
         self._entries: dict[Name, _Entry[Found]] = {}
-        """The least recently used name is the first."""
+        """The entries by name, least recently used first."""
 
     def begin(self, name: Name, now_ms: int) -> bool:
         """Whether the caller must start a lookup. It reports the end with `on_found` or `on_failed`."""
@@ -60,6 +60,7 @@ class AddressCache(Generic[Name, Found]):
         return True
 
     def wait_ms(self, name: Name, now_ms: int, patience_ms: int) -> int:
+        """Returns how long a connection should wait for the lookup in flight, at most `patience_ms`."""
         entry = self._entries.get(name)
         if entry is None or entry.began_ms is None:
             return 0

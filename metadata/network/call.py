@@ -56,11 +56,11 @@ ANONYMOUS: Final = "User:ANONYMOUS"
 """The principal of clients on a listener without authentication."""
 
 _MAX_MESSAGES_BYTES: Final = 32 * 1024 * 1024
-"""An error response may repeat its message for each element of the request. Beyond this it has none."""
+"""The limit on an error message's total size when it is repeated for each element. Above it, it is omitted."""
 _MAX_BROKER_CONFIGS_BYTES: Final = 1024 * 1024
 
 Decode = Callable[[bytes], RequestFrame]
-"""As `decode_request`, with the same exceptions."""
+"""A function that decodes a request frame, with the same exceptions as `decode_request`."""
 
 _log = structlog.get_logger(__name__)
 _P = ParamSpec("_P")
@@ -142,7 +142,7 @@ class Call:
     verdicts: Verdicts | None
     """The decisions of an operator's authorizer, once it has made them."""
     closes_connection: bool
-    """The service may set it before it responds: the connection is then closed after its pending responses."""
+    """Whether to close the connection after its pending responses. The service may set this before it responds."""
     unsent_error: ErrorCode
     """Why the call was abandoned. The sink reads it."""
     data: bytes | None
@@ -277,7 +277,9 @@ class Call:
         )
 
     def _unencodable(self, error: UnencodableValue) -> Any:
-        """A bug becomes UNKNOWN_SERVER_ERROR: one unexpected value must not crash the node, and then the next node."""
+        """Logs an encoding bug and returns UNKNOWN_SERVER_ERROR, so that one bad value cannot crash each node in
+        turn.
+        """
         _log.error("a response could not be encoded", request=self.summary(), why=str(error), exc_info=error)
         return self.error_response(ErrorCode.unknown_server_error, str(error)[:200])
 
@@ -311,9 +313,7 @@ class Call:
         return True
 
     def fail(self, error: Exception) -> None:
-        """Handles an error of the handler. Unless it is fatal, only this call fails, and later responses are
-        dropped.
-        """
+        """Fails this call after an error in its handler, and drops any later response. A fatal error is raised."""
         survive(repr(self), error, request=self.summary())
         if not self.responded:
             self._reject_for_bug("The request failed because of a bug; the node's log has the details.")
@@ -416,7 +416,7 @@ class ForwardingBroker:
     broker_id: NodeId
     listener_name: str
     configs: Mapping[str, str]
-    """Its configuration file, for requests of its own configs; sensitive values are empty."""
+    """The broker's static configuration, for requests that describe it. Sensitive values are empty."""
 
 
 def too_large(error: TooLongToWrite) -> tuple[ErrorCode, str]:

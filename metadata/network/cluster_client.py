@@ -39,7 +39,7 @@ from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRe
 from quorate.metadata.protocol.table import APIS, reports_not_controller
 
 CONNECT_MS: Final = 3_000
-"""The timeout of one node for the connection and its ApiVersions."""
+"""How long one node may take to accept a connection and respond to ApiVersions."""
 READ_MS: Final = 5_000
 """The timeout of one node for a read, before another node is asked. It does not run while the response arrives.
 
@@ -58,7 +58,7 @@ _BROKER_APIS: Final = frozenset({
     "Metadata", "DescribeTopicPartitions", "DescribeClientQuotas", "ListConfigResources",
     "DescribeUserScramCredentials", "DescribeDelegationToken",
 })  # fmt: skip
-"""Kafka's controllers do not serve these. They advertise the last two, but have no handlers for them."""
+"""The APIs that Kafka controllers do not serve. They advertise the last two, but have no handlers for them."""
 
 
 @attrs.frozen(kw_only=True)
@@ -76,7 +76,7 @@ class ClusterView:
 
     cluster_id: str | None
     controller_id: int
-    """-1: unknown there at the moment."""
+    """The id of the active controller, or -1 if that node knows none."""
     nodes: tuple[Node, ...]
 
     @property
@@ -116,7 +116,7 @@ class OutcomeUnknown(NoResponse):
 
 
 class NeedsBroker(RequestRejected):
-    """The node is one of Apache Kafka's controllers, and only Kafka's brokers serve this request."""
+    """The request reached a Kafka controller, but only Kafka brokers serve it."""
 
     def __init__(self, address: Address, api_name: str) -> None:
         text = f"{address} is a controller of Apache Kafka, and only brokers serve this {api_name} request"
@@ -174,7 +174,7 @@ class ClusterClient:
         self._asked_last: set[Address] = set()
         self._own: OwnCluster | None = None
         self._identified: dict[Address, Connection] = {}
-        """These connections are known not to lead to another cluster."""
+        """The connections that are known to lead to this client's cluster."""
 
     async def call_controller(self, request: Any, timeout_ms: int) -> Any:
         """Sends a request to the active controller, directly or through a broker that forwards.
@@ -272,9 +272,11 @@ class ClusterClient:
             await attempts.pause()
 
     async def read_where_led(self, request: Any, timeout_ms: int) -> tuple[Any, Address | None]:
-        """As `call_any`, but it prefers a node that names an active controller: the others may be far behind.
+        """Sends a read like `call_any`, but prefers a node that knows an active controller. Others may be far
+        behind.
 
-        Returns the response, and its node if that names none. A node is checked once, until another one responds.
+        Returns the response, and the responding node's address if it knows no controller. A node is not checked
+        again until another one has responded.
         """
         response, address = await self.call_any(request, timeout_ms), self._preferred
         if address == self._checked:
@@ -431,7 +433,7 @@ class ClusterClient:
                     connection = await connect(
                         address,
                         timeout_ms=attempts.budget_ms(CONNECT_MS),
-                        # Half, so that DNS is named as the cause before the deadline cuts the attempt short.
+                        # Half of the time, so that a DNS failure is reported as such before the deadline.
                         lookup_ms=attempts.budget_ms(CONNECT_MS) // 2,
                         client_id=self._client_id,
                         security=self._security,
@@ -441,7 +443,7 @@ class ClusterClient:
                     attempts.note(address, error.failure.text, is_refusal=is_refusal)
                     # A discovered node may need other credentials than the bootstrap servers.
                     if attempts.is_final(address, error.failure) and address in self._bootstrap:
-                        if self._own is not None:  # it may be a stranger, which must not hide the other nodes
+                        if self._own is not None:  # a node of another cluster must not hide the others
                             self._own.on_silence(address)
                             self.ask_last(address)
                         raise LoginFailed(address, error) from None
