@@ -89,7 +89,7 @@ class Listener:
         limiter: ConnectionLimiter | None = None,
         decoder: Callable[[], Decode] = lambda: decode_request,
     ) -> None:
-        """`limiter` is shared by all listeners of the node; `decoder`: creates a connection's decoder."""
+        """Creates a listener. All listeners of a node share `limiter`. `decoder` creates each connection's decoder."""
         self.name = name
         self.refused = 0
         """Connections closed because there were too many."""
@@ -280,7 +280,7 @@ class _Connection:
         self._ready.unpark()
 
     def cut(self, why: str) -> None:
-        """Closes the connection, and reports the client's fault."""
+        """Closes the connection because of its client's behaviour. `why` is logged."""
         self._fault = why
         self.close()
 
@@ -435,6 +435,7 @@ class _Connection:
         self._bursting = False
 
     async def _take_held_back(self) -> None:
+        """Waits until the connection may continue, and then handles the postponed request and those after it."""
         while self._is_backlogged:
             self._held_up = True
             await self._reader_waits.park()
@@ -448,6 +449,7 @@ class _Connection:
         self._count_received()
 
     async def _take_large(self, frame: bytes) -> None:
+        """Reserves memory for a large request, decodes it in a worker thread, and handles it."""
         await self._intake.reserve(len(frame))
         try:
             decode = await Worker.DECODER.run(partial(decoded_ahead, frame))
@@ -472,6 +474,7 @@ class _Connection:
         self._muted_until_ms = 0
 
     def _take(self, frame: bytes, decode: Decode) -> Call | None:
+        """Decodes and dispatches one request. Returns None for an unsupported version of ApiVersions."""
         self._bursting = self._buffer.size > 0
         try:
             call = Call(
@@ -603,7 +606,7 @@ class _Written:
         self.data = data
 
     def gone(self) -> None:
-        """No caller waits for it."""
+        """Does nothing, because no service waits for this response."""
 
 
 def host_of(stream: trio.abc.Stream) -> str:

@@ -169,8 +169,9 @@ def _host_in(sockaddr: tuple[object, ...]) -> str:
 
 
 async def _resolve_in_reverse(ip_address: str) -> tuple[str, ...]:
-    """Looks up an address's name. As in Java, it must resolve back, since an address's owner sets its reverse
-    entry.
+    """Looks up the host name of an IP address.
+
+    As in Java, the name must resolve back to the address, because the address's owner controls its reverse entry.
     """
     name, _ = await trio.socket.getnameinfo((ip_address, 0), socket.NI_NAMEREQD)
     address_infos = await trio.socket.getaddrinfo(name, 0, type=socket.SOCK_STREAM)

@@ -10,7 +10,7 @@ from typing import Final
 from quorate.metadata.network.addresses import Address
 
 REPLACED_WAIT_S: Final = 3.0
-"""The wait if the other cluster has every bootstrap address."""
+"""How long the client waits before it switches to a cluster that responds at every bootstrap address."""
 SILENT_WAIT_S: Final = 30.0
 
 
@@ -28,7 +28,7 @@ class OwnCluster:
 
     @property
     def is_in_doubt(self) -> bool:
-        """Whether another cluster has responded since the own one last did."""
+        """Whether another cluster has responded since the client's own cluster last did."""
         return self._doubted_since_s is not None
 
     def on_silence(self, address: Address) -> None:

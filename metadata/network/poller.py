@@ -42,7 +42,8 @@ class Poller:
 
     @trio.lowlevel.enable_ki_protection
     async def feed(self, descriptor: int, take: Callable[[bytes], bool]) -> bool:
-        """Passes a socket's data to `take`, until `take` returns False (True) or the stream ends (False).
+        """Passes a socket's data to `take`. Returns True when `take` returns False, and False at the end of the
+        stream.
 
         `take` runs with the caller's context variables. Its exceptions are raised here. Do not close the socket before
         this ends: the wait would never end.

@@ -76,7 +76,7 @@ class QueueThread:
             self._is_draining = True
         try:
             trio.lowlevel.start_thread_soon(self._drain, lambda outcome: outcome.unwrap())
-        except RuntimeError:  # No thread can be started. A stall of the loop costs less than all logins.
+        except RuntimeError:  # No thread can be started. Blocking the loop is better than failing every step.
             self._drain()
 
     def _drain(self) -> None:

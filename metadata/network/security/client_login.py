@@ -31,7 +31,7 @@ from quorate.metadata.records.redaction import redacted_id
 
 _HANDSHAKE_VERSION: Final = 1
 _AUTHENTICATE_VERSION: Final = 1
-"""Kafka has supported it since 2.2; v2 only has another encoding."""
+"""The SaslAuthenticate version to send. Kafka supports it since 2.2, and v2 only changes the encoding."""
 _READ_BYTES: Final = 16 * 1024
 _RENEW_WITHIN: Final = (0.85, 0.95)
 """The part of a session's lifetime after which it is renewed: Kafka's bounds, random so that not all renew at once."""
@@ -44,9 +44,9 @@ class AuthenticationAdvice:
     """The remedy for each kind of authentication failure, naming the keys of the operator's configuration."""
 
     closed: str
-    """The server has closed the connection without a reason."""
+    """The remedy if the server closes the connection without a reason."""
     unsupported: str
-    """The server does not offer the mechanism."""
+    """The remedy if the server does not offer the mechanism."""
     rejected: str
 
 
@@ -84,7 +84,7 @@ class ClientLogin:
         logger: logging.Logger | None = None,
         account: Account | None = None,
     ) -> None:
-        """`tls`: a node's own contexts for these settings. Without them, `logger` is that of `TlsContexts`.
+        """Uses a node's contexts in `tls`, or else loads the stores and reports their renewals to `logger`.
 
         `account` takes the place of the name and the password in the settings.
 
@@ -101,7 +101,7 @@ class ClientLogin:
     async def handshake(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, address: Address
     ) -> SecuredStream:
-        """See `connection.ClientSecurity`."""
+        """Performs the TLS handshake and the SASL exchange, each if it is configured."""
         if self.tls is not None:
             stream = await _secure(stream, self.tls, address)
         else:
@@ -123,7 +123,7 @@ class ClientLogin:
         return SecuredStream(stream, _renew_after_ms(lifetime_ms), logged_in=True)
 
     async def renew(self, call: _Ask, address: Address) -> int:
-        """See `connection.ClientSecurity`."""
+        """Reauthenticates, and returns the delay in ms until the next reauthentication (0: never)."""
         if self._account is None:
             return 0
         return _renew_after_ms(await _log_in(self._account, call, address))

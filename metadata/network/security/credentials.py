@@ -55,8 +55,9 @@ def token_password(token_id: str, secret: str) -> str:
 
 @lru_cache(maxsize=1024)
 def _token_credential(mechanism: int, token_id: str, password: str) -> ScramCredential:
-    """Derives a token's SCRAM credential, which takes milliseconds. The password is random, so the salt need not
-    be.
+    """Derives a token's SCRAM credential, which takes milliseconds.
+
+    The salt can be deterministic, because the password is random.
     """
     salt = hashlib.sha256(f"{mechanism}:{token_id}".encode()).digest()
     return scram_credential(mechanism, password, salt, _TOKEN_ITERATIONS)

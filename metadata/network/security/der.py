@@ -43,6 +43,7 @@ def dotted(identifier: bytes) -> str:
 
 
 def elements(data: bytes) -> Iterator[Element]:
+    """Yields the consecutive DER elements in `data`. Raises ValueError if one is malformed."""
     position = 0
     while position < len(data):
         tag, length = data[position : position + 2]

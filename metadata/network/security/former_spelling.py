@@ -75,7 +75,10 @@ def _escaped(value: str) -> str:
 
 
 def former_rewriting(pattern: str, replacement: str) -> Callable[[str], str | None] | None:
-    """A mapping rule as a regular expression of Python; None: it is not one. The result gives None without a match."""
+    """Compiles a mapping rule with Python's `re`, or returns None if that fails.
+
+    The returned function rewrites a name, and returns None for a name that does not match.
+    """
     template = re.sub(r"\\(.)|\$(\d)", _python_replacement, replacement, flags=re.DOTALL)
     try:
         with warnings.catch_warnings():

@@ -14,7 +14,7 @@ from typing import Any, Final
 _MAX_NAMES_SHOWN: Final = 5
 _LABEL: Final = re.compile(r"(?!-)[a-z0-9*-]{1,63}(?<!-)")
 _NUMERIC: Final = re.compile(r"[0-9.]*")
-"""Java takes `127.1` for an address."""
+"""Matches hosts that Java treats as IP addresses, such as `127.1`."""
 
 
 def host_mismatch(certificate: Mapping[str, Any], host: str, *, as_zookeeper: bool = False) -> str | None:
@@ -44,7 +44,10 @@ def host_mismatch(certificate: Mapping[str, Any], host: str, *, as_zookeeper: bo
 
 
 def caller_mismatch(certificate: Mapping[str, Any], address: str, name: str | None) -> str | None:
-    """Why ZooKeeper refuses a member that calls from an address; None: it does not. `name`: that of the address."""
+    """Returns why ZooKeeper would reject a member that connects from `address`, or None if it would accept it.
+
+    `name` is the reverse DNS name of the address.
+    """
     why = host_mismatch(certificate, address, as_zookeeper=True)
     return why if why is None or name is None else host_mismatch(certificate, name, as_zookeeper=True)
 

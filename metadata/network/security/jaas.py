@@ -30,7 +30,7 @@ _CONTROLS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _PLACEHOLDER = re.compile(r"\$\{(?:\{.*?(?:\}\}|\Z)|(?P<name>[^}]*+)\}|.*)", re.DOTALL)
 """Only `${name}` is replaced. Java keeps `${{text}}`, and all that follows a brace which is not closed."""
 _USED_OPTION = re.compile(r"user_.*|username|password|useKeyTab|keyTab|principal", re.DOTALL)
-"""The other options of a file have no effect here, so they may name properties that only a JVM has."""
+"""Matches the options that have an effect. The others may refer to properties that only a JVM has."""
 
 Properties = Callable[[str], str | None]
 """Returns the value of one of Java's system properties, or None if that is not set."""
