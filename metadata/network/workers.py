@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 _SWITCH_INTERVAL_S: Final = 0.0005
 _DEFERRED_COLLECTIONS: Final = 200
-"""A full collection waits for this many of the middle generation at most: overlapping work must not leak garbage."""
+"""The most generation-1 collections for which a full one is deferred, so that constant work cannot leak garbage."""
 
 
 async def run_blocking(

@@ -30,7 +30,7 @@ _IN_ORDER: Final = """
 """
 
 API_NAMES: Final[Mapping[int, str]] = MappingProxyType(dict(enumerate(_IN_ORDER.split())))
-"""By key, including the removed APIs 4 to 7."""
+"""The names of Kafka's APIs by key, including the removed APIs 4 to 7."""
 
 
 OWN_NAMES: Final[Mapping[int, str]] = MappingProxyType(

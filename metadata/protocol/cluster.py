@@ -1,5 +1,4 @@
-"""The ApiVersions, Metadata and DescribeCluster messages. Clients send them first, so every command loads this
-module.
+"""The ApiVersions, Metadata and DescribeCluster messages, which clients send first and every command loads.
 
 Plain values, the same for every version of an API. Names and meaning are those of Kafka's message
 definitions.
@@ -71,15 +70,15 @@ class ApiVersionsResponse:
     """The id of the replica that responds; -1: not reported."""
     replica_directory_id: uuid.UUID = own_tag(10_001, "uuid", default=ZERO_UUID)
     quorum_name: str = own_tag(10_003, "string", default="")
-    """The log that it is a replica of (`ids.quorum_name`)."""
+    """The name of the quorum that the responding replica belongs to (`ids.quorum_name`)."""
     incarnation_id: uuid.UUID = own_tag(10_002, "uuid", default=ZERO_UUID)
-    """Random, for each start of its process."""
+    """A random id that changes each time the responding process starts."""
     log_began_ms: int = own_tag(10_004, "int64", default=-1)
-    """The age of its log (`ElectionState.log_began_ms`)."""
+    """When the responding replica's log began (`ElectionState.log_began_ms`)."""
     denies_voters: bool = own_tag(10_005, "bool", default=False)
     """Whether the node denies the requests of Kafka voters. Reported here, because it may deny admin requests too."""
     quorum_epoch: int = own_tag(10_010, "int32", default=-1)
-    """The newest epoch of its quorum that it knows."""
+    """The latest quorum epoch that the responding replica knows."""
 
     @property
     def is_from_kafka_controller(self) -> bool:
@@ -162,7 +161,7 @@ class DescribeClusterBroker:
     rack: str | None = None
     is_fenced: bool = False
     kind: str = own_tag(10_000, "string", default="")
-    """It is `lightweight` or `kafka`. Kafka's nodes, and releases before 0.5.0, leave it empty."""
+    """The kind of broker, `lightweight` or `kafka`. Kafka nodes, and releases before 0.5.0, leave it empty."""
 
 
 @attrs.frozen(kw_only=True)

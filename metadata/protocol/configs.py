@@ -138,7 +138,7 @@ class ListConfigResourcesRequest:
     api_key: ClassVar[int] = 74
 
     resource_types: tuple[int, ...] = (16,)
-    """Empty: all. Version 0 has no such field, and means client metrics."""
+    """The types to list, or empty for all. Version 0 lacks this field, and lists client metrics."""
 
 
 @attrs.frozen(kw_only=True)

@@ -128,7 +128,7 @@ class WireField:
     """One field as one version writes it."""
 
     name: str
-    """The corresponding field of our class."""
+    """The name of the corresponding field in the value class."""
     kind: str
     """kio's name of the type (`int32`, `string`, `error_code`, …); `struct` where `nested` is set."""
     is_array: bool
@@ -274,7 +274,7 @@ _TIMES: Final = ("timedelta", "datetime")
 
 
 def _value_name(wire: Any) -> str:
-    """Our name of a field: kio turns `timeoutMs` into a timedelta called `timeout`, and `id` into `id_`."""
+    """Returns a field's name in the value class. kio renames `timeoutMs` to `timeout`, and `id` to `id_`."""
     name: str = wire.name.rstrip("_")
     return name + "_ms" if wire.metadata.get("kafka_type", "").startswith(_TIMES) else name
 

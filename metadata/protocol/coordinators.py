@@ -54,7 +54,7 @@ class InitProducerIdRequest:
     api_key: ClassVar[int] = 22
 
     transactional_id: str | None = None
-    """None: an idempotent producer without transactions."""
+    """The transactional id, or None for an idempotent producer without transactions."""
     transaction_timeout_ms: int = 0
     producer_id: int = -1
     producer_epoch: int = -1

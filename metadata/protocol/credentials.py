@@ -17,7 +17,7 @@ class DescribeUserScramCredentialsRequest:
     api_key: ClassVar[int] = 50
 
     users: tuple[UserName, ...] | None = None
-    """None or empty: all users."""
+    """The users to describe. None or an empty list means all users."""
 
 
 @attrs.frozen(kw_only=True)

@@ -16,7 +16,7 @@ class ForwardRequest:
     cluster_id: str = ""
     epoch: int = -1
     data: bytes = attrs.field(default=b"", repr=False)
-    """See `ensemble.forward`."""
+    """The payload, whose format is defined in `ensemble.forward`."""
 
 
 @attrs.frozen(kw_only=True)
@@ -47,7 +47,7 @@ class DescribeMemberResponse:
     error_message: str | None = None
     member_id: int = -1
     cluster_id: str = ""
-    """Empty: the member has no log yet."""
+    """The member's cluster id, which is empty if it has no log yet."""
     servers: str = ""
     """The server lines of its configuration."""
     oldest_format: int = 1
@@ -56,6 +56,6 @@ class DescribeMemberResponse:
     successor_id: str = ""
     """The cluster id of a successor that this member has met itself. Release 0.3 lacks the fields from here on."""
     stands_down: bool = False
-    """It serves no clients, because it knows of a successor or still looks for one."""
+    """Whether the member serves no clients, because it knows of a successor ensemble or still looks for one."""
     awaits_sender: bool = False
-    """Its ensemble was recovered or restored, and the sender does not vote in it."""
+    """Whether the member's ensemble was recovered or restored, and the sender is not a voter in it."""

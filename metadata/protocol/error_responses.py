@@ -28,10 +28,10 @@ from quorate.metadata.protocol import (
 from quorate.metadata.protocol.table import APIS
 
 Builder = Callable[[Any, ErrorCode, str | None], Any]
-"""(request, code, message) -> response"""
+"""Builds an error response from a request, an error code and a message."""
 
 _RETRIABLE: Final[dict[type, ErrorCode]] = {
-    # Kafka's broker sends the envelope again. Other codes reach its client as UNKNOWN_SERVER_ERROR.
+    # A Kafka broker resends the envelope. Other codes reach its client as UNKNOWN_SERVER_ERROR.
     envelope.EnvelopeRequest: ErrorCode.not_controller,
     coordinators.FindCoordinatorRequest: ErrorCode.coordinator_not_available,
     coordinators.InitProducerIdRequest: ErrorCode.coordinator_load_in_progress,
@@ -59,8 +59,7 @@ def retriable_code(request: object) -> ErrorCode:
 
 
 def code_for_kafka_raft(code: ErrorCode) -> ErrorCode:
-    """Returns the error code to send to a Kafka node's Raft client in place of `code`, at any level of the
-    response.
+    """Returns the error code that a Kafka node's Raft client gets instead of `code`, anywhere in a response.
 
     Two codes make that node exit, so one wrong `super.users` here would stop all Kafka controllers and brokers.
     With UNKNOWN_SERVER_ERROR they log an error and retry. The real reason is in this node's log.
@@ -78,7 +77,7 @@ def is_from_kafka_raft(request: object, *, is_from_quorate: bool) -> bool:
 def hides_error(request: object, version: int, code: ErrorCode) -> bool:
     """Whether clients would take the error response for a successful, empty one."""
     if code is ErrorCode.cluster_authorization_failed:
-        # An empty response is Kafka's form of this denial. After a closed connection the client would try again.
+        # Kafka also reports this denial as an empty response. A closed connection would make the client retry.
         return False
     match request:
         case cluster.MetadataRequest() | topics.DescribeTopicPartitionsRequest():

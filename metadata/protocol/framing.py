@@ -10,7 +10,7 @@ from typing import Final
 from quorate.metadata.errors import RemoteProtocolError
 
 MAX_FRAME_BYTES: Final = 100 * 1024 * 1024
-"""Kafka's own limit (socket.request.max.bytes); a listener is given its own."""
+"""The default frame limit, equal to Kafka's socket.request.max.bytes. Listeners configure their own."""
 
 _KEPT_BYTES: Final = 64 * 1024
 _LENGTH: Final = struct.Struct(">i")

@@ -12,9 +12,9 @@ class ListGroupsRequest:
     api_key: ClassVar[int] = 16
 
     states_filter: tuple[str, ...] = ()
-    """Empty: all."""
+    """The group states to list, or empty for all."""
     types_filter: tuple[str, ...] = ()
-    """Empty: all."""
+    """The group types to list, or empty for all."""
 
 
 @attrs.frozen(kw_only=True)

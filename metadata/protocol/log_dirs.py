@@ -18,7 +18,7 @@ class DescribeLogDirsRequest:
     api_key: ClassVar[int] = 35
 
     topics: tuple[DescribableLogDirTopic, ...] | None = None
-    """None: all."""
+    """The topics to describe, or None for all."""
 
 
 @attrs.frozen(kw_only=True)
