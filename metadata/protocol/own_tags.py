@@ -1,11 +1,12 @@
-"""Quorate's own tagged fields in Kafka's messages, and who gets them.
+"""Declares Quorate's own tagged fields in Kafka's messages, and identifies the clients that may receive them.
 
-Kafka's nodes skip unknown tags (KIP-482), but some clients fail on them. So a response has own tags only if its
-receiver is a node or a command of Quorate. Every release opens each connection, after authentication, with an
-ApiVersions request that names this software.
+Kafka nodes skip unknown tags (KIP-482), but some clients fail on them. A response therefore includes these fields
+only for a Quorate node or command. In every release, those name their software in the ApiVersions request that
+follows authentication.
 
-A controller does not see the ApiVersions of a broker's client. Quorate's brokers get own tags in forwarded responses,
-and remove them for other clients. Behind Kafka's brokers a command is recognised by its default client id.
+A controller does not see the ApiVersions request of a broker's client. Quorate brokers receive the fields in
+forwarded responses, and remove them for other clients. Behind a Kafka broker, a command is recognised by its
+default client id.
 """
 
 from typing import Any, Final

@@ -48,7 +48,7 @@ class VoteRequest:
     candidate_endpoint: str = own_tag(10_000, "string", default="")
     """The candidate's advertised endpoint: LISTENER://host:port."""
     history_id: int = own_tag(10_002, "int64", default=-1)
-    """Here and in other messages: tells apart two logs that began from equal directories."""
+    """Distinguishes two logs that began from identical data directories. Other messages have the same field."""
     participants: bytes = own_tag(10_003, "bytes", default=b"")
     """The directory ids of the voters that have stored a committed record, 16 bytes each."""
 
@@ -185,9 +185,7 @@ class EndQuorumEpochRequest:
     leader_endpoints: tuple[Listener, ...] = ()
     history_id: int = own_tag(10_002, "int64", default=-1)
     successor_epoch: int = own_tag(10_010, "int32", default=-1)
-    """If set, announces that the sender's quorum replaces the receiver's. It is the first epoch of the sender's
-    quorum.
-    """
+    """The first epoch of the sender's quorum. If it is set, that quorum replaces the receiver's."""
 
 
 @attrs.frozen(kw_only=True)

@@ -1,4 +1,4 @@
-"""Decodes Kafka messages, with a reader for each message and version that is compiled once from its plan.
+"""Decodes Kafka messages, with readers that are generated from each version's wire layout (`StructPlan`).
 
 A reader is Python source made field by field, as attrs makes its constructors: neighbouring fields of fixed size
 become one `struct` call, and nothing is looked up by name while reading. It trusts no length: an array must have

@@ -1,12 +1,12 @@
-"""The table of supported APIs: their versions, required permissions and error responses.
+"""The table of supported APIs, and the functions that encode and decode their frames.
 
-Versions are those that clients of today and of the last years need (KIP-896 dropped the older ones). What a node
-advertises is this table cut down to what its service declares. The headers live here too, because only the table
-knows which versions are flexible: request header v1 or v2, response header v0 or v1, and v0 always for the response
-to ApiVersions, which a client must be able to read before it knows anything (KIP-511).
+The table has each API's versions and required permission. It omits the old versions that KIP-896 dropped. A node
+advertises only the APIs that its service declares.
 
-The classes of a row's messages are imported when they are first asked for: there are two hundred, and a command needs
-a dozen.
+Headers are handled here, because their version depends on whether the message version is flexible. An ApiVersions
+response always has header v0, so that a client can read it before it has negotiated versions (KIP-511).
+
+Message classes are imported on first use, because a command needs only a dozen of the two hundred.
 """
 
 import importlib
@@ -44,7 +44,7 @@ class Access(Enum):
     PER_RESOURCE = auto()
     """The handler authorizes each topic or config in the request."""
     CLUSTER_ACTION = auto()
-    """Only other nodes."""
+    """The permission for requests that only other nodes send."""
     DESCRIBE = auto()
     ALTER = auto()
     DESCRIBE_CONFIGS = auto()
@@ -63,11 +63,11 @@ class Api:
     last: int
     access: Access
     access_at_controllers: Access
-    """Differs only for DescribeCluster, for which Kafka's controllers require ALTER on the cluster."""
+    """The permission that controllers require. It differs only for DescribeCluster, which needs ALTER, as in Kafka."""
     forwardable: bool
     """Whether a broker may wrap it in an Envelope for the controller (KIP-590)."""
     reads: bool
-    """It changes nothing, so sending it a second time is harmless."""
+    """Whether the request changes nothing, and so can be retried safely."""
 
     @cached_property
     def request(self) -> type:
@@ -206,7 +206,7 @@ class RequestFrame:
     raft_message: Any = attrs.field(default=None, eq=False, kw_only=True)
     """The body as a Raft message, if the decoder has already created it."""
     elements: int = attrs.field(default=0, eq=False)
-    """See `sizes`."""
+    """The number of list elements and tagged fields in the request, as `sizes` counts them."""
 
 
 class UnsupportedRequest(RemoteProtocolError):

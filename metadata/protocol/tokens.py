@@ -22,10 +22,10 @@ class CreateDelegationTokenRequest:
 
     owner_principal_type: str | None = None
     owner_principal_name: str | None = None
-    """None or empty: the client."""
+    """The name of the token's owner. If it is None or empty, the client owns the token."""
     renewers: tuple[TokenPrincipal, ...] = ()
     max_lifetime_ms: int = -1
-    """Not positive: as long as the controller allows."""
+    """The token's maximum lifetime. Zero or less means as long as the controller allows."""
 
 
 @attrs.frozen(kw_only=True)
@@ -51,7 +51,7 @@ class RenewDelegationTokenRequest:
 
     hmac: bytes = attrs.field(repr=False)
     renew_period_ms: int = -1
-    """Not positive: as long as the controller allows."""
+    """The renewal period. Zero or less means as long as the controller allows."""
 
 
 @attrs.frozen(kw_only=True)
@@ -69,7 +69,7 @@ class ExpireDelegationTokenRequest:
 
     hmac: bytes = attrs.field(repr=False)
     expiry_time_period_ms: int = -1
-    """Negative: the token is removed at once."""
+    """The time until the token expires. A negative value removes it immediately."""
 
 
 @attrs.frozen(kw_only=True)
@@ -86,7 +86,7 @@ class DescribeDelegationTokenRequest:
     api_key: ClassVar[int] = 41
 
     owners: tuple[TokenPrincipal, ...] | None = None
-    """None: the tokens of all owners."""
+    """The owners whose tokens to describe, or None for all owners."""
 
 
 @attrs.frozen(kw_only=True)

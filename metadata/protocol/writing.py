@@ -1,4 +1,4 @@
-"""Encodes Kafka messages, with a writer for each message and version that is compiled once from its plan.
+"""Encodes Kafka messages, with writers that are generated from each version's wire layout (`StructPlan`).
 
 The counterpart of `reading`. kio's own writer makes an object and a call for each field; for a response with ten
 thousand partitions that takes a tenth of a second. Even with a plain loop over the fields, such a response takes 1.3 to

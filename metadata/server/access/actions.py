@@ -58,6 +58,7 @@ class Inquiry:
     verdicts: Verdicts = attrs.Factory(lambda self: _VerdictsOnImage(self.image), takes_self=True)
 
     def ask(self, operations: Sequence[Operation], resource: Resource, names: Iterable[str]) -> None:
+        """Asks the authorizer about each operation on each named resource, in batches, and records what it allows."""
         actions = (Action(operation, resource, name) for name in names for operation in operations)
         while batch := tuple(islice(actions, MAX_ACTIONS)):
             for action in compress(batch, self.decide(batch)):
