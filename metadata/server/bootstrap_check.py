@@ -33,7 +33,7 @@ from quorate.metadata.server.reported_quorums import (
 _POLL_INTERVAL_S: Final = 1.0
 API_VERSIONS: Final = ApiVersionsRequest(client_software_name=SOFTWARE_NAME, client_software_version="1")
 DESCRIBE_CLUSTER: Final = DescribeClusterRequest(endpoint_type=CONTROLLERS)
-"""Kafka controllers do not name their cluster in ApiVersions."""
+"""The request for the cluster id of a Kafka controller, which does not report it in ApiVersions."""
 
 _log = structlog.get_logger("quorum")
 

@@ -79,7 +79,7 @@ class _Job:
             api=APIS[self.call.api_key].name,
         )
         allowed: object = self.authorizer.authorize(context, actions)
-        # Not by truth value: "DENIED" and {"allow": False} are true.
+        # Require real booleans, because "DENIED" and {"allow": False} are truthy.
         if isinstance(allowed, Sequence) and len(allowed) == len(actions) and {*map(type, allowed)} == {bool}:
             return allowed
         raise TypeError(

@@ -1,13 +1,14 @@
 """Authorizes the requests of one server (shell: it logs denials).
 
-A server calls `authorize` for each call, before anything else. It rejects a client that lacks the operation on the
-cluster that the API requires (`Access`). Handlers check single topics, groups and configs later, through `permits`.
-Each denial is logged, up to a limit for each request.
+A server calls `authorize` first for each call. That rejects a client which lacks the cluster permission that the
+API requires (`Access`). Handlers later check individual topics, groups and configs through `permits`. Each denial
+is logged, up to a limit for each request.
 
-With an operator's authorizer (`hook`), both use its verdicts in place of the ACLs, and the call first waits for them.
+With a custom authorizer (`hook`), the call first waits for its decisions, and both checks use those instead of the
+ACLs.
 
-A request that cannot be decided, because the metadata is not loaded or the hook fails, is neither allowed nor denied.
-It gets a retriable error: clients take a denial as final, and Kafka's brokers exit after one.
+If the metadata is not loaded or the custom authorizer fails, the request gets a retriable error. Clients treat a
+denial as final, and Kafka brokers exit after one.
 """
 
 from collections.abc import Callable, Hashable
@@ -62,10 +63,10 @@ class RequestAuthorizer:
         hook: AuthorizerHook | None = None,
         on_denied: Callable[[Call], None] = lambda _: None,
     ) -> None:
-        """`image`: returns the image with the current ACLs; None before the metadata is loaded.
+        """Creates the authorizer. `image` returns the image with the current ACLs, or None until it is loaded.
 
-        `former_grants`: whether a principal has the rights of its former spelling too.
-        `on_denied` gets each call that lacks its operation on the cluster.
+        With `former_grants`, a certificate's principal also has the rights of its former spelling, that of release
+        0.1.0. `on_denied` receives each call that lacks its cluster permission.
         """
         self._hook = hook
         self._on_denied = on_denied

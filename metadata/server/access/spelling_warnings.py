@@ -34,7 +34,7 @@ class SpellingWarnings:
 
     def __init__(self) -> None:
         self._warned: set[int] = set()
-        """Hashes, because a principal can be long."""
+        """The warnings already logged. They are stored as hashes, because a principal can be long."""
 
     def check_request(
         self,

@@ -125,14 +125,14 @@ class NodeConfig:
     log_segment_ms: int = setting("metadata.log.segment.ms", allowed=at_least(1), unit="ms")
     snapshot_after_bytes: int = setting("metadata.log.max.record.bytes.between.snapshots", unit="bytes")
     snapshot_interval_ms: int = setting("metadata.log.max.snapshot.interval.ms", unit="ms")
-    """0: the age of the last snapshot never triggers a new one."""
+    """The age of the last snapshot that triggers a new one. 0 disables this trigger."""
     retention_bytes: int = setting("metadata.max.retention.bytes", allowed=at_least(-1), unit="bytes")
     """The size of log and snapshots together; -1: no limit."""
     retention_ms: int = setting("metadata.max.retention.ms", allowed=at_least(-1), unit="ms")
     """The age of segments and snapshots; -1: no limit."""
 
     connections_max_idle_ms: int = setting("connections.max.idle.ms", unit="ms")
-    """Negative: idle connections are kept."""
+    """The time after which an idle connection is closed. A negative value keeps idle connections open."""
     listen_backlog: int = setting("socket.listen.backlog.size")
     num_partitions: int = setting("num.partitions")
     default_replication_factor: int = setting("default.replication.factor", allowed=at_least(1, 32767))
@@ -358,7 +358,7 @@ class NodeConfig:
 
     @classmethod
     def own_keys(cls) -> Mapping[str, ConfigKey]:
-        """The definitions of the keys that Kafka's brokers do not have, for DescribeConfigs."""
+        """Returns the definitions of the keys that Kafka brokers do not have, for DescribeConfigs."""
         return {declared.key: declared.own for _, declared in settings.settings_of(cls) if declared.own}
 
     @classmethod

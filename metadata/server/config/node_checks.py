@@ -65,9 +65,7 @@ def with_rename_advice(raw: settings.RawSettings) -> settings.RawSettings:
 
 
 def with_synonyms(raw: settings.RawSettings) -> settings.RawSettings:
-    """Fills in implied keys: node.id and broker.id from each other, and metadata.log.dir from the first of
-    log.dirs.
-    """
+    """Fills in node.id and broker.id from each other, and metadata.log.dir from the first of log.dirs."""
     texts = dict(raw.texts)
     for key, synonym in (("node.id", "broker.id"), ("broker.id", "node.id")):
         if synonym in texts:
@@ -80,6 +78,7 @@ def with_synonyms(raw: settings.RawSettings) -> settings.RawSettings:
 
 
 def check_role(reader: Reader, role: str) -> None:
+    """Checks that process.roles is exactly `role`, and that broker.id agrees with node.id."""
     roles = process_roles(reader.raw)
     if not roles:
         reader.problem("process.roles", f"It is missing. Here it must be {role}.")
@@ -121,6 +120,7 @@ def check_inherited(reader: Reader) -> None:
 
 
 def check_quorum(reader: Reader) -> None:
+    """Rejects static voters, and checks that bootstrap servers are configured."""
     voters = reader.raw.texts.get("controller.quorum.voters")
     if voters is not None and voters.value.strip():
         servers = addresses.servers_of_voters(part.strip() for part in voters.value.split(","))

@@ -37,7 +37,7 @@ _NOT_REPLACED: Final = (
 )
 
 _Lookup = Callable[[str, str], tuple[str, pathlib.Path | None]]
-"""(path, key) -> (value, the file that has it); raises ValueError with the reason if there is no value."""
+"""Maps a path and a key to the value and its file. Raises ValueError with the reason if there is no value."""
 
 
 def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
