@@ -72,8 +72,9 @@ _ANCHORS: Final = {"A": r"\A", "z": r"\Z", "R": rf"(?:\r\n|[{_SHORTHANDS['v']}])
 
 
 def _is_mark(char: str) -> bool:
-    """Whether the character is a combining mark. Some are alphabetic, and at a word boundary they follow their
-    base.
+    """Whether the character is a combining mark.
+
+    Some marks are alphabetic, and at a word boundary they count as their base character.
     """
     return unicodedata.category(char).startswith("M")
 

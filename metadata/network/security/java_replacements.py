@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 from quorate.metadata.network.security.java_patterns import JavaPattern
 
 Replacement: TypeAlias = tuple[str | int, ...]
-"""Texts, and numbers of groups."""
+"""A parsed replacement: literal texts and group numbers, in order."""
 
 _NUMBER: Final = re.compile(r"\$([1-9][0-9]*)")
 _PART: Final = re.compile(r"\\(.)|([^\\$]+)|\$([0-9]{1,9})(?![0-9])|\$\{(\w+)\}|.", re.DOTALL)

@@ -67,7 +67,7 @@ class ListenerSecurity:
         more_mechanisms: Mechanisms | None = None,
         checks_in_thread: bool = False,
     ) -> None:
-        """`tls`: a node's own contexts for these settings. `more_mechanisms` are offered beside those of the settings.
+        """Uses the node's contexts in `tls`, if given, and offers `more_mechanisms` beside the configured ones.
 
         `checks_in_thread` is for a mechanism that may wait for a disk. Reauthentication does not follow it.
 
@@ -87,7 +87,7 @@ class ListenerSecurity:
     async def authenticate(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service
     ) -> AuthenticatedStream:
-        """See `authentication.Security`."""
+        """Runs the configured TLS handshake and SASL exchange, and returns the stream with the client's principal."""
         principal = ANONYMOUS
         if self._tls is not None:
             stream, principal = await self._secure(stream, self._tls)

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.ciphers import BlockCipherAlgorithm, Cipher,
 from cryptography.hazmat.primitives.padding import PKCS7
 
 MAX_ITERATIONS: Final = 5_000_000
-"""Java's limit."""
+"""The most key derivation iterations that Java accepts."""
 _KEY, _IV = 1, 2
 _SHA1_BLOCK: Final = 64
 _RC2_PERMUTATION: Final = bytes.fromhex(

@@ -26,9 +26,9 @@ class ClientName:
     """The subject of a client's certificate."""
 
     text: str
-    """As Java writes it."""
+    """The subject as Java formats it."""
     former: str
-    """As release 0.1.0 wrote it."""
+    """The subject as release 0.1.0 formatted it."""
 
     @classmethod
     def of(cls, certificate: bytes, subject: Subject) -> "ClientName":
@@ -42,8 +42,9 @@ class ClientName:
 
 @attrs.frozen
 class _Rule:
-    """One principal mapping rule, in Java's dialect and in that of release 0.1.0. Its defaults make the rule
-    DEFAULT.
+    """One principal mapping rule, as Java and as release 0.1.0 interpret it.
+
+    The default field values give the rule DEFAULT.
     """
 
     text: str = "DEFAULT"

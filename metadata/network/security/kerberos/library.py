@@ -33,7 +33,7 @@ _MAX_KEYTAB_BYTES: Final = 16 * 1024 * 1024
 _HOST_PATTERN: Final = "_HOST"
 _SERVICE: Final = "zookeeper"
 _FILE_PREFIX: Final = re.compile(r"\AFILE:", re.IGNORECASE)
-"""Java and MIT's tools both take a keytab's name with it."""
+"""Matches the optional prefix of a keytab's name, which Java and MIT's tools both accept."""
 _KRB5_KDC_UNREACH: Final = 0x96C73A9C
 _NOT_INSTALLED: Final = (
     "Kerberos needs the package gssapi, which cannot be imported ({error}). Install Quorate with its extra "
@@ -45,7 +45,7 @@ _logger = logging.getLogger("quorate.kerberos")
 
 
 def _gssapi() -> Any:
-    """Returns the package's plain functions. Its classes would put off an error until the next call."""
+    """Imports gssapi's low-level API. Its high-level classes would defer an error until the next call."""
     try:
         return importlib.import_module("gssapi.raw")
     except ImportError as error:
@@ -172,7 +172,7 @@ class _ServerContext(_Context):
 
 class _ClientContext(_Context):
     def __init__(self, credentials: Any, server: Any, ticket: Ticket | None = None) -> None:
-        """The cache of a `ticket` lasts only as long as that object, so the context keeps it."""
+        """Keeps a reference to `ticket`, because its credential cache is freed together with that object."""
         super().__init__()
         self._credentials = credentials
         self.lifetime_s = 0
@@ -282,7 +282,7 @@ class _ProcessTickets:
     def _reset(self) -> None:
         self._lock = threading.Lock()
         self._tickets: dict[tuple[str, str | None, str], RenewedTicket] = {}
-        """By the keytab, the client's principal and the server's."""
+        """The tickets by keytab, client principal and server principal."""
 
     def use(self, key: "ClientKey", keytab: str, server: Any) -> RenewedTicket:
         """Returns the ticket for this server, which is renewed for `key` from now on."""
@@ -315,9 +315,9 @@ class ClientKey:
     keytab: str | None = None
     principal: str | None = None
     server_principal: str | None = None
-    """None stands for the service `zookeeper` on the server's host, whose name krb5.conf may have looked up."""
+    """The server's principal. None means the service `zookeeper` on its host, which krb5.conf may canonicalize."""
     warn: Callable[[str], object] = _logger.warning
-    """Is told of a failed renewal, in another thread."""
+    """Receives the warning for a failed renewal, in the renewal thread."""
 
     def check(self) -> None:
         """Raises KerberosError if the package is missing, or the keytab lacks the key. It does not ask the KDC."""
@@ -325,7 +325,7 @@ class ClientKey:
         if any(ticket.is_valid for ticket in _TICKETS.of(self)):
             return  # The keytab may be in the midst of its renewal, and is not needed now.
         if self.keytab is not None and self.principal is not None:
-            ServerKey(self.keytab, self.principal)  # A login would only say that there is no ticket cache.
+            ServerKey(self.keytab, self.principal)  # Authentication would only report a missing cache.
 
     def drop_server_tickets(self) -> None:
         """Starts replacing the tickets from the keytab, because a server has rejected one. It does not wait.

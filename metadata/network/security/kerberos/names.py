@@ -17,7 +17,7 @@ from quorate.metadata.network.security.java_patterns import JavaPattern, compile
 from quorate.metadata.network.security.java_replacements import Replacement, parse_replacement
 
 _PRINCIPAL: Final = re.compile(r"(?P<name>[^/@\\]*)(?:/(?P<host>[^/@\\]*))?@(?P<realm>[^/@\\]*)")
-"""A backslash escapes a separator within a component, so such a principal could pass for another one."""
+"""Matches a principal without backslashes. With an escaped separator, one principal could pass for another."""
 _RULE: Final = re.compile(
     r"\s*(?:DEFAULT|RULE:\[(?P<components>\d{1,9}):(?P<template>[^\]]*)](?:\((?P<filter>[^)]*)\))?"
     r"(?:s/(?P<pattern>[^/]*)/(?P<replacement>[^/]*)/(?P<everywhere>g)?)?)",

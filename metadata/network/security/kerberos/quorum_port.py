@@ -22,7 +22,7 @@ from quorate.metadata.network.workers import run_blocking
 THREADS: Final = 20
 """How many authentications may wait for the KDC at once, by default."""
 _COMMAND_WAIT_S: Final = 10.0
-"""After this time a command names a silent KDC. Its own timeout would blame the member."""
+"""How long a command waits before it reports an unresponsive KDC. Its own timeout would blame the member."""
 _WHOLE_NAMES: Final = NameMapping(default_realm="", rules=())
 """Without a rule, the identity of a principal is its whole name."""
 _CHECK_KDC: Final = "Check that the KDC runs, and its address in krb5.conf"

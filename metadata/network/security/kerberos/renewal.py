@@ -21,7 +21,7 @@ SHORT_WAIT_S: Final = 1.0
 _MIN_PAUSE_S: Final = 1.0
 _MAX_RETRY_S: Final = 60.0
 _BETWEEN_REFUSALS_S: Final = 2.0
-"""A refused member tries again many times a second. Only one refusal in this time leads to a request to the KDC."""
+"""The minimum interval between KDC requests that rejections trigger. A rejected member retries much more often."""
 
 
 @attrs.frozen(eq=False)
@@ -89,7 +89,7 @@ class RenewedTicket:
             KerberosError: the KDC has refused, or has not answered.
         """
         with self._changed:
-            # The successor of a refused ticket is worth a moment.
+            # After a rejection, wait briefly for the replacement ticket.
             deadline_s = self._refused_s + SHORT_WAIT_S
             if self._valid_ticket() is None:
                 deadline_s = self._ask() + patience_s
@@ -107,7 +107,8 @@ class RenewedTicket:
         """Asks for a new ticket after a refusal. The present one stays in use if the KDC gives none."""
         with self._changed:
             if time.monotonic() >= self._refused_s + _BETWEEN_REFUSALS_S:
-                # A pending request keeps its age. Otherwise each refusal would make logins wait for a silent KDC anew.
+                # A pending request keeps its start time. Otherwise each rejection would restart the wait for an
+                # unresponsive KDC.
                 self._refused_s = self._ask()
 
     def _valid_ticket(self) -> Ticket | None:
@@ -126,7 +127,7 @@ class RenewedTicket:
             return
         try:
             threading.Thread(target=self._run, name="quorate-kerberos", daemon=True).start()
-        except RuntimeError as error:  # The next login tries again.
+        except RuntimeError as error:  # The next authentication tries again.
             self._failure = KdcUnreachable(f"the KDC cannot be asked: {error}")
         else:
             self._has_thread = True
