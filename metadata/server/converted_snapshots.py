@@ -44,7 +44,7 @@ from quorate.metadata.slices import in_fair_slices
 _FILES: Final = MAX_HELD + 1
 """How many converted snapshots the LRU cache holds: the newest one, and those that slow readers still need."""
 _WRITE_BYTES: Final = 1024 * 1024
-"""One step writes at most so much. A batch that Kafka has sealed has up to 8 MiB."""
+"""The most bytes that one step writes. A batch written by Kafka may have up to 8 MiB."""
 _RETRY_S: Final = 10.0
 """After a failure no conversion begins for this long: readers ask again without a backoff."""
 
@@ -83,7 +83,7 @@ class ConvertedSnapshots:
         self._space = space
         self._directory = directory
         self._converted: dict[OffsetAndEpoch, _Converted] = {}
-        """Ordered by last read, the latest last."""
+        """The converted snapshots, least recently read first."""
         self._waiting: deque[_ChunkRequest] = deque()
         self._wanted = trio.lowlevel.ParkingLot()
 
@@ -205,7 +205,7 @@ class OlderReaderService:
             node.log, directory, node.space, _as_format_1, "an earlier release"
         )
         self._format_of = lru_cache(_FILES)(self._read_format)
-        """Each chunk needs the format, and finding it may read 8 MiB."""
+        """Caches each snapshot's format. Every chunk needs it, and finding it may read 8 MiB."""
 
     def _read_format(self, snapshot_id: OffsetAndEpoch) -> int:
         return format_to_fetch(self._node.log.snapshot_records(snapshot_id))

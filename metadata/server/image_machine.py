@@ -89,13 +89,13 @@ class ImageMachine(StateMachine, ABC):
 
 
 def nodes_without_packed_format(image: MetadataImage, voters: Iterable[NodeId]) -> list[str]:
-    """Names the voters and registered nodes that may be of a release of Quorate that does not read format 3.
+    """Names the voters and registered nodes that may run a Quorate release which cannot read format 3.
 
-    Only a node that reads one of our formats has a say. Kafka's controllers, Kafka's brokers and brokers in ZooKeeper
-    mode read none. All evidence is in the image, so a node decides alike in every role, and after a restart.
+    Kafka controllers, Kafka brokers and brokers in ZooKeeper mode are ignored, because they read no Quorate format.
+    All evidence is in the image, so a node decides the same in every role and after a restart.
 
-    A registration may be that of an id's previous owner. That is safe, because the leader converts its snapshot for a
-    replica that does not ask for format 3.
+    A registration may belong to an id's previous owner. That is safe, because the leader converts its snapshot for
+    a replica that does not ask for format 3.
     """
     controllers = _unknown_voters(image, voters) | {
         controller.id

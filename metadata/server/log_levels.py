@@ -59,4 +59,4 @@ class LogLevels:
 
 
 LOG_LEVELS: Final = LogLevels(LOGGERS)
-"""Global, because the process has one log."""
+"""The log levels of this process. They are global, because the process has one log."""

@@ -362,7 +362,7 @@ class Reader:
     def __init__(self, raw: RawSettings) -> None:
         self.raw = raw
         self.values: dict[str, Any] = {}
-        """By key; a key with a problem has no value."""
+        """The parsed values by key. A key with a problem has no value."""
         self._problems: dict[str, Problem] = {}
         self._causes: set[str] = set()
         self._secret_keys: set[str] = set()

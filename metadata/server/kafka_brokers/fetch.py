@@ -50,7 +50,7 @@ CACHE_BYTES: Final = MAX_BATCH_BYTES + 4 * 1024 * 1024
 """The size of the cache: all brokers fetch a batch within moments of each other, and it is converted once.
 The largest batch stays until the first brokers are 4 MiB beyond it; for a later broker it is converted again."""
 CACHE_BATCHES: Final = 10_000
-"""An entry takes more memory than a small batch."""
+"""The limit on cached batches. The size limit is not enough, since an entry takes more memory than a small batch."""
 _BYTES_PER_RECORD: Final = 128
 """Converting a record costs about as much as converting this many bytes of long lists."""
 

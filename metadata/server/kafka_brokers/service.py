@@ -212,7 +212,7 @@ class KafkaBrokerService:
         call.respond(snapshot_to_kafka(chunk, request.replica.id))
 
     def _quorum_name(self, call: Call) -> str | None:
-        """The quorum name: Kafka's brokers send the cluster id only, without the recovery id."""
+        """Returns the quorum name for a request. Kafka brokers send only the cluster id, without the recovery id."""
         cluster_id: str | None = call.request.cluster_id
         return self._node.quorum_name if cluster_id == self._cluster_id else cluster_id
 
@@ -228,8 +228,9 @@ class KafkaBrokerService:
         self.replicas.add(replica)
 
     def _check_not_refused(self, call: Call, request: FetchRequest | FetchSnapshotRequest) -> None:
-        """Rejects a broker that must not get the log now. It learns no leader or epoch, so its disk stays
-        unchanged.
+        """Rejects a broker that must not get the log now.
+
+        The response has no leader or epoch, so the broker's disk stays unchanged.
 
         Raises:
             RequestRejected: BROKER_NOT_AVAILABLE, after which Kafka's broker asks again.

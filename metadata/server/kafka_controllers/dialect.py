@@ -64,7 +64,7 @@ class KafkaDialect:
 
 
 def wrapped_batches(records: bytes) -> list[RecordBatch]:
-    """Returns the whole batches of one of Kafka's Fetch responses, ready for our log. Data records stay undecoded.
+    """Wraps the complete batches of a Kafka Fetch response for Quorate's log, without decoding data records.
 
     Raises:
         RemoteProtocolError: a batch is damaged, or has a control record that is unknown. It might change the voters.
