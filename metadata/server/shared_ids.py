@@ -24,7 +24,7 @@ from quorate.metadata.raft.core.voters import VoterSet
 OBSERVED_SHARED_IDS: Final = "quorate.observed.shared.node.ids"
 """The read-only config in which the active controller reports `shared_ids`; see `read_observed`."""
 OBSERVED_REFUSED_BROKERS: Final = "quorate.observed.refused.brokers"
-"""The same for the brokers whose registrations it rejects, with the reasons."""
+"""The read-only config in which the active controller reports rejected broker registrations, with reasons."""
 MAX_OBSERVED_BYTES: Final = 32_767
 """The longest string that every version of DescribeConfigs can carry."""
 _MAX_PROBLEM_CHARACTERS: Final = 2_000

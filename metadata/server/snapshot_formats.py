@@ -97,7 +97,7 @@ class PackedContent:
         self.footer: RecordBatch | None = None
         self._reader = PackedReader(snapshot_format)
         self.metadata_version = LOWEST_METADATA_VERSION
-        """It decides the version of Partition records, and is known before the first topic."""
+        """The snapshot's metadata.version. It precedes the first topic, and decides the Partition record version."""
         self._topic: str | None = None
 
     def read(self, batches: Iterable[RecordBatch]) -> Iterator[AnyRecord | Run]:

@@ -114,7 +114,7 @@ class Running:
 
     cluster_id: str
     endpoints: Mapping[str, Endpoint]
-    """By listener, as advertised."""
+    """The advertised endpoint of each listener."""
     metrics: Address | None = None
     """The address of the metrics endpoint."""
 

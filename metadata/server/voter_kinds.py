@@ -19,7 +19,7 @@ class VoterKind(enum.Enum):
     QUORATE = enum.auto()
     KAFKA = enum.auto()
     UNKNOWN = enum.auto()
-    """It has not fetched from this leader, and no registration shows its kind."""
+    """The voter has not fetched from this leader, and no registration shows its kind."""
 
 
 @attrs.frozen(kw_only=True)

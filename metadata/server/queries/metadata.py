@@ -30,7 +30,7 @@ from quorate.metadata.server.queries.viewpoint import NO_NODE, Viewpoint, visibl
 
 _FIRST_WITH_LISTENER_NOT_FOUND: Final = 6
 _FIRST_WITH_TOPIC_IDS: Final = 12
-"""The schema has ids since v10, but a server may use them only since v12 (KAFKA-13296)."""
+"""The first version that may request topics by id, although the schema has the field since v10 (KAFKA-13296)."""
 
 
 def metadata_response(

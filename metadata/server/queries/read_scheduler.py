@@ -42,7 +42,7 @@ MAX_COST_PER_TURN: Final = 3 * SLOW_PARTITIONS
 """The limit for the quick reads of one turn."""
 _COST_OF_ANY_READ: Final = 5
 MAX_WAITING: Final = 100
-"""Further slow reads are rejected; each response may have a hundred megabytes."""
+"""The limit on queued slow reads. Further ones are rejected, since each response may have a hundred megabytes."""
 MAX_CACHED_BYTES: Final = 32 * 1024 * 1024
 """The limit for cached responses and their keys."""
 MAX_CACHED_RESPONSES: Final = 64
@@ -101,7 +101,7 @@ class _SlowRead:
     call: Call
     work: Callable[[], Any]
     key: _Key | None
-    """None: the response is never cached."""
+    """The cache key, or None if the response is never cached."""
     parts: tuple[object, ...]
 
 

@@ -34,8 +34,9 @@ _TopicKind: TypeAlias = tuple[int, bool, int, int]
 
 
 class TopicListFormat(Generic[_T]):
-    """Builds topic lists for one response version. All responses share its byte templates, which depend on no
-    image.
+    """Builds topic lists for one response version.
+
+    All responses share its byte templates, which do not depend on any image.
     """
 
     def __init__(
