@@ -92,4 +92,4 @@ IS_VALID: Final[Mapping[str, Callable[[str], bool]]] = {
     "sasl": lambda text: _KERBEROS_NAME.fullmatch(text) is not None,
     "x509": lambda text: _SUBJECT.fullmatch(text) is not None,
 }
-"""By scheme: whether a new ACL may have this id."""
+"""For each scheme, a function that checks whether a new ACL may have an id."""

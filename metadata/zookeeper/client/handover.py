@@ -15,7 +15,7 @@ class Response:
 
     def __init__(self) -> None:
         self.generation: int | None = None
-        """The client's generation for which the request is meant. With None it is meant for any."""
+        """The connection (`Client.generation`) on which the request must be sent, or None for any connection."""
         self._outcomes: Final[list[tuple[Any, Exception | None]]] = []
         self._callbacks: Final[deque[Callable[[Response], object]]] = deque()
 

@@ -333,8 +333,9 @@ class Client(KazooClient):  # type: ignore[misc]
         return read_ms, connect_ms
 
     def _note_tls_failure(self, host: str, hostip: str, port: int, error: ssl.SSLError) -> None:
-        """Records a failed TLS handshake. A mere disconnect is no refusal: a full or leaderless server does that
-        too.
+        """Records a failed TLS handshake.
+
+        A mere disconnect does not count as a refusal, because a full or leaderless server also disconnects.
         """
         self.tls_problem = f"{Address(host, port)}: {explain_handshake(error)}"
         if is_tls_refusal(error):
@@ -370,7 +371,7 @@ class Client(KazooClient):  # type: ignore[misc]
         self._sasl_steps = 0
         try:
             log_in(*arguments)
-        except SessionClosedRequireSaslError as error:  # the refusal of a server that requires a login
+        except SessionClosedRequireSaslError as error:  # the server requires authentication
             raise AuthFailedError(str(error)) from error
         except AuthFailedError as error:
             if isinstance(error.__cause__, KerberosError):
@@ -395,6 +396,7 @@ class Client(KazooClient):  # type: ignore[misc]
         submit(*arguments)
 
     def _note_silence(self, submit: Callable[..., None], *arguments: Any) -> None:
+        """Sends a request, and records whether it ends a pause in which a ping was missed."""
         now_s = system.elapsed_s()
         if (
             self.granted_timeout_ms

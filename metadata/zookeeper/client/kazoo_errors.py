@@ -30,8 +30,7 @@ def reading() -> Iterator[None]:
 
 
 def raise_first_error(ops: Sequence[Op], results: list[Any]) -> list[Any]:
-    """Raises the first error among a multi's results, where kazoo puts errors. Returns the results if there is
-    none.
+    """Returns a multi's results, or raises the first error that kazoo has put among them.
 
     Raises:
         MultiFailed
@@ -46,6 +45,7 @@ def raise_first_error(ops: Sequence[Op], results: list[Any]) -> list[Any]:
 
 @contextlib.contextmanager
 def translated(path: str) -> Any:
+    """Converts kazoo's exceptions in the block to a ZooKeeperError for `path`."""
     try:
         yield
     except KazooTimeoutError:

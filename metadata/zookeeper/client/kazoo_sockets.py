@@ -25,8 +25,9 @@ _NO_SIGPIPE: Final[int] = getattr(socket, "MSG_NOSIGNAL", 0)
 
 
 class WakeUp:
-    """Wakes kazoo's thread, in place of its socket pair. The event loop owns the sending end and never blocks on
-    it.
+    """Wakes kazoo's thread, in place of kazoo's socket pair.
+
+    The event loop owns the sending end and never blocks on it.
     """
 
     def __init__(self, has_requests: Callable[[], bool]) -> None:

@@ -56,7 +56,7 @@ class KerberosLogins:
             raise ConnectionDropped("the server has refused the Kerberos ticket") from error
         if self._key.keytab is not None:
             self._retries = len(self._connection.client.hosts) + 1
-        # From now on a failed login is tried again, at a server for which there may be a ticket.
+        # From now on, a failed authentication is retried at another server, for which there may be a ticket.
         self._patience_s = SHORT_WAIT_S
 
 

@@ -87,6 +87,7 @@ def paths_to_measure(batch: Sequence[str]) -> list[str]:
 
 
 def split_by_response_size(kind: int, batch: Sequence[str], stats: Mapping[str, Stat]) -> Iterator[list[str]]:
+    """Splits a batch of reads so that each estimated response fits in `RESPONSE_BYTES`, or has a single znode."""
     part: list[str] = []
     part_bytes = 0
     for path in batch:

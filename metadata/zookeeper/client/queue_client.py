@@ -36,9 +36,10 @@ class QueueClient(KazooZooKeeper):
     def __init__(
         self, settings: ConnectSettings, *, is_for_one_lock: bool = False, waits: bool = True
     ) -> None:
-        """
-        is_for_one_lock: the end of the session releases it, so it needs no permission to delete.
-        waits: whether `start` waits for a session. If not, a task must run `finish_start`.
+        """Creates the client without connecting.
+
+        With `is_for_one_lock`, closing the session releases the lock, so the client needs no permission to delete.
+        If `waits` is False, `start` does not wait for a session, and a task must run `finish_start`.
         """
         super().__init__(attrs.evolve(settings, acl=self._acl_of_path))
         self._client.guard.on_lower_zxid = (
@@ -91,8 +92,9 @@ class QueueClient(KazooZooKeeper):
         return self._client.guard.failure
 
     async def create_container(self, path: str) -> None:
-        """Creates a container znode, which the server deletes after its last child. ZooKeeper 3.4 gets a plain
-        znode.
+        """Creates a container znode, which the server deletes after its last child.
+
+        ZooKeeper 3.4 has no containers, and gets a persistent znode.
         """
         if not self._has_containers:
             await self.create(path)
@@ -140,9 +142,7 @@ class QueueClient(KazooZooKeeper):
         raise ZooKeeperError(ErrorCode.NO_NODE, path)
 
     def _on_thread_end(self, ended: trio.Event) -> None:
-        """Tells the listeners of a permanent failure, even if the session was already lost, so that they stop
-        waiting.
-        """
+        """Reports a permanent failure to the listeners so that they stop waiting, even if the session was lost."""
         super()._on_thread_end(ended)
         if self.has_failed_auth or self.why_set_back is not None:
             self._tell_listeners(SessionState.LOST)

@@ -15,7 +15,7 @@ from quorate.metadata.zookeeper.paths import why_invalid
 
 _DEFAULT_PORT: Final = 2181
 _PATIENCE_MS: Final = 500
-"""A name that takes longer is left to kazoo's next round through the servers."""
+"""How long to wait for DNS. A name that takes longer is left to kazoo's next round through the servers."""
 _LOOKUPS: Final = trio.lowlevel.RunVar[BlockingLookups]("lookups of ZooKeeper's servers")
 """The DNS lookups that an event loop's clients share, so a new client knows the addresses while DNS is down."""
 
