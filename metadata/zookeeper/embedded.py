@@ -48,9 +48,7 @@ class EmbeddedServer:
     """The server side of the in-process ZooKeeper: one tree, with its sessions and watches."""
 
     def __init__(self, tree: Tree | None = None, *, tick_ms: int = TICK_MS) -> None:
-        """`tree` has the initial znodes, from a dump. Stats and ephemerals are kept, but their sessions do not
-        exist.
-        """
+        """Starts with the znodes of `tree`. Stats and ephemeral znodes are kept, but their sessions do not exist."""
         inner = None if tree is None else tree_of(tree)
         self.state: Final[ServerState[Watch]] = ServerState(
             inner, last_zxid=0 if inner is None else newest_zxid(inner)

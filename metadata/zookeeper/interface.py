@@ -28,7 +28,7 @@ class ConnectSettings:
     """The settings of a connection to an ensemble: addresses, timeouts, credentials and TLS."""
 
     hosts: str
-    """`HOST:PORT,HOST:PORT/chroot`."""
+    """The connect string, in the form `HOST:PORT,HOST:PORT/chroot`."""
     session_timeout_ms: int = 18_000
     """The requested timeout; Kafka's zookeeper.session.timeout.ms."""
     connect_timeout_ms: int = 18_000
@@ -112,7 +112,5 @@ class ZooKeeper(Protocol):
         ...
 
     async def sync(self, path: str = "/") -> None:
-        """Syncs with the leader, so that later reads of this session see at least the state at the time of the
-        call.
-        """
+        """Syncs with the leader, so that later reads see at least the state at the time of this call."""
         ...

@@ -352,7 +352,9 @@ class KazooZooKeeper:
         return self._client.silence_ended_s
 
     async def confirm_session(self) -> int | None:
-        """The id of the session, once the leader has extended it. None: this server cannot confirm that."""
+        """Returns the session id once the leader has extended the session, or None if this server cannot confirm
+        it.
+        """
         stat = await self._call(lease_probe.PATH, self._client.call_async, Exists(lease_probe.PATH, None))
         return lease_probe.confirmed_session(None if stat is None else Stat(*stat))
 

@@ -21,7 +21,7 @@ class Entity:
 
     path: str
     parts: tuple[tuple[str, str | None], ...]
-    """(type, name) of each; None: the default."""
+    """The type and name of each part of the entity. A name of None stands for the default entity."""
 
     @property
     def is_named_user(self) -> bool:

@@ -47,7 +47,7 @@ class Issue:
     words: str
     """Describes the issue; contains no secret."""
     remedy: str
-    """What to do; "": nothing."""
+    """What the operator should do, or an empty string if nothing is needed."""
 
 
 # Remedies for undecodable znodes: what is at stake, and a fix that loses nothing. None removes a znode whose absence

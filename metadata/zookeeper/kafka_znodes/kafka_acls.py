@@ -13,7 +13,7 @@ from quorate.metadata.zookeeper.acls import OPEN, Acl, Permission
 from quorate.metadata.zookeeper.kafka_znodes import paths
 
 SECRET_ROOTS: Final = (paths.USERS, paths.BROKER_CONFIGS, paths.TOKENS)
-"""Credentials, passwords of brokers, delegation tokens."""
+"""The subtrees that hold secrets: user credentials, broker passwords and delegation tokens."""
 _CREATOR: Final = Acl(Permission.ALL, "auth", "")
 """The authenticated identity of the session."""
 _READERS: Final = Acl(Permission.READ, "world", "anyone")
@@ -26,7 +26,7 @@ class KafkaAcls:
     """Chooses the ACL of a new znode in Kafka's tree. Implements `interface.AclRule`."""
 
     set_acl: bool = False
-    """`zookeeper.set.acl`."""
+    """The value of `zookeeper.set.acl`."""
 
     def __call__(self, path: str, parent_acl: tuple[Acl, ...]) -> tuple[Acl, ...]:
         """The ACL of a new znode; `parent_acl`: that of its parent."""
