@@ -40,7 +40,7 @@ class WriteOptions:
     """By broker id: the secret of a broker that may have another one."""
     encoder: EncoderSettings = attrs.Factory(EncoderSettings)
     entropy: Entropy
-    """For salts of encrypted passwords."""
+    """The source of random salts and IVs for encrypted passwords."""
     kept: Kept = NOTHING_KEPT
     """Data that writes preserve in ZooKeeper."""
 

@@ -104,7 +104,7 @@ class BrokerZnode:
     listeners: tuple[BrokerListener, ...]
     rack: str | None
     features: Mapping[str, tuple[int, int]]
-    """name -> lowest and highest version."""
+    """The lowest and highest supported version of each feature."""
     timestamp_ms: int
     jmx_port: int = -1
     settings: Mapping[str, str | None] | None = None

@@ -65,7 +65,7 @@ ALWAYS_THERE: Final = (
     BROKER_CONFIGS,
     IPS,
 )
-"""Every broker ensures these at startup (`ZkData.PersistentZkPaths`, and one node per type of config)."""
+"""The znodes that each broker creates at startup if missing: `ZkData.PersistentZkPaths`, and one per config type."""
 
 _UNESCAPED: Final = f"{string.ascii_letters}{string.digits}_.-".encode()
 _MALFORMED = re.compile(r"%(?![0-9a-fA-F]{2})")

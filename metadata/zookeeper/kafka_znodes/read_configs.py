@@ -64,7 +64,7 @@ class ConfigsReader:
     options: ReadOptions
     issues: IssueCollector
     kept: Kept = NOTHING_KEPT
-    """Set after `clients` is exhausted."""
+    """The data that stays in ZooKeeper and is not copied. It is set once `clients` is exhausted."""
 
     def brokers(self) -> Iterator[Batch]:
         """Yields the configs of each broker by id, after the defaults of all brokers."""

@@ -45,8 +45,9 @@ class SecurityReader:
     cluster_id: str | None
 
     def acls(self) -> Iterator[Batch]:
-        """Yields the ACLs, literal ones first, by resource type and name. Batches are as large as in Kafka's
-        migration.
+        """Yields the ACLs, literal ones first, by resource type and name.
+
+        The batches have the same size as in Kafka's migration.
         """
         waiting: list[AnyDataRecord] = []
         seen: set[Acl] = set()

@@ -120,8 +120,9 @@ class _ClusterReader:
         return self._decoded(paths.CONTROLLER_EPOCH, decode_controller_epoch, _EPOCH, missing)
 
     def _optional(self, path: str, decode: Callable[[bytes | None], T]) -> T | None:
-        """Decodes a znode, or returns None if it is missing or invalid. `controller.migration.ownership` judges
-        that.
+        """Decodes a znode, or returns None if it is missing or invalid.
+
+        It adds no issue, because `controller.migration.ownership` checks these znodes.
         """
         node = self.child_index.get(path)
         try:

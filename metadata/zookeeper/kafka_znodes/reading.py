@@ -16,12 +16,14 @@ _OF_KEPT: Final = frozenset({"second-znode", "unheeded-quota", "unknown-quota"})
 
 @attrs.frozen(kw_only=True)
 class ReadOptions:
+    """The options for converting Kafka's znodes to records."""
+
     metadata_version: int = DEFAULT_METADATA_VERSION
     """Determines the versions of the records."""
     secrets: tuple[str, ...] = attrs.field(default=(), repr=False)
     """`password.encoder.secret`, and `password.encoder.old.secret` during a change; tried in this order."""
     lenient: frozenset[Category] = frozenset()
-    """Undecodable parts of these are skipped with a warning; of others they are blockers."""
+    """The categories in which undecodable data is skipped with a warning. In the others it blocks the migration."""
 
 
 @attrs.frozen(kw_only=True)
@@ -42,21 +44,23 @@ class BrokerNode:
     epoch: int
     """The broker epoch: the czxid of the znode."""
     znode: BrokerZnode | None
-    """None: it cannot be decoded."""
+    """The broker's registration, or None if it cannot be decoded."""
 
 
 @attrs.frozen(kw_only=True)
 class Reading:
+    """The result of reading Kafka's znodes: the cluster's state, the records to copy, and the issues found."""
+
     cluster_id: str | None
     controller: ControllerZnode | None
     controller_is_ephemeral: bool
     """True: a broker is the controller. The `/controller` of a quorum is persistent."""
     controller_epoch: int | None
     highest_controller_epoch: int
-    """The highest in any partition state. A controller with a smaller epoch may not update that partition."""
+    """The highest controller epoch in any partition state. A controller with a lower one may not update that state."""
     brokers: Mapping[int, BrokerNode]
     assigned: Mapping[int, int]
-    """Broker, live or not -> number of its replicas."""
+    """The number of replicas assigned to each broker, whether it is live or not."""
     migration: MigrationZnode | None
     pending_deletions: tuple[str, ...]
     """Topics that are being deleted; `batches` omits them."""

@@ -71,6 +71,8 @@ def reconcile(tree: Tree, image: MetadataImage, options: WriteOptions) -> Iterat
 
 
 class _Reconciler:
+    """Compares each category of znodes with the image, and yields the writes that correct them."""
+
     def __init__(self, child_index: ChildIndex, image: MetadataImage, options: WriteOptions) -> None:
         self._child_index = child_index
         self._image = image

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.padding import PKCS7
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
 
 Entropy = Callable[[int], bytes]
-"""(count) -> that many cryptographically random bytes."""
+"""A function that returns the given number of cryptographically random bytes."""
 
 CBC: Final = "AES/CBC/PKCS5Padding"
 GCM: Final = "AES/GCM/NoPadding"
@@ -32,7 +32,7 @@ _TAG_BYTES: Final = 16
 _GCM_VECTOR_BYTES: Final = 12
 _SALT_BYTES: Final = 256
 _MAX_ITERATIONS: Final = 10_000_000
-"""A higher count would be a denial of service."""
+"""The limit on key derivation iterations, so that a stored value cannot cause a denial of service."""
 
 
 @attrs.frozen(kw_only=True)
