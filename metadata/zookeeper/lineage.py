@@ -1,5 +1,4 @@
-"""Encodes, in the cluster id of a recovered or restored ensemble, which ensembles it replaces (pure). This is a
-stored format.
+"""The stored format of a recovered or restored ensemble's cluster id, which shows what it replaces (pure).
 
     family 5 bytes · generation 5 bytes · random 3 bytes · checksum 3 bytes
 
@@ -23,7 +22,7 @@ _RANDOM_BYTES: Final = 3
 _CHECKSUM_BYTES: Final = 3
 _GENERATION_MS: Final = 100
 _LAST_GENERATION: Final = (1 << 8 * _GENERATION_BYTES) - 1
-"""The clock reaches it after the year 5000."""
+"""The highest generation, which the clock reaches after the year 5000."""
 
 
 class _Lineage(NamedTuple):

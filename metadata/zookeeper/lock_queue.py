@@ -49,8 +49,9 @@ class Place(NamedTuple):
     token: int
     """The fencing token, which is the znode's czxid."""
     session: int
-    """The owning session. The znode alone proves nothing: it outlasts its session after a recovery, restore or
-    import.
+    """The session that owns the znode.
+
+    The znode alone proves nothing, because it outlasts its session after a recovery, restore or import.
     """
 
 
@@ -61,7 +62,7 @@ class Alarm:
         self.paths: set[str] = set()
         self.rung: Final = trio.Event()
         self.on_ring: Callable[[], None] | None = None
-        """It is called before any task runs, and so before one sees a response that came after the change."""
+        """Called when the alarm rings, before any task can see a response that arrived after the change."""
 
     def ring(self) -> None:
         if self.on_ring is not None and not self.rung.is_set():
@@ -136,11 +137,11 @@ class Contender:
         create_container: Callable[[str], Awaitable[None]] | None = None,
         on_foreign: Callable[[str], None] | None = None,
     ) -> None:
-        """
-        nonce: is unique. It finds the own znode if the response to its creation was lost.
-        ensure_root: creates the client's chroot. It is called before a missing `path` is created.
-        create_container: creates a missing `path` and its missing ancestors. Without it they are persistent.
-        on_foreign: see `queue_at`.
+        """Creates a contender that has not joined the queue yet.
+
+        `nonce` must be unique: it identifies the contender's znode if the response to its creation is lost. If
+        `path` is missing, `ensure_root` creates the client's chroot, and then `create_container` creates `path` and
+        its ancestors. Without `create_container` they are persistent. `on_foreign` is passed to `queue_at`.
         """
         self._create_container: Final = create_container
         self._unused_containers: Final[set[str]] = set()

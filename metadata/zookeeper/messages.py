@@ -52,6 +52,8 @@ _REMOVED_KINDS: Final = {3: tuple(WatchKind), **{kind.value: (kind,) for kind in
 
 
 class Kind(enum.IntEnum):
+    """The request types, with ZooKeeper's numbers (ZooDefs.OpCode)."""
+
     CREATE = 1
     DELETE = 2
     EXISTS = 3
@@ -115,7 +117,7 @@ class Connect:
     """The newest zxid that the client has seen: it must not see an older state."""
     timeout_ms: int
     session: int
-    """0: open a new one."""
+    """The id of the session to resume, or 0 to open a new one."""
     password: bytes = attrs.field(repr=False)
     has_read_only: bool
     """Whether the client supports read-only servers (since 3.4): then the response has that field."""
@@ -401,8 +403,9 @@ class _LongResponse:
         self._size = 0
 
     def cut_if_full(self) -> bool:
-        """Ends the current piece if it is full, and returns whether it did, which ends a step. Raises
-        ResponseTooLarge.
+        """Ends the current piece if it is full. Returns True if it did, and the caller should then yield.
+
+        Raises ResponseTooLarge if the response exceeds its limit.
         """
         if len(self.writer) < _STEP_BYTES:
             return False

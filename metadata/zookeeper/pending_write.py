@@ -95,9 +95,10 @@ class PendingWrite:
         is_full: bool = False,
         schemes: Collection[str] = SCHEMES,
     ) -> None:
-        """`overlay`: the znodes that earlier writes will change. `is_full`: the tree must not grow.
+        """Begins a write.
 
-        `schemes`: those that a new ACL may have.
+        `overlay` has the znodes that earlier, unapplied writes will change. With `is_full`, the tree must not grow.
+        `schemes` are the schemes that a new ACL may use.
         """
         self._nodes: Final = tree.nodes
         self._session: Final = session

@@ -62,8 +62,9 @@ class QueueAcls:
 
 
 def lets_creators_delete(acl: tuple[Acl, ...]) -> bool:
-    """Whether every entry that grants CREATE also grants DELETE. If not, only the server knows what a client may
-    do.
+    """Whether every entry that grants CREATE also grants DELETE.
+
+    If not, only the server can tell whether a client may delete its own znode.
     """
     return all(
         entry.permissions & Permission.DELETE for entry in acl if entry.permissions & Permission.CREATE

@@ -17,6 +17,8 @@ MAX_TIMEOUT_TICKS: Final = 20
 
 @attrs.define
 class Session:
+    """The replicated state of a client session."""
+
     timeout_ms: int
     password: bytes = attrs.field(repr=False)
     """Required to resume the session on another connection."""

@@ -346,4 +346,4 @@ _FOLDERS: Final = frozenset(
         ]
     )
 )
-"""Created by every broker at startup; those of ACLs and tokens only if these are enabled."""
+"""The parent znodes that brokers create at startup. Those for ACLs and tokens exist only if these are enabled."""
