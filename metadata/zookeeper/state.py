@@ -53,7 +53,7 @@ class Committed(Generic[W]):
 
     transaction: Transaction
     results: list[Applied]
-    """One for each change."""
+    """The result of each change, in order."""
     events: list[tuple[W, WatchEvent]]
     """(watcher, event), to be sent in this order, before any response with the new state."""
 
@@ -67,7 +67,7 @@ class ServerState(Generic[W]):
         self.watches: Final[WatchTable[W]] = WatchTable()
         self.last_zxid = last_zxid
         self.is_founded = False
-        """See `EnsembleFounded`."""
+        """Whether all voters of the new ensemble have joined, so that it serves clients."""
 
     # -- writes that are applied at once
 
@@ -231,8 +231,9 @@ class ServerState(Generic[W]):
     def children(
         self, path: str, watcher: W | None = None, identities: Iterable[Identity] = ()
     ) -> tuple[list[str], Node]:
-        """Returns the children's names, oldest first, and their parent. NO_NODE or NO_AUTH is raised without a
-        watch.
+        """Returns the children's names, oldest first, and their parent, and sets a child watch.
+
+        Raises NO_NODE or NO_AUTH, and then sets no watch.
         """
         node = self.readable(path, identities)
         if watcher is not None:
@@ -240,8 +241,9 @@ class ServerState(Generic[W]):
         return list(node.children or ()), node
 
     def acl(self, path: str, identities: Iterable[Identity] = ()) -> tuple[tuple[Acl, ...], Stat]:
-        """Returns a znode's ACL and stat, with digests redacted unless the client has ADMIN. Raises NO_NODE or
-        NO_AUTH.
+        """Returns a znode's ACL and stat. Raises NO_NODE or NO_AUTH.
+
+        Digests are redacted unless the client has the ADMIN permission.
         """
         node = self.tree.node(path or ROOT)
         if not permits(node.stored_acl, Permission.READ | Permission.ADMIN, identities):
@@ -257,8 +259,10 @@ class ServerState(Generic[W]):
         child: Iterable[str],
         watcher: W,
     ) -> list[WatchEvent]:
-        """Restores the watches of a client that reconnects: returns events missed since `seen_zxid`, sets the
-        others."""
+        """Restores the watches of a client that reconnects, and returns the events it missed since `seen_zxid`.
+
+        A watch that has a missed event is not set again.
+        """
         missed: list[WatchEvent] = []
         for path in data:
             node = self._find(path)

@@ -18,7 +18,7 @@ class Created:
     owner: int
     """The session whose end removes it; 0: persistent."""
     lifetime: int = 0
-    """See `znodes.CONTAINER`."""
+    """`znodes.CONTAINER` for a container, the TTL in ms for a TTL node, and otherwise 0."""
 
 
 @value_class

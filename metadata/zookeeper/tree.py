@@ -41,7 +41,7 @@ class Node:
         self.stored_acl = acl
         self.owner = owner
         self.lifetime = 0
-        """See `znodes.CONTAINER`."""
+        """`znodes.CONTAINER` for a container, the TTL in ms for a TTL node, and otherwise 0."""
         self.czxid = self.mzxid = self.pzxid = zxid
         self.ctime = self.mtime = time_ms
         self.version = 0
@@ -49,7 +49,7 @@ class Node:
         self.creates = 0
         """Children ever created, with or without a number: the next sequential child's number."""
         self.children: dict[str, None] | None = None
-        """Names, oldest first; None while there are none."""
+        """The children's names, oldest first, or None if there are no children."""
 
     def stat(self) -> Stat:
         return Stat(*self.stat_numbers())
@@ -81,7 +81,7 @@ class ZnodeTree:
     """The in-memory tree of znodes, indexed by path."""
 
     def __init__(self, nodes: Mapping[str, Node] | None = None) -> None:
-        """`nodes`: in any order. The root and ZooKeeper's own znodes are added if they are missing."""
+        """Builds a tree from `nodes`, in any order. Adds the root and ZooKeeper's own znodes if they are missing."""
         self.nodes: Final[dict[str, Node]] = {}
         """The znodes by path. Each comes after its parent."""
         self.owned: Final[dict[int, dict[str, None]]] = {}
@@ -141,6 +141,7 @@ class ZnodeTree:
         return list(self.node(path).children or ())
 
     def apply(self, change: Change, by: Transaction) -> None:
+        """Applies one change of the transaction `by`. Changes that modify no znode are ignored."""
         match change:
             case DataSet():
                 node = self._changing(change.path)

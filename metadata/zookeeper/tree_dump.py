@@ -39,6 +39,8 @@ _LINE_BREAK: Final = re.compile("[\x85\u2028\u2029]")
 
 @attrs.frozen
 class Dump:
+    """A copy of a znode tree, with its ACLs and lifetimes if known, and what could not be read consistently."""
+
     tree: Tree
     acls: Mapping[str, tuple[Acl, ...]] | None = None
     """The ACLs of the znodes that are not open to all. None: unknown, as in the dumps of releases 0.2."""

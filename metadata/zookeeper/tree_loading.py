@@ -36,7 +36,7 @@ _MAX_ZNODES_READ: Final = 200_000
 _PATHS_AT_ONCE: Final = 5000
 _MAX_MULTI_OPS: Final = 500
 _MAX_MULTI_BYTES: Final = 500_000
-"""Well below the server's limit of a request."""
+"""The size limit of one multi, well below the server's request limit."""
 _SEQUENTIAL: Final = re.compile(NUMBER)
 
 Progress = Callable[[int], None]
@@ -208,9 +208,11 @@ async def load_tree(
     counters: Mapping[str, int] | None = None,
     progress: Progress = lambda done: None,
 ) -> int:
-    """Creates all znodes, and returns their number. Preserves paths, data (null or empty too), and with `versions` the
-    data versions, which are Kafka's partition epochs. Does not preserve what the server assigns: zxids (so Kafka's
-    broker epochs), times and owners. `counters`: see `counter_steps`.
+    """Creates all znodes of a tree in an ensemble, and returns their number.
+
+    It preserves paths and data, including null and empty data. With `versions` it also preserves data versions,
+    which are Kafka's partition epochs. The server assigns new zxids (and so broker epochs), times and owners.
+    `counters` has the result of `counter_steps`: how far to advance each sequence counter.
 
     Raises:
         ZooKeeperError: NODE_EXISTS: a znode exists; those created before it stay.

@@ -36,7 +36,7 @@ class Stat:
     mzxid: int
     """The zxid of the last change to its data."""
     ctime: int
-    """Milliseconds since 1970."""
+    """The creation time, in milliseconds since the Unix epoch."""
     mtime: int
     version: int
     """Number of changes to its data; Kafka's partition epoch in ZooKeeper mode."""
@@ -70,7 +70,7 @@ class Create:
     sequential: bool = False
     acl: tuple[Acl, ...] = OPEN
     lifetime: int = 0
-    """See `CONTAINER`."""
+    """`CONTAINER` for a container, the TTL in ms for a TTL node, and otherwise 0."""
 
 
 @value_class
