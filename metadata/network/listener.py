@@ -3,7 +3,7 @@
     socket → FrameBuffer → Call → service.handle … respond → deque in request order → writer → socket
 
 Each connection has one reader and one writer task; requests have none. Pipelined requests are handled together, and the
-responses that are ready leave in one write. A response waits for those of earlier requests, as Kafka's clients expect.
+responses that are ready leave in one write. A response waits for those of earlier requests, as Kafka clients expect.
 The listener stops reading from a client that does not read its responses or pipelines too many requests, until it has
 caught up: so all memory is bounded (`connection_limits`). After throttling, a client is not read from for the throttle
 time (KIP-219).

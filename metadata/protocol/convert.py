@@ -1,7 +1,7 @@
 """The wire layout of each message version: its fields, their order and their types.
 
 kio's classes, generated from Kafka's own definitions, are the source: one per message and version, imported when
-that version is first used. A `StructPlan` pairs their fields with those of our value by name; `reading` and
+that version is first used. A `StructPlan` pairs their fields with those of a value class by name; `reading` and
 `writing` turn plans into functions. kio's own decoder is not used on bytes from a socket: it allocates what a
 length field asks for before it looks at the bytes, so that ten hostile bytes end the process.
 

@@ -2,7 +2,7 @@
 
 Plain values, the same for every version of an API. Names and meaning are those of Kafka's message
 definitions (KIP-595, KIP-630, KIP-853); `convert` knows how each version encodes them. The topic of all of them is
-the metadata log: `__cluster_metadata` and partition 0, or our own topic id where a Fetch names one.
+the metadata log: `__cluster_metadata` and partition 0, or Quorate's topic id where a Fetch names one.
 """
 
 import uuid

@@ -116,11 +116,11 @@ def nodes_without_packed_format(image: MetadataImage, voters: Iterable[NodeId]) 
 def _unknown_voters(image: MetadataImage, voters: Iterable[NodeId]) -> set[NodeId]:
     """Returns the voters without a registration, unless the quorum is one in which no earlier release can vote."""
     if LOWEST_METADATA_VERSION <= image.features.metadata_version < SUPPORTED[METADATA_VERSION].lowest:
-        return set()  # only Kafka's controllers run at this level
+        return set()  # only Kafka controllers run at this level
     registered = image.cluster.registered_controllers
     voter_ids = set(voters)
     if any(not registered[voter_id].is_quorate for voter_id in voter_ids.intersection(registered)):
-        return set()  # every release that can vote with Kafka's controllers reads format 3
+        return set()  # every release that can vote with Kafka controllers reads format 3
     return voter_ids.difference(registered)
 
 

@@ -3,7 +3,7 @@
 Controllers and brokers share one range of ids: both are replicas of the metadata log, and a broker does not follow a
 leader that has its own id. While that controller leads, the broker is fenced and its partitions have no leader.
 
-A registration alone does not make a controller: an imported log still has those of Kafka's controllers. A node counts
+A registration alone does not make a controller: an imported log still has those of Kafka controllers. A node counts
 as a controller if it is a voter, or if it is registered as one and currently fetches with a directory that is not the
 broker's.
 

@@ -54,7 +54,7 @@ def voter_kinds(
             return VoterKind.UNKNOWN
         if registered[voter_id].is_quorate:
             return VoterKind.QUORATE
-        # Only a quorum without Kafka's voters accepts a lightweight broker, so the registration may be a predecessor's.
+        # Only a quorum without Kafka voters accepts a lightweight broker, so the registration may be a predecessor's.
         has_lightweight = any(broker.is_lightweight for broker in cluster.brokers.values())
         return VoterKind.UNKNOWN if has_lightweight else VoterKind.KAFKA
 

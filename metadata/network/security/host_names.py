@@ -1,6 +1,6 @@
 """Checks that a certificate names a host, as Java or ZooKeeper does (pure; RFC 2818).
 
-OpenSSL's check rejects names that Kafka's clients accept: `kafka-*.example.com`, `*.kafka`, a host with a final dot.
+OpenSSL's check rejects names that Kafka clients accept: `kafka-*.example.com`, `*.kafka`, a host with a final dot.
 Certificates are in the form of `getpeercert`.
 """
 

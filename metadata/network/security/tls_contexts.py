@@ -82,7 +82,7 @@ class TlsContexts:
         """`reread` gives the settings as config providers have them now, or raises TlsConfigError.
 
         An owner that passes `reread` calls `renew` itself, in a thread. Otherwise a connection calls it, at most once a
-        second, and no peer is asked. `logger` gets the reports of renewals in a program that is not ours, where
+        second, and no peer is asked. `logger` gets the reports of renewals in a host application, where
         structlog would print them. `refuses_only_fatal` is for a client whose servers may trust other authorities than
         it does, so that its own stores cannot tell whether they accept a renewal.
 

@@ -1,12 +1,12 @@
 """Serves the metadata log to Kafka brokers, converting their requests and the Raft core's responses (shell).
 
-Kafka's controllers are served here too. A commit waits for a voter, so the responses to voters are converted first.
+Kafka controllers are served here too. A commit waits for a voter, so the responses to voters are converted first.
 
 The core sees ordinary replicas. It decides what a broker gets, and how long it waits. Snapshot chunks are read from
 the converted snapshot, whose positions differ.
 
 A response with few new records is converted at once. Others are converted by a task, in slices, and carry only as many
-batches as it converts well within a broker's request timeout. The task then converts the batches that it cut off,
+batches as it converts well within a broker's request timeout. The task then converts the batches that it left out,
 so that the next Fetch gets them at once. Otherwise a broker would fall ever further behind a busy leader: a response
 that waits for the task takes several turns of the node, and each turn may append thousands of records.
 
@@ -233,7 +233,7 @@ class KafkaBrokerService:
         The response has no leader or epoch, so the broker's disk stays unchanged.
 
         Raises:
-            RequestRejected: BROKER_NOT_AVAILABLE, after which Kafka's broker asks again.
+            RequestRejected: BROKER_NOT_AVAILABLE, after which a Kafka broker asks again.
         """
         if self._is_of_this_cluster(call) and (why := self._refusal(request)) is not None:
             raise RequestRejected(ErrorCode.broker_not_available, why)

@@ -92,7 +92,7 @@ class SnapshotFromKafka:
             self._has_footer = True
             return self._composer.footer()
         offset, epoch = self._composer.next_offset, self._id.epoch
-        if (batch.base_offset, batch.epoch) != (offset, epoch):  # our header may have fewer records
+        if (batch.base_offset, batch.epoch) != (offset, epoch):  # the new header may have fewer records
             moved = attrs.evolve(batch, base_offset=offset, epoch=epoch)
             batch = kafka_format.read_batch(
                 kafka_format.seal_entries(moved, batch.record_count, bytes(batch.payload))

@@ -40,7 +40,7 @@ class KerberosLogins:
         """Takes the place of kazoo's `_authenticate_with_sasl`.
 
         Raises:
-            AuthFailedError: its cause is a KerberosError if the login has failed on this side.
+            AuthFailedError: its cause is a KerberosError if authentication has failed on this side.
             ConnectionDropped: a server has refused a ticket that is now being replaced.
         """
         try:

@@ -1,13 +1,13 @@
 """Distinguishes a client's ensemble from another one at its addresses, and decides when to switch (pure).
 
-ZooKeeper's protocol has no cluster id. A server is taken for a stranger if its zxid is below one that the client has
+ZooKeeper's protocol has no cluster id. A server counts as foreign if its zxid is below one that the client has
 seen, or if it shares no member with the client's ensemble. A recovery may replace all members too, but its zxids rise.
 
 | the other addresses have | a server with other members is joined | a server with a lower zxid is joined |
 |---|---|---|
-| only strangers | at once | at once |
+| only foreign servers | at once | at once |
 | no server | after `RECOVERY_WAIT_S` | after `RESTART_WAIT_S` |
-| a server that does not serve | after `RECOVERY_WAIT_S` | after `RESTART_WAIT_S`, if most have strangers |
+| a server that does not serve | after `RECOVERY_WAIT_S` | after `RESTART_WAIT_S`, if most are foreign |
 """
 
 import enum

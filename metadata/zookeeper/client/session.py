@@ -314,7 +314,7 @@ class KazooZooKeeper:
                 self._client.guard.note_config(data)
 
     async def ensure_chroot(self) -> None:
-        """Creates the chroot if it is missing, as Kafka's brokers do."""
+        """Creates the chroot if it is missing, as Kafka brokers do."""
         servers, _, chroot = self._settings.hosts.partition("/")
         if chroot and await self.exists("/") is None:
             async with connected(attrs.evolve(self._settings, hosts=servers), self._tls) as whole:

@@ -1,6 +1,6 @@
 """Users, clients and IPs below `/config`: their znodes, and settings in them that brokers ignore (pure).
 
-Operators edit these znodes by hand. Settings that Kafka's brokers in ZooKeeper mode ignore are not copied, and writes
+Operators edit these znodes by hand. Settings that Kafka brokers in ZooKeeper mode ignore are not copied, and writes
 to their znodes preserve them.
 """
 

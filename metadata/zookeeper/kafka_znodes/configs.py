@@ -93,7 +93,7 @@ class ClientConfig:
     """Mechanism -> credential; users only."""
     bad: tuple[BadValue, ...]
     ignored: Mapping[str, str]
-    """Key -> why Kafka's brokers in ZooKeeper mode ignore it."""
+    """Key -> why Kafka brokers in ZooKeeper mode ignore it."""
 
 
 def client_config(settings: Mapping[str, str], quota_type: str, *, is_named_user: bool) -> ClientConfig:

@@ -44,7 +44,7 @@ _JSON_NUMBER_BYTES: Final = 14
 _PATH_COPIES: Final = 4
 """A request has the path of a znode, those of two missing parents, and a notification."""
 _KAFKA_LISTING_BYTES: Final = 4 * 1024 * 1024
-"""The largest response that Kafka's brokers take from ZooKeeper, unless jute.maxbuffer is set."""
+"""The largest response that Kafka brokers accept from ZooKeeper, unless jute.maxbuffer is set."""
 _NAME_OVERHEAD: Final = 4
 _PASSWORD_OVERHEAD: Final = 1_024
 """The salt and the parameters of an encrypted password."""

@@ -139,7 +139,7 @@ class RenewedTicket:
             except KerberosError as error:
                 # A traceback would keep the failed attempt alive.
                 self._note_failure(type(error)(str(error)))
-            except Exception as error:  # noqa: BLE001  the logins report it, and the renewals must go on
+            except Exception as error:  # noqa: BLE001  `get` reports it, and the renewals must go on
                 self._note_failure(KerberosError(f"there is no Kerberos ticket: {error!r}"))
 
     def _await_request(self) -> bool:

@@ -64,7 +64,7 @@ class ServerLogin:
         """Returns the next token. The last response has none, and Java's client waits for that.
 
         Raises:
-            KerberosError: the login has failed.
+            KerberosError: authentication has failed.
         """
         principal = self._context.client_principal
         if principal is None:
