@@ -17,7 +17,7 @@ class SaslExchange(Protocol):
     """One SASL authentication exchange, with either mechanism."""
 
     user: str | None
-    """It is set once the client has proved who it is."""
+    """The authenticated user, or None until the exchange has succeeded."""
 
     def respond(self, token: bytes) -> bytes | None:
         """Returns the token for the client, or raises the mechanism's error if authentication has failed."""
@@ -90,7 +90,7 @@ class Connection:
     ticket: int = 0
     """This random number matches the connection with the record of its handshake, before it has a session."""
     handshake: Handshake | None = None
-    """It is set from the arrival of the handshake until its record is applied."""
+    """The pending handshake, from its arrival until its record is applied."""
     has_read_only: bool = False
     """The handshake had the optional flag `readOnly`, so its response must have it too."""
     timeout_ms: int = 0
@@ -101,7 +101,7 @@ class Connection:
     """The zxid of that record tells this connection from the other connections that the session has had."""
 
     is_full: bool = False
-    """It has too many unanswered requests, so its socket must not be read until `Link.resume`."""
+    """Whether too many requests are unanswered. If so, the socket must not be read until `Link.resume`."""
     is_gone: bool = False
     """The client has closed its socket. The writes that it sent before are carried out, for a limited time."""
     is_closed: bool = False

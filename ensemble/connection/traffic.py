@@ -11,7 +11,7 @@ class Traffic:
     sent: int = 0
 
     last_header: bytes = b""
-    """It has the xid and the type of the last request that was answered. Only a single connection keeps it."""
+    """The xid and type of the last answered request. It is kept per connection, and not in the member's totals."""
     last_zxid: int = 0
     """The tree had this zxid at that answer."""
     last_answer_ms: int = 0
