@@ -108,7 +108,7 @@ class Running:
     notes: tuple[str, ...]
     """Lines for the operator about what the start has repaired or converted."""
     stopping: trio.Event = attrs.Factory(trio.Event)
-    """It is set when the shutdown begins."""
+    """The event that is set when the shutdown begins."""
 
     async def wait_until_serving(self) -> None:
         """Waits until the member accepts clients, knows its leader, and has a current tree."""

@@ -88,7 +88,7 @@ class Member(StateMachine):
         self.settings: Final = settings
         self.traffic: Final = Traffic()
         self.leader: Leader | None = None
-        """It is set while this member is the active leader."""
+        """The leader's state while this member is the active leader, and otherwise None."""
         self.proposal_sizes = Sizes()
         """The sizes of the batches of its last leadership."""
         self.formats: Final[dict[NodeId, int]] = {}

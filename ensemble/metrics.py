@@ -1,4 +1,4 @@
-"""What a member adds to the pages /metrics and /readyz of a Raft node (shell)."""
+"""Adds a member's own state to the /metrics and /readyz endpoints of a Raft node (shell)."""
 
 from collections.abc import Iterator
 from typing import Final

@@ -31,7 +31,7 @@ class _Proposal:
 class Overlay:
     def __init__(self) -> None:
         self.nodes: Final[dict[str, PendingNode]] = {}
-        """Each path has the state that the newest of the records gives it."""
+        """The state of each changed znode after the newest record, by path."""
         self.size_bytes = 0
         """The approximate memory of the records that are not applied yet."""
         self.changes = 0

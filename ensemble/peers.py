@@ -92,7 +92,7 @@ class PeerSecurity:
         protocol = SecurityProtocol.PLAINTEXT if self._tls is None else SecurityProtocol.SSL
         account = None if config.peer_logins is None else config.peer_logins.account
         self.login: Final = ClientLogin(ClientSettings(protocol=protocol), self._tls, account=account)
-        """What this member presents when it connects to a peer."""
+        """The credentials that this member presents when it connects to a peer."""
         budget = connection_budget()
         self.connections: Final = max(1, min(MAX_CONNECTIONS, budget.connections // 4))
         """The number of the process's connections that are reserved for the quorum port, so that clients leave room."""
