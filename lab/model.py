@@ -24,7 +24,7 @@ class Action:
     name: str
     label: str
     when: tuple[Status, ...] = ()
-    """It applies to one node in one of these states. Empty: it applies to the whole system."""
+    """The node states in which the action applies. If empty, it applies to the whole system."""
     only: tuple[str, ...] = ()
     """The nodes that offer it. Empty: all."""
     takes_text: bool = False
@@ -74,7 +74,7 @@ class Model(abc.ABC):
     actions: tuple[Action, ...] = FAULTS
     log_title = "Logs"
     epoch_name = "epoch"
-    """What the number in the corner of an entry is."""
+    """The name of the number in the corner of a log entry."""
     committed_name = "committed"
 
     def __init__(self, seed: int, schedule: Schedule | None = None) -> None:

@@ -97,7 +97,7 @@ class _NoPicture(Model):
     actions = ()
 
     def apply(self, click: Click) -> None:
-        """It has no actions."""
+        """Does nothing, because this model has no actions."""
 
     def scene(self) -> Scene:
         return Scene(())
