@@ -9,7 +9,7 @@ class PaxosInvariants:
     def __init__(self, acceptors: int) -> None:
         self.requested = {NO_OP}
         self.chosen: dict[int, str] = {}
-        """By slot: the value that a majority has stored in one ballot."""
+        """The chosen value of each slot, which a majority has stored in one ballot."""
         self._majority = acceptors // 2 + 1
         self._values: dict[tuple[Ballot, int], str] = {}
         self._voters: dict[Vote, set[str]] = {}

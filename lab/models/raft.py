@@ -19,7 +19,7 @@ from quorate.metadata.records.batch import RecordBatch
 
 _DELAY_MS: Final = (30, 45)
 _ELECTION_JITTER_MS: Final = (50, 600)
-"""With `calm_elections`: wider than a controller's default, so that fewer nodes stand at once."""
+"""The jitter with `calm_elections`. It exceeds a controller's default, so fewer nodes are candidates at once."""
 _FLUSH_MS: Final = (15, 25)
 _SLOW_FLUSH_MS: Final = (900, 1100)
 _LIMITS: Final = {
@@ -34,7 +34,7 @@ _SHOWN_REQUESTS: Final = 6
 
 @attrs.define(eq=False)
 class Request:
-    """What a client asked of a node, and the response so far."""
+    """A client's request to a node, and the response so far."""
 
     node: SimNode
     text: str

@@ -20,7 +20,7 @@ from quorate.metadata.records.batch import RecordBatch
 
 
 def value_of(batch: RecordBatch) -> str:
-    """What a client wrote, or a star for the batch with which a leader starts its epoch."""
+    """Returns the value that a client wrote, or a star for the batch with which a leader starts its epoch."""
     record = batch.records()[0]
     return str(record.value) if isinstance(record, ConfigRecord) else "★"
 

@@ -33,7 +33,7 @@ class ZooKeeperElection(Cluster[Part]):
     log_title = "Nodes"
     epoch_name = "token"
     znodes: tuple[Created, ...] = ()
-    """What the tree holds at the start, besides the queue."""
+    """The initial znodes, besides the queue."""
 
     def __init__(self, seed: int, options: Options, world: WorldOptions = CALM) -> None:
         self.names = tuple(f"c{index + 1}" for index in range(options.get("candidates", 4)))
