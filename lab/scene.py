@@ -1,4 +1,4 @@
-"""What the page shows of a model: values without behaviour. Every text is shown as plain text."""
+"""The data classes that describe how the page shows a model. All strings are rendered as plain text."""
 
 from typing import Literal
 
@@ -28,7 +28,7 @@ class NodeView:
     """One node at one moment."""
 
     name: str
-    """At most six characters, unique in the scene."""
+    """The node's name, which has at most six characters and is unique in the scene."""
     role: str = ""
     look: Look = "plain"
     status: Status = "up"
@@ -42,7 +42,7 @@ class NodeView:
     timer: tuple[int, int] | None = None
     """When a timeout began and when it expires, in simulated milliseconds."""
     at: tuple[float, float] | None = None
-    """Its place from (0, 0) at the top left to (1, 1). Nodes without one form a ring."""
+    """The node's position, from (0, 0) at the top left to (1, 1). Nodes without a position form a ring."""
 
 
 @attrs.frozen
@@ -91,7 +91,7 @@ class Message:
 
 @attrs.frozen
 class Outcome:
-    """What has come of a click so far."""
+    """The result of a click so far."""
 
     text: str
     tone: Tone = "plain"
