@@ -71,7 +71,7 @@ class Moves:
         other.start()
 
     def _relocate(self, node: "SimNode") -> None:
-        """Moves the node to a new port, or swaps its port with a stranger's."""
+        """Moves the node to a new port, or swaps ports with a node of another quorum."""
         at, new = self._port_of(node), next(self._ports)
         if self._strangers and self._rng.random() < 0.5 and all(map(_knows_voters, self._observers)):
             stranger = self._rng.choice(self._strangers)

@@ -72,7 +72,7 @@ class Network:
         self.undialable: set[tuple[NodeId, NodeId]] = set()
         """Links that drop requests but carry responses, as with a firewall that drops new connections."""
         self.connect: Callable[[SimNode, SimNode, Callable[[], None]], None] | None = None
-        """If it is set, a request waits for a connection (`slow_lookups`)."""
+        """An optional hook that makes a request wait for a connection (`slow_lookups`)."""
         self.calls: dict[Token, Call] = {}
         self.loss, self.duplicate, self.damage = options.loss, options.duplicate, options.damage
         self.on_corruption: Callable[[], None] = lambda: None

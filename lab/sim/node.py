@@ -97,7 +97,7 @@ class SimNode:
         self.up = False
         self.paused = False
         self._held: deque[Callable[[], None]] = deque()
-        """What has arrived during a pause, or while it was busy."""
+        """The events that arrived while the node was paused or busy."""
         self._is_busy = False
         self._owed_ms = 0
         self.flush_ms = options.flush_ms
