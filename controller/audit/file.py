@@ -48,7 +48,7 @@ class AuditFile:
         self._path = path
         self._is_closed = False
         self._replacing = threading.Lock()
-        """It keeps a late rotation from replacing a descriptor whose number another file has taken."""
+        """The lock that keeps a late rotation from replacing a descriptor whose number another file has taken."""
         self._sink = LogSink(self._descriptor)
         self._sink.notice = lambda count: dropped_line(count, wall_ms())
         self.trail: Final = AuditTrail(node_id, self._sink.write, wall_ms)

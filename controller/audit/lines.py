@@ -50,7 +50,7 @@ class Entry:
     offset: int
     last_offset: int
     changes: Iterable[Change | None] = attrs.field(repr=False)
-    """It is read once. None stands for a record that needs no description."""
+    """The changes, which are iterated only once. None stands for a record that needs no description."""
 
 
 def lines_of(entry: Entry, node_id: int) -> Iterator[str]:

@@ -24,7 +24,7 @@ from quorate.metadata.server.queries.api_versions import api_versions_response
 from quorate.metadata.server.queries.image_reads import SAME_EVERYWHERE
 
 NOT_BOOTSTRAPPED: Final = "this controller has no log yet, and is waiting for the other controllers"
-"""For clients that may be unauthorized, so it has no details."""
+"""The error message before bootstrap. It has no details, because the client may be unauthorized."""
 
 _REQUESTS: Final[tuple[Any, ...]] = (
     *raft.RAFT_REQUESTS,

@@ -38,7 +38,7 @@ class BootstrapWarnings:
         self._cluster_id = cluster_id
         self._may_be_accidental = bool(config.bootstrap_voters) and not is_recovered
         self._last_fetch_ms: dict[tuple[str, int], int] = {}
-        """By cluster id and broker id, least recent first."""
+        """The time of the last rejected fetch by cluster id and broker id, least recent first."""
 
     def on_rejected_fetch(self, broker_id: int, quorum_name: str | None, now_ms: int) -> None:
         if not self._may_be_accidental or broker_id < 0 or not quorum_name:
