@@ -38,7 +38,7 @@ class Finding:
     subject: Hashable
     text: str
     is_outage: bool = False
-    """It makes `quorum status` fail; other findings are its warnings."""
+    """Whether the finding makes `quorum status` fail. Other findings are reported as warnings."""
     is_logged: bool = True
 
 

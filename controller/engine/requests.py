@@ -48,7 +48,7 @@ class OwnOperation:
 
     name: str
     epoch: Epoch
-    """It is rejected in any other epoch."""
+    """The epoch in which the operation may run. It is rejected in any other epoch."""
     run: Callable[[Context], ControllerResult[None]]
     changes_partitions: bool = False
     """Whether all partitions may be new, so that those of fenced brokers have to be checked."""
@@ -75,7 +75,7 @@ class PendingRequest:
     connected: Callable[[], bool] = lambda: True
     """Whether the request's connection is still open; callable at any later time. Equal for one connection."""
     observers: Callable[[], Collection[ReplicaKey]] = tuple
-    """The observers that the leader knows of, without Apache Kafka's brokers."""
+    """The observers that the leader knows of, excluding Kafka brokers."""
     size_bytes: int = 0
     elements: int = 0
     """See `protocol.sizes`."""

@@ -73,7 +73,7 @@ class BrokerSessions:
         self._timeout_ms = timeout_ms
         self._sessions: dict[int, _Session] = {}
         self._unfenced: OrderedDict[int, _Session] = OrderedDict()
-        """By last contact, the oldest first."""
+        """The sessions of unfenced brokers, ordered by last contact, oldest first."""
         self._active: set[int] = set()
         """Unfenced and not in controlled shutdown."""
         self._pending: set[int] = set()

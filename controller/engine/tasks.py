@@ -131,7 +131,7 @@ class _Job:
 
 
 _Jobs = dict[Hashable, _Job]
-"""By subject, in the order of their next slices. A new job replaces the one with the same subject."""
+"""Jobs by subject, in the order in which they run next. A new job replaces the one with the same subject."""
 
 
 class Tasks:
@@ -177,9 +177,9 @@ class Tasks:
         self._failures: _Jobs = {}
         self._stopping: _Jobs = {}
         self._elections: _Jobs = {}
-        """For brokers that return, and for topics that allow unclean elections now."""
+        """The leader election jobs for brokers that return, and for topics that now allow unclean elections."""
         self._scanned_for: dict[int, tuple[int, set[UUID]]] = {}
-        """By broker: its epoch and its failed directories."""
+        """The broker epoch and the failed directories that were last scanned for, by broker id."""
         self._not_before_ms = now_ms
         self._counters = recovery.CounterRaise()
         self._former_isrs = _FormerIsrScan(now_ms)

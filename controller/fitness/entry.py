@@ -66,7 +66,7 @@ class OwnEntry:
             return True
         if _is_loopback(new.host) and not _is_loopback(old.host):
             return False
-        # A further listener may be on a network that this host cannot dial at all.
+        # An additional listener may be on a network that this host cannot reach at all.
         return self.is_dead(old) and (new in self._reached or new != first)
 
 
