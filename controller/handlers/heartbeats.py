@@ -33,7 +33,7 @@ class Heartbeat:
     previous state."""
     leads_something: Callable[[], bool]
     may_shut_down: Callable[[], bool]
-    """It leads no partitions, and the active brokers have the records that moved them."""
+    """Returns whether the broker leads no partitions, and the active brokers have the records that moved them."""
 
 
 def next_state(current: RegistrationState, heartbeat: Heartbeat) -> RegistrationState:
@@ -73,7 +73,7 @@ class Assessment:
     now: RegistrationState
     next: RegistrationState
     writes: bool
-    """It needs records, so it waits in the queue."""
+    """Whether the heartbeat needs records to be written, and so must wait in the queue."""
     response: BrokerHeartbeatResponse
 
 
