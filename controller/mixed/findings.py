@@ -22,11 +22,11 @@ class Severity(enum.StrEnum):
     """What a finding means for the controller, the worst first."""
 
     REFUSED = "refused"
-    """It can be neither a standby nor a voter."""
+    """The controller can be neither a standby nor a voter."""
     NO_VOTE = "no-vote"
-    """It can be a standby, but must not vote."""
+    """The controller can be a standby, but must not vote."""
     WARNING = "warning"
-    """It may vote, but the cluster behaves differently while it leads."""
+    """The controller may vote, but the cluster behaves differently while it leads."""
     UNKNOWN = "unknown"
     """Something could not be seen from outside."""
 
