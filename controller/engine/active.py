@@ -123,9 +123,9 @@ class ActiveController:
         self._purgatory = Purgatory()
         self._leader = LeaderAndEpoch(Epoch(0))
         self._leadership: Leadership | None = None
-        """It is None on a follower."""
+        """The state of the current leadership, or None on a follower."""
         self.crash_detector: CrashDetector | None = None
-        """It exists as long as the leadership does."""
+        """The detector of crashed brokers, which exists only while this controller leads."""
         self._falsely_fenced: set[int] = set()
         self._now_ms = 0
         """The time of the last step. Invariant: it never goes back."""
