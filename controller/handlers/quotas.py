@@ -41,7 +41,7 @@ _LARGEST: Final = {
     "consumer_byte_rate": 2**63,
     "connection_creation_rate": 2**31 - 1,
 }
-"""The ranges of the types in Kafka's brokers: a long (rounded up to the next double), an int."""
+"""The ranges of the types that Kafka brokers use for quotas: a long (rounded up to the next double) or an int."""
 
 
 def alter_client_quotas(

@@ -42,7 +42,7 @@ from quorate.metadata.protocol.topics import (
 from quorate.metadata.records import RECOVERING, AnyDataRecord, PartitionChangeRecord
 
 _ANY_NUMBER: Final = None
-"""It stands for the expected number of replicas, because the assignments of one request may have different numbers."""
+"""Accepts any number of replicas, because the assignments in one request may differ in size."""
 
 
 def alter_partition_reassignments(
