@@ -34,7 +34,7 @@ class Outcome(enum.StrEnum):
     PASSED = "passed"
     FAILED = "failed"
     NOT_CHECKED = "not checked"
-    """It does not apply, or its input is missing."""
+    """The check does not apply, or its input is missing."""
 
 
 @attrs.frozen(kw_only=True)
