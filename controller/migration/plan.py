@@ -63,7 +63,7 @@ class PlanOptions:
     is_live: bool = False
     """The znodes were read from a running ZooKeeper, so their brokers run now. Those of a dump may be gone."""
     entropy: Entropy
-    """For the salts of passwords that are encrypted for the comparison."""
+    """The source of random salts for passwords that are encrypted for the comparison."""
 
 
 @attrs.frozen(kw_only=True)

@@ -97,7 +97,7 @@ def _is_kafkas(znode: Znode) -> bool:
 
 
 def kafka_brokers(image: MetadataImage, in_zookeeper: frozenset[int]) -> tuple[Issue, ...]:
-    """Apache Kafka's brokers in ZooKeeper mode, which would have no controller once the quorum claims the cluster.
+    """Reports Kafka brokers in ZooKeeper mode, which would have no controller once the quorum claims the cluster.
 
     They learn of changes only by LeaderAndIsr, UpdateMetadata and StopReplica, which these controllers do not send.
     `in_zookeeper`: see `kafka_znodes`. The registration of an active broker overrules its znode.

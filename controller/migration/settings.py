@@ -25,6 +25,6 @@ class DriverSettings:
     max_deleted_percent: int = 50
     jute_maxbuffer: int = JUTE_MAXBUFFER
     entropy: Entropy = os.urandom
-    """For the salts of passwords that are encrypted for ZooKeeper."""
+    """The source of random salts for passwords that are encrypted for ZooKeeper."""
     run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] = trio.to_thread.run_sync
     """Runs slow functions on immutable data in a thread, so that they do not delay elections."""

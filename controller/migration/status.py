@@ -115,7 +115,7 @@ class MigrationStatus:
     kept: tuple[Mapping[str, str], ...] = ()
     """Metadata in ZooKeeper that no broker uses: it stays there and is not copied."""
     progress: dict[str, Progress] = attrs.Factory(dict)
-    """By category, for the current state."""
+    """The progress within the current state, by category."""
     last_failure: FailedStep | None = None
     failures: int = 0
     written_offset: int = -1
