@@ -126,7 +126,7 @@ class ControllerMachine(ImageMachine):
         self.kafkas_replicas: Callable[[], Collection[ReplicaKey]] = tuple
         """Returns the replicas that have fetched from this node in Kafka's record format."""
         self.start_probe: Callable[[Probe], None] = lambda probe: None
-        """It runs a port probe in the background, and passes the results to `observe`."""
+        """The callback that runs a port probe in the background and passes the results to `observe`."""
         self._admission = VoterAdmission(active)
 
     def follow(self, on_change: Callable[[], None]) -> None:

@@ -31,9 +31,9 @@ class Handover(enum.Enum):
     """The way in which the controller takes over from its predecessors."""
 
     MIXED_QUORUM = enum.auto()
-    """It takes turns with the other voters."""
+    """The controller takes turns as the leader with the other voters."""
     IMPORT = enum.auto()
-    """It succeeds Kafka's controllers, which have stopped."""
+    """The controller replaces Kafka controllers that have stopped."""
     MIGRATION = enum.auto()
     """It succeeds brokers in ZooKeeper mode. They keep their listeners, so only decisions are compared."""
 
