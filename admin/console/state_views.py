@@ -46,8 +46,8 @@ class Search:
         names = by_name = self._cached("names", state.topic_set, state.image.topics.names)
         if state.unhealthy:
             names = self._cached("topics", state, lambda: sorted(by_name, key=state.health_of, reverse=True))
-        for term in query.text("q").lower().split():
-            names = [name for name in names if term in name.lower()]
+        for keyword in query.text("q").lower().split():
+            names = [name for name in names if keyword in name.lower()]
         shown, page = query.page(names)
         return {"topics": [_topic_row(state, name) for name in shown], "page": page}
 
@@ -57,8 +57,8 @@ class Search:
             raise WrongUsage(f"There is no table named {name!r}.")
         origin = {"configs": state.image.configs, "acls": state.image.acls}.get(name, state)
         rows = self._cached(name, origin, lambda: list(_TABLES[name](state)))
-        if terms := set(query.text("q").lower().split()):
-            rows = [row for row in rows if all(map(" ".join(row.values()).lower().__contains__, terms))]
+        if keywords := set(query.text("q").lower().split()):
+            rows = [row for row in rows if all(map(" ".join(row.values()).lower().__contains__, keywords))]
         shown, page = query.page(rows)
         return {"rows": shown, "page": page}
 
