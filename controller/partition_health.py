@@ -83,7 +83,8 @@ class IsrCounts(NamedTuple):
 class IsrCounter:
     """Counts the partitions with small ISRs in slices, so that no scrape waits for a million partitions.
 
-    A healthy table is not searched at all. Otherwise only those pages are read that have changed since the last count.
+    A healthy table is not searched at all. Otherwise it reads the pages that have changed since the last count, or all
+    pages after a config change or a healthy count.
     """
 
     def __init__(self, config: ControllerConfig, image: Callable[[], MetadataImage]) -> None:

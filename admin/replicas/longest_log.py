@@ -146,7 +146,7 @@ class LongestLogElection:
         return refusals
 
     async def _won_without_reordering(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
-        """Returns the partitions whose first online replica now has the longest log.
+        """Returns the partitions whose first online replica is now the one that won the comparison.
 
         The replicas are read again, because a reassignment may have put an empty one first since the comparison.
         """

@@ -1,6 +1,6 @@
 """Applies one leader and ISR rule to many partitions, reusing each decision for equivalent partitions.
 
-`change_partition` makes every decision, and that is slow. But when broker 4 is fenced, "[4, 7, 9], all in sync, led by
+`change_partition` makes the decisions, and that is slow. But when broker 4 is fenced, "[4, 7, 9], all in sync, led by
 4" and "[4, 2, 5], all in sync, led by 4" get the same answer: the second replica leads, and the second and the third
 are the ISR. So the decision for the first partition is kept as a *template*, with positions in place of brokers, and
 the other partitions only fill in their own brokers. That is about 2.2 times as fast when a broker is fenced.

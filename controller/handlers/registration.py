@@ -85,7 +85,7 @@ def register_broker(
 
     Raises:
         RequestRejected: INCONSISTENT_CLUSTER_ID, DUPLICATE_BROKER_REGISTRATION, BROKER_ID_NOT_REGISTERED,
-            INVALID_REGISTRATION, UNSUPPORTED_VERSION, in this order.
+            INVALID_REGISTRATION, UNSUPPORTED_VERSION, in this order unless a recovery rejects the broker.
     """
     existing = context.broker(request.broker_id)
     _check_cluster(context, request)

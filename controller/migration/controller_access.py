@@ -49,7 +49,8 @@ class ControllerAccess(Protocol):
         """Writes the operation's records; returns when they are committed.
 
         Raises:
-            RequestRejected: nothing was written; NOT_CONTROLLER if the leadership of that epoch was lost.
+            RequestRejected: NOT_CONTROLLER if the leadership of that epoch was lost. After REQUEST_TIMED_OUT, the
+                records may still be committed.
         """
         ...
 

@@ -96,7 +96,7 @@ class LimitedConnection(Protocol):
 
 @attrs.frozen
 class Refusal:
-    """The reason for rejecting a connection. Only the `first` refusal after a limit is reached is logged."""
+    """The reason for rejecting a connection. `first` says that the refusal should be logged."""
 
     what: str
     limit: int
