@@ -67,18 +67,24 @@ class LinkPool(Generic[D, R]):
         self._fail = fail
         self._links: dict[D, _Link[R]] = {}
         self._nursery: trio.Nursery | None = None
+        self._has_stopped = False
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Hosts the tasks of all links, until cancelled."""
         async with trio.open_nursery() as nursery:
-            self._nursery = nursery
+            self._nursery, self._has_stopped = nursery, False
             task_status.started()
-            await trio.sleep_forever()
+            try:
+                await trio.sleep_forever()
+            finally:
+                self._has_stopped = True
 
     def send(self, destination: D, request: R) -> None:
         """Sends a request at once if its link is connected, and otherwise queues it and starts to connect."""
         link = self._links.get(destination)
         if link is None:
+            if self._has_stopped:  # the node is stopping, and the sender has not yet seen the cancellation
+                return
             if self._nursery is None:
                 raise RuntimeError("LinkPool.send before run")
             link = self._links[destination] = _Link()

@@ -95,3 +95,14 @@ async def test_slow_rejection_is_reported(autojump_clock, sender):
     await trio.sleep(5.5)
 
     assert sender.failures[-1] == (5, FailureKind.AUTHENTICATION_FAILED)
+
+
+async def test_a_request_after_the_pool_was_cancelled_is_dropped():
+    sender = Sender(network=None)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(sender.pool.run)
+        nursery.cancel_scope.cancel()
+
+    sender.send()
+
+    assert (sender.connected_at, sender.failures) == ([], [])
