@@ -33,7 +33,7 @@ _SECTIONS: Final = {
         _group("storage", "Format, inspect, recover and restore metadata directories."),
         _group("controller", "Run a controller."),
         _group("broker", "Run a broker."),
-        _group("kafka", "Run Apache Kafka's own brokers on this quorum."),
+        _group("kafka", "Run Apache Kafka brokers on this quorum."),
     ),
     "Administer a cluster": (
         _group("quorum", "Show quorum status; add, remove and replace voters."),

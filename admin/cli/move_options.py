@@ -17,7 +17,7 @@ class MoveOptions(OptionGroup):
 
     to: Annotated[
         str | None,
-        typer.Option("--to", metavar="ID,ID", help="Brokers that get the replicas. Default: all that can."),
+        typer.Option("--to", metavar="ID,ID", help="Destination brokers. Default: all eligible brokers."),
     ] = None
     throttle: Annotated[
         int | None,
@@ -30,19 +30,19 @@ class MoveOptions(OptionGroup):
         ),
     ] = None
     batch_size: Annotated[
-        int, typer.Option("--batch-size", metavar="N", min=1, max=500, help="Partitions that move at a time.")
+        int, typer.Option("--batch-size", metavar="N", min=1, max=500, help="Partitions to move at a time.")
     ] = 50
     disable_rack_aware: Annotated[
         bool, typer.Option("--disable-rack-aware", help="Ignore the brokers' racks.")
     ] = False
     additional: Annotated[
-        bool, typer.Option("--additional", help="Go on even if other partitions are being reassigned.")
+        bool, typer.Option("--additional", help="Continue even if other partitions are being reassigned.")
     ] = False
     allow_rejected_configs: Annotated[
         bool,
         typer.Option(
             "--allow-rejected-configs",
-            help="Give replicas even to a broker that has rejected its dynamic configs.",
+            help="Move replicas even to a broker that has rejected its dynamic configs.",
         ),
     ] = False
     state_file: Annotated[
@@ -50,7 +50,7 @@ class MoveOptions(OptionGroup):
         typer.Option(
             "--state-file",
             metavar="FILE",
-            help="Keeps what an interrupted move has to undo. Default: a file in the working directory.",
+            help="Saves the state needed to resume or cancel. Default: a file in the working directory.",
         ),
     ] = None
     cancel: Annotated[

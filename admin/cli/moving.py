@@ -228,13 +228,13 @@ def _plan_text(state: MoveState, plan: Plan, sizes: Mapping[TopicPartition, int]
     for verb, counts in (("gets", gains), ("loses", losses)):
         text += [f"Broker {id} {verb} {plural(count, 'replica')}." for id, count in sorted(counts.items())]
     if plan.leaderless:
-        text.append(f"These have no leader, and stay: {partition_names(plan.leaderless)}.")
+        text.append(f"These partitions have no leader and cannot move: {partition_names(plan.leaderless)}.")
     total = bytes_to_copy(moves, sizes)
     amount = "" if total is None else f" and {plural(total, 'byte')} to copy"
     speed = (
         "without a throttle"
         if state.throttle is None
-        else f"at {state.throttle:,} bytes per second and broker"
+        else f"at {state.throttle:,} bytes per second per broker"
     )
     if total and state.throttle is not None:
         speed += f". That takes at least {duration_text(throttled_seconds(moves, sizes, state.throttle))}"

@@ -91,6 +91,6 @@ AcceptOption = Annotated[
     typer.Option(
         "--accept",
         metavar="KEY",
-        help="A setting in which the new controller differs on purpose. Repeatable.",
+        help="Allow this setting to differ on the new controller. Repeatable.",
     ),
 ]

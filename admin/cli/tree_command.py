@@ -71,7 +71,7 @@ async def load_tree_from_options(printer: Printer, common: Mapping[str, Any]) ->
 
     Raises:
         WrongUsage: no tree was given.
-        Refused: there is no tree of Kafka.
+        Refused: the tree has no Kafka metadata.
         InvalidSettings: the settings file is invalid.
     """
     secrets = encoder_secrets(common["zookeeper_config"], printer.warn)

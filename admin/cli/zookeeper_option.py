@@ -10,6 +10,6 @@ ZooKeeperOption = Annotated[
         "--zookeeper",
         metavar="HOST:PORT,…/CHROOT",
         envvar="QUORATE_ZOOKEEPER",
-        help="The ensemble, in the form of Kafka's zookeeper.connect.",
+        help="The ZooKeeper ensemble, in the format of Kafka's zookeeper.connect.",
     ),
 ]
