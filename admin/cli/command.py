@@ -64,10 +64,10 @@ def cluster_command(
 ) -> Callable[..., None]:
     """Makes a command of an async function that sends requests to a cluster."""
 
-    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
+    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
         async def main() -> None:
             async with command_session(printer, common) as session:
-                await function(session, **own)  # type: ignore[call-arg]  # the parser passes the parameters of P
+                await function(session, **arguments)  # type: ignore[call-arg]  # the parser passes the parameters of P
 
         trio.run(main)
 

@@ -29,15 +29,15 @@ def log_command(
 ) -> Callable[..., None]:
     """Makes a command of an async function that reads a log from either source."""
 
-    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
+    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
         directory = common.pop("directory")
 
         async def main() -> None:
             if directory is not None:
-                await function(printer, directory_source(directory), **own)  # type: ignore[call-arg]
+                await function(printer, directory_source(directory), **arguments)  # type: ignore[call-arg]
                 return
             async with command_session(printer, common) as session:
-                await function(printer, ClusterSource(session), **own)  # type: ignore[call-arg]  # as in cluster_command
+                await function(printer, ClusterSource(session), **arguments)  # type: ignore[call-arg]  # as in cluster_command
 
         trio.run(main)
 

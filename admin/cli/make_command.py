@@ -37,8 +37,8 @@ class OptionGroup:
 def offline_command(function: Callable[Concatenate[Printer, P], None]) -> Callable[..., None]:
     """Makes a command of a function that needs no cluster."""
 
-    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
-        function(printer, **own)  # type: ignore[call-arg]  # as in cluster_command
+    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
+        function(printer, **arguments)  # type: ignore[call-arg]  # as in cluster_command
 
     return make_command(function, (OUTPUT,), run)
 
@@ -61,12 +61,12 @@ def make_command(
         if parameter.annotation in OptionGroup.__subclasses__()
     }
     fields = {name: inspect.signature(group).parameters for name, group in groups.items()}
-    own = [
+    own_parameters = [
         part
         for parameter in declared
         for part in (fields[parameter.name].values() if parameter.name in groups else [parameter])
     ]
-    added = [
+    common_parameters = [
         inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
         for name, annotation, default in common
     ]
@@ -87,7 +87,10 @@ def make_command(
                 printer.show({"error": translate(error).document()})
             raise
 
-    parameters = [*(parameter.replace(kind=inspect.Parameter.KEYWORD_ONLY) for parameter in own), *added]
+    parameters = [
+        *(parameter.replace(kind=inspect.Parameter.KEYWORD_ONLY) for parameter in own_parameters),
+        *common_parameters,
+    ]
     command.__name__ = function.__name__
     command.__doc__ = function.__doc__
     command.__module__ = function.__module__

@@ -51,8 +51,8 @@ class MoveCommand:
         elif self.options.cancel:
             await self.cancel()
         else:
-            state, done = await self.move(yes=yes)
-            self.show_moved("complete", state, done, success)
+            state, completed = await self.move(yes=yes)
+            self.show_moved("complete", state, completed, success)
 
     async def show_plan(self) -> None:
         if self.options.cancel:
@@ -61,8 +61,8 @@ class MoveCommand:
         self._choose(state)
         plan = await self._mover().planner.plan(state, may_wait=False)
         unplanned = {move.place for move in state.batch} - {move.place for move in plan.moves}
-        begun = [move for move in state.batch if move.place in unplanned]
-        plan = attrs.evolve(plan, moves=[*begun, *plan.moves])
+        started_moves = [move for move in state.batch if move.place in unplanned]
+        plan = attrs.evolve(plan, moves=[*started_moves, *plan.moves])
         await self._check_rights(state, plan)
         if plan.moves or not plan.leaderless:
             sizes = await read_sizes(self.session, plan.moves)
@@ -113,16 +113,18 @@ class MoveCommand:
 
             if once_confirmed is not None and is_resumed:
                 await once_confirmed()
-            done = await self._mover().run(file, confirm_plan)
-        if done.leaderless and done.moves:
-            self.show_moved("incomplete", file.state, done, "Others cannot move.")
-        _refuse_leaderless(done)
-        return file.state, done
+            completed = await self._mover().run(file, confirm_plan)
+        if completed.leaderless and completed.moves:
+            self.show_moved("incomplete", file.state, completed, "Others cannot move.")
+        _refuse_leaderless(completed)
+        return file.state, completed
 
-    def show_moved(self, outcome: str, state: MoveState, done: Plan, verdict: str, **members: Any) -> None:
+    def show_moved(
+        self, outcome: str, state: MoveState, completed: Plan, verdict: str, **members: Any
+    ) -> None:
         self.session.printer.show(
-            self._document(outcome, state, done) | members,
-            f"Moved {plural(len(done.moves), 'partition')}. {verdict}",
+            self._document(outcome, state, completed) | members,
+            f"Moved {plural(len(completed.moves), 'partition')}. {verdict}",
         )
 
     async def _check_rights(self, state: MoveState, plan: Plan) -> None:

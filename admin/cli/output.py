@@ -61,14 +61,14 @@ class Printer:
     def progress(self, title: str, total: int | None = None) -> Iterator[Callable[[int], None]]:
         """Yields a function that takes the progress so far. Prints only if stderr is a terminal."""
         if self.form is Form.JSON or not sys.stderr.isatty():
-            yield lambda done: None
+            yield lambda completed: None
             return
         from rich.console import Console
         from rich.progress import Progress
 
         with Progress(console=Console(stderr=True), transient=True) as bar:
             task = bar.add_task(title, total=total)
-            yield lambda done: bar.update(task, completed=done)
+            yield lambda completed: bar.update(task, completed=completed)
 
 
 def _print_parts(parts: Sequence[str | Table]) -> None:

@@ -26,31 +26,31 @@ async def show_impact(
 ) -> Impact | None:
     """Prints the impact in a dry run, and otherwise only its warnings. Returns None if it cannot be read."""
     if dry_run:
-        reach = await read()
-        show_dry_run(session.printer, reach)
-        return reach
+        impact = await read()
+        show_dry_run(session.printer, impact)
+        return impact
     # A cluster that is down fails the command here, after one timeout instead of two.
     await session.client.call_any(API_VERSIONS, session.timeout_ms)
     try:
-        reach = await read()
+        impact = await read()
     except ExplainedError as error:
         session.printer.warn([f"could not read what this destroys: {' '.join(str(error).split())}"])
         return None
-    session.printer.warn(map(printable, reach.warnings))
-    return reach
+    session.printer.warn(map(printable, impact.warnings))
+    return impact
 
 
-def show_dry_run(printer: Printer, reach: Impact) -> None:
+def show_dry_run(printer: Printer, impact: Impact) -> None:
     """Prints the result of a dry run, and fails if an item is missing."""
-    printer.warn(map(printable, reach.warnings))
+    printer.warn(map(printable, impact.warnings))
     printer.show(
         {
             "dry_run": True,
-            "would": [*reach.targets],
-            "warnings": [*reach.warnings],
-            "missing": [error.item for error in reach.missing],
+            "would": [*impact.targets],
+            "warnings": [*impact.warnings],
+            "missing": [error.item for error in impact.missing],
         },
-        *(f"Would {printable(target)}." for target in reach.targets),
-        "Nothing was changed." if reach.targets else "There is nothing to change.",
+        *(f"Would {printable(target)}." for target in impact.targets),
+        "Nothing was changed." if impact.targets else "There is nothing to change.",
     )
-    check_items("found", reach.missing, len(reach.targets) + len(reach.missing))
+    check_items("found", impact.missing, len(impact.targets) + len(impact.missing))

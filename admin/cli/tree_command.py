@@ -59,9 +59,9 @@ _ALONE: Final[tuple[tuple[str, Any, Any], ...]] = (
 def tree_command(function: Callable[Concatenate[Printer, LoadedTree, P], None]) -> Callable[..., None]:
     """Makes a command of a function that only reads a tree."""
 
-    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
+    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
         tree = trio.run(load_tree_from_options, printer, common)
-        function(printer, tree, **own)  # type: ignore[call-arg]  # as in cluster_command
+        function(printer, tree, **arguments)  # type: ignore[call-arg]  # as in cluster_command
 
     return make_command(function, _ALONE, run, supplied=2)
 
