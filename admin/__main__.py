@@ -1,4 +1,4 @@
-"""`python -m quorate.admin` is the `quorate` command; nodes that `dev` and `demo` start are started this way."""
+"""Runs the `quorate` command as `python -m quorate.admin`, which is how `dev` and `demo` start their nodes."""
 
 import sys
 

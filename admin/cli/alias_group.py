@@ -173,7 +173,7 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
         return command
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        if not ctx.resilient_parsing:  # a shell that completes
+        if not ctx.resilient_parsing:  # set during shell completion
             args = self._command_first(args, is_root=ctx.parent is None)
             if ctx.parent is None and args:
                 _reject_with_remedy(args[0], args[1:])
@@ -236,7 +236,7 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
         return [self._named(first) or first, *rest]
 
     def _named(self, arg: str) -> str | None:
-        """The command for a word: itself, its singular or plural, or a synonymous verb."""
+        """Returns the command that matches an argument exactly, in the singular or plural, or as a synonymous verb."""
         for candidate in (arg, f"{arg}s", arg.removesuffix("s")):
             if candidate in self.commands:
                 return candidate
@@ -245,7 +245,7 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
 
 
 def wants_json(args: Sequence[str]) -> bool:
-    """Whether --output is json, anywhere in a command line that could not be parsed."""
+    """Tells whether a command line that could not be parsed asks for JSON output."""
     tokens = _tokens(args, dict.fromkeys((*COMMON, *_OUTPUT), True))
     formats = [token.words for token in tokens if token.name in (*_OUTPUT, _JSON)]
     return bool(formats) and "".join(formats[-1]).endswith("json")
@@ -349,7 +349,7 @@ def _arguments(command: Any) -> list[Any]:
 
 
 def _value(token: _Token) -> tuple[str, ...]:
-    """The value of an option: the next word, or the rest of its own. Empty if it is missing."""
+    """Returns an option's value, which is attached to it or is the next argument. Empty if it is missing."""
     attached = token.words[0].removeprefix(token.name)
     return (attached.removeprefix("="),) if attached else token.words[1:]
 
@@ -395,7 +395,7 @@ def _with_subject(ctx: Any, command: Any, tokens: list[_Token]) -> list[_Token]:
 
 
 def _takes_value(command: Any) -> dict[str, bool]:
-    """The options of a command: name -> whether it takes a value."""
+    """Maps each option of a command to whether it takes a value."""
     takes_value = {"--help": False, "-h": False}
     for param in command.params:
         if param.param_type_name == "option":
@@ -424,7 +424,7 @@ def _tokens(args: Sequence[str], takes_value: Mapping[str, bool]) -> Iterator[_T
 
 
 def _name(arg: str) -> str:
-    """The option's name; empty for anything else."""
+    """Returns the name of the option in `arg`, or an empty string for a positional argument."""
     if arg.startswith("--"):
         return arg.partition("=")[0]
     return arg[:2] if arg.startswith("-") and len(arg) > 1 else ""

@@ -62,7 +62,7 @@ class NoClusterGiven(WrongUsage):
 def cluster_command(
     function: Callable[Concatenate[CommandSession, P], Awaitable[None]],
 ) -> Callable[..., None]:
-    """Makes a command of an async function that sends requests to a cluster."""
+    """Turns an async function that sends requests to a cluster into a command."""
 
     def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
         async def main() -> None:

@@ -1,4 +1,4 @@
-"""Translates every exception that may end a command: the parser's here, all others in `error_translation`."""
+"""Converts a command's exceptions to errors for the user. All but parser errors go to `error_translation`."""
 
 from typing import Any
 

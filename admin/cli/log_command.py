@@ -27,7 +27,7 @@ P = ParamSpec("P")
 def log_command(
     function: Callable[Concatenate[Printer, LogSource, P], Awaitable[None]],
 ) -> Callable[..., None]:
-    """Makes a command of an async function that reads a log from either source."""
+    """Turns an async function that reads a log, from a directory or a cluster, into a command."""
 
     def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
         directory = common.pop("directory")

@@ -25,7 +25,7 @@ from quorate.admin.text.table import Table
 P = ParamSpec("P")
 
 Common = tuple[str, Any, Any]
-"""An option that many commands have: its parameter, its annotation, its default."""
+"""An option that many commands share, as its parameter name, annotation and default."""
 
 OUTPUT: Final[Common] = ("output", OutputOption, Form.TABLE)
 
@@ -35,7 +35,7 @@ class OptionGroup:
 
 
 def offline_command(function: Callable[Concatenate[Printer, P], None]) -> Callable[..., None]:
-    """Makes a command of a function that needs no cluster."""
+    """Turns a function that needs no cluster into a command."""
 
     def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
         function(printer, **arguments)  # type: ignore[call-arg]  # as in cluster_command
@@ -52,7 +52,7 @@ def make_command(
 ) -> Callable[..., None]:
     """Wraps `function` with the signature that the parser needs: the command's own options, then the common ones.
 
-    The first `supplied` parameters of `function` are no options: `run` supplies them.
+    The first `supplied` parameters of `function` are not options: `run` supplies them.
     """
     declared = list(inspect.signature(function, eval_str=True).parameters.values())[supplied:]
     groups = {

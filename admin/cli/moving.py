@@ -146,7 +146,7 @@ class MoveCommand:
         return Mover(session=self.session, planner=planner, batch_size=options.batch_size, report=announce)
 
     def _choose(self, state: MoveState) -> None:
-        """Applies the options that the state file keeps. Without them, a resumed command keeps what it had."""
+        """Copies the options into the saved state. A resumed command keeps the saved value of an omitted option."""
         previous_receivers = state.receivers
         if self.options.disable_rack_aware:
             state.is_rack_aware = False
@@ -161,7 +161,7 @@ class MoveCommand:
 
     @contextlib.contextmanager
     def _opened(self, cluster_id: str | None) -> Iterator[StateFile]:
-        """Yields the state file. Says what is left if the block ends early, whether by an error or by Ctrl-C."""
+        """Yields the state file. If an error or Ctrl-C ends the block, prints what remains to be done."""
         with open_state(self.path, cluster_id, self.goal) as file:
             try:
                 yield file

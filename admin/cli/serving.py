@@ -1,7 +1,7 @@
-"""Runs a node until SIGTERM, Ctrl-C, or the end of its launcher.
+"""Runs a node until it gets SIGTERM or Ctrl-C, or its launcher exits.
 
-The first signal starts a controlled shutdown: a leader resigns, a broker moves its leaderships. The second one ends the
-process at once, which a node must survive anyway.
+The first signal starts a controlled shutdown: a leader resigns, and a broker hands over its partition leaderships.
+A second signal makes the process exit at once, which is safe because a node must survive crashes anyway.
 """
 
 import contextlib
@@ -56,7 +56,7 @@ def serve(run: Callable[[trio.Event], Awaitable[None]], *, stop_at_eof: bool) ->
 
     report_signals_to(_log.warning)
     enable_notification()
-    gc.freeze()  # the modules stay; a collection that visits them takes a tenth of a second
+    gc.freeze()  # modules are never freed, and a collection that visits them takes a tenth of a second
     gc.set_threshold(_YOUNG_OBJECTS, _YOUNG_COLLECTIONS)
     try:
         trio.run(main)

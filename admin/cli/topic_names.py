@@ -40,6 +40,7 @@ async def all_topics(session: Session) -> list[MetadataResponseTopic]:
 
 
 def required(topics: list[str] | None) -> list[str]:
+    """Returns the names given with --topic. Raises `WrongUsage` if there are none."""
     requested = parsing.names(topics or ())
     if not requested:
         raise WrongUsage("No topic given.", remedy="add --topic NAME")
@@ -57,7 +58,7 @@ def matches(text: str, name: str) -> bool:
 
 
 def globs(texts: Sequence[str]) -> Iterator[str]:
-    """For each shell pattern such as `test*`, a hint with its regular expression."""
+    """Yields a hint with the equivalent regular expression for each shell pattern, such as `test*`."""
     for text in texts:
         start = text.removesuffix("*")
         if start and start != text and not start.endswith(".") and not _PATTERN.search(start):
@@ -65,7 +66,7 @@ def globs(texts: Sequence[str]) -> Iterator[str]:
 
 
 async def expanded(session: Session, texts: Sequence[str], *, if_exists: bool) -> list[str]:
-    """The names, with each pattern replaced by its matches.
+    """Returns the topic names, with each pattern replaced by the topics that it matches.
 
     Raises:
         Refused: a pattern matches no topic, and --if-exists is not given.

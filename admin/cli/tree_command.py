@@ -57,7 +57,7 @@ _ALONE: Final[tuple[tuple[str, Any, Any], ...]] = (
 
 
 def tree_command(function: Callable[Concatenate[Printer, LoadedTree, P], None]) -> Callable[..., None]:
-    """Makes a command of a function that only reads a tree."""
+    """Turns a function that only reads a znode tree into a command."""
 
     def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
         tree = trio.run(load_tree_from_options, printer, common)
