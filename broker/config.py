@@ -50,5 +50,5 @@ class BrokerConfig(NodeConfig):
             reader.warn(
                 "broker.heartbeat.interval.ms",
                 f"at {heartbeat_ms} ms, two heartbeats do not fit into broker.session.timeout.ms ({session_ms} ms, "
-                "which counts at the controllers): one lost heartbeat fences this broker",
+                "which the controllers enforce): one lost heartbeat fences this broker",
             )

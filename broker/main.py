@@ -222,9 +222,9 @@ class _Broker:
         ending = self._lifecycle.ending
         if ending is not None and not self._asked_to_stop:
             raise CannotJoin(
-                f"Broker {self._config.node_id} ends: {ending.reason}",
+                f"Broker {self._config.node_id} is exiting: {ending.reason}",
                 why=self._last_controller_results(),
-                remedy="see that a majority of the controllers runs and that controller.quorum.bootstrap.servers "
+                remedy="check that a majority of the controllers is running and that controller.quorum.bootstrap.servers "
                 "names some of them;\nif they reject this broker, their log and the text above say why",
             )
 
