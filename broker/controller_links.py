@@ -83,8 +83,8 @@ class ControllerLinks:
         return None if connection is None else connection.peer
 
     def _put(self, connection: Connection, unsent: _Unsent) -> None:
-        left_ms = int((unsent.deadline - trio.current_time()) * 1000)
-        if left_ms <= 0:
+        remaining_ms = int((unsent.deadline - trio.current_time()) * 1000)
+        if remaining_ms <= 0:
             text = f"connecting to {connection.address} took too long"
             unsent.on_response(Failure(kind=FailureKind.TIMED_OUT, written=False, text=text))
             return
@@ -94,7 +94,7 @@ class ControllerLinks:
             if not isinstance(reply, Failure) and _is_not_controller(connection, unsent, reply):
                 connection.pass_over()
 
-        connection.send(unsent.request, on_response, timeout_ms=left_ms)
+        connection.send(unsent.request, on_response, timeout_ms=remaining_ms)
 
 
 def _is_not_controller(connection: Connection, unsent: _Unsent, reply: Any) -> bool:

@@ -16,7 +16,7 @@ _KEY: Final = "cordoned.log.dirs"
 _TAKE_AWAY: Final = (AlterOperation.DELETE, AlterOperation.SUBTRACT)
 
 
-def check_cordoning(request: Any, own: NodeId) -> None:
+def check_cordoning(request: Any, own_id: NodeId) -> None:
     """Checks that this broker may forward a request.
 
     Raises:
@@ -28,14 +28,14 @@ def check_cordoning(request: Any, own: NodeId) -> None:
         if resource.resource_type != ResourceType.BROKER or not any(map(_cordons, resource.configs)):
             continue
         target_id = broker_id_of(resource.resource_name)
-        if target_id not in (own, None):
+        if target_id not in (own_id, None):
             raise RequestRejected(
                 ErrorCode.invalid_request,
-                f"Unexpected broker id, expected {own}, but received {target_id}: {_KEY} is set at the broker itself, "
+                f"Unexpected broker id, expected {own_id}, but received {target_id}: {_KEY} is set at the broker itself, "
                 "which alone knows its directories.",
             )
 
 
 def _cordons(config: Any) -> bool:
-    takes_away = getattr(config, "config_operation", AlterOperation.SET) in _TAKE_AWAY
-    return config.name == _KEY and not takes_away and bool((config.value or "").strip())
+    is_removal = getattr(config, "config_operation", AlterOperation.SET) in _TAKE_AWAY
+    return config.name == _KEY and not is_removal and bool((config.value or "").strip())

@@ -143,13 +143,13 @@ class Forwarder:
                     timeout_ms=effect.timeout_ms,
                 )
             case Deliver():
-                waiting = self._waiting.pop(effect.ticket, None)
-                if waiting is not None:
-                    waiting.relay_response(effect.response_data)
+                call = self._waiting.pop(effect.ticket, None)
+                if call is not None:
+                    call.relay_response(effect.response_data)
             case Reject():
-                waiting = self._waiting.pop(effect.ticket, None)
-                if waiting is not None:
-                    waiting.reject(effect.code, effect.message)
+                call = self._waiting.pop(effect.ticket, None)
+                if call is not None:
+                    call.reject(effect.code, effect.message)
             case _:
                 assert_never(effect)
 

@@ -226,10 +226,10 @@ class Forwarding:
             heapq.heappop(self._deadlines)
         while self._unsent_deadlines and not self._is_queued(self._unsent_deadlines[0][1]):
             heapq.heappop(self._unsent_deadlines)
-        waits = [heap[0][0] for heap in (self._deadlines, self._unsent_deadlines) if heap]
+        deadlines = [heap[0][0] for heap in (self._deadlines, self._unsent_deadlines) if heap]
         if self._retry_at_ms is not None and self.waiting:
-            waits.append(self._retry_at_ms)
-        return min(waits, default=None)
+            deadlines.append(self._retry_at_ms)
+        return min(deadlines, default=None)
 
     def step(self, event: Event, now_ms: int) -> tuple[Effect, ...]:
         """Takes one event; returns what to do, in this order."""

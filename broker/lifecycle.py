@@ -314,8 +314,8 @@ class BrokerLifecycle:
         if self._state in (_S.NOT_RUNNING, _S.SHUTTING_DOWN):
             return None
         request = self._next_send_ms if self._in_flight is None else self._request_deadline_ms()
-        waits = (request, self._registration_deadline_ms, self._grace_deadline_ms)
-        return min((at for at in waits if at is not None), default=None)
+        deadlines = (request, self._registration_deadline_ms, self._grace_deadline_ms)
+        return min((at for at in deadlines if at is not None), default=None)
 
     def step(self, event: Event, now_ms: int) -> tuple[Effect, ...]:
         """Takes one event; returns what to do, in this order."""
@@ -407,9 +407,9 @@ class BrokerLifecycle:
         self.requests.failures += 1
         self._in_flight = None
         self._failures += 1
-        what, cap_ms = "registration", self._settings.session_timeout_ms
+        request_name, cap_ms = "registration", self._settings.session_timeout_ms
         if self._broker_epoch is not None:
-            what, cap_ms = (
+            request_name, cap_ms = (
                 f"heartbeat with broker epoch {self._broker_epoch}",
                 self._settings.heartbeat_interval_ms,
             )
@@ -418,11 +418,11 @@ class BrokerLifecycle:
         self._next_send_ms = now_ms + wait_ms
         code = f"{event.code.name.upper()}: " if event.code is not None else ""
         self._last_failure = f"{code}{event.reason}"
-        self._note(f"{what} failed: {self._last_failure}; retrying in {wait_ms} ms")
+        self._note(f"{request_name} failed: {self._last_failure}; retrying in {wait_ms} ms")
 
     def _on_published(self, event: Published, now_ms: int) -> None:
         before, seen = self._seen, event.registration
-        shown = self._image_has_registration()
+        had_registration = self._image_has_registration()
         self._published_offset = event.offset
         self._seen = seen
         if self._broker_epoch is None:
@@ -431,7 +431,7 @@ class BrokerLifecycle:
         self._check_registration(now_ms)
         if seen is None or not self._image_has_registration():
             return
-        if self._state is _S.STARTING and not shown:
+        if self._state is _S.STARTING and not had_registration:
             self._send_by(now_ms)
         elif self._state is _S.RUNNING and seen.fenced and before is not None and not before.fenced:
             self._send_soon(now_ms)

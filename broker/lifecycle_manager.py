@@ -162,16 +162,16 @@ class LifecycleManager:
             if isinstance(result, Failure):
                 self._driver.take(RequestFailed(attempt, result.text))
             elif result.error_code is not ErrorCode.none:
-                self._driver.take(RequestFailed(attempt, f"rejected by {where}{more}", result.error_code))
+                self._driver.take(RequestFailed(attempt, f"rejected by {address}{hint}", result.error_code))
             else:
                 self._driver.take(accepted(attempt, result))
 
         if self._controller is None:
             self._driver.take(RequestFailed(attempt, "no active controller is known to this broker"))
             return
-        where, more = f"{self._controller.host}:{self._controller.port}", ""
+        address, hint = f"{self._controller.host}:{self._controller.port}", ""
         if isinstance(request, brokers.BrokerRegistrationRequest):  # its response has no message
-            more = f", which gives the reason in its log and in `quorate brokers describe --id {request.broker_id}`"
+            hint = f", which gives the reason in its log and in `quorate brokers describe --id {request.broker_id}`"
         self._sender.send(self._controller, request, on_response, timeout_ms=timeout_ms)
 
     def _infer_registration(self, result: Any) -> None:
