@@ -98,5 +98,5 @@ class ControllerLinks:
 
 
 def _is_not_controller(connection: Connection, unsent: _Unsent, reply: Any) -> bool:
-    """Whether another address of the name may lead to the active controller."""
+    """Whether the response is NOT_CONTROLLER and the host name has other addresses to try."""
     return connection.route.count > 1 and reports_not_controller(unsent.request.api_key, reply)

@@ -1,4 +1,5 @@
-"""The shell of `forwarding`: sends clients' requests in envelopes and returns the responses (shell).
+"""Sends client requests to the active controller in envelopes and relays the responses, as `forwarding` decides
+(shell).
 
 All clients of this broker share one forwarder.
 """
@@ -41,7 +42,7 @@ from quorate.metadata.protocol.table import APIS, timeout_of
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
 _ENVELOPE_BYTES: Final = 256
-"""More than the header, the address and the lengths of an Envelope take."""
+"""An upper bound on the size of an Envelope's header, client address and length fields."""
 _NO_OFFSET_IS_HIGHER: Final = Offset(2**63 - 1)
 
 

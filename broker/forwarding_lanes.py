@@ -1,9 +1,9 @@
-"""Shares a broker's forwarding among the principals of its clients (pure).
+"""Shares a broker's forwarding capacity among the principals of its clients (pure).
 
-A controller responds to the envelopes of one connection in order, so a slow one delays all that follow it. A broker
-therefore has several connections, called channels. A principal keeps its channel while it has requests, which keeps
-them in order. The principals of one channel take turns. No principal gets more of the waiting room than it leaves
-free.
+A controller responds to the envelopes of one connection in order, so a slow envelope delays all later ones. A
+broker therefore has several connections, called channels. A principal keeps its channel while it has requests,
+which keeps them in order. The principals of one channel take turns. Beyond its first waiting request, a principal
+may use only as much queue capacity as it leaves free for others.
 """
 
 import heapq
@@ -24,7 +24,7 @@ Ticket = NewType("Ticket", int)
 """Identifies a client's request; later requests have higher tickets. The shell assigns it."""
 
 Principal = bytes | None
-"""The principal in the form that an envelope has."""
+"""A serialized principal, as in an envelope."""
 
 
 @attrs.define

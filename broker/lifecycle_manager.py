@@ -1,4 +1,4 @@
-"""The shell of `lifecycle`: sends registrations and heartbeats to the active controller (shell).
+"""Sends registrations and heartbeats to the active controller, as `lifecycle` decides (shell).
 
 It passes published images and changes of the active controller to the lifecycle, and signals when the broker may open
 its listeners and when it must stop.
@@ -62,12 +62,14 @@ class LifecycleManager:
         *,
         follows_log: bool = True,
     ) -> None:
-        """`follows_log`: whether `published` is called; if not, the controller's responses take the place of images."""
+        """`follows_log` is False if `published` is never called. The registration is then inferred from the
+        controller's responses.
+        """
         self.running = trio.Event()
         """The controller has unfenced the broker for the first time: it may serve clients."""
         self.ended = trio.Event()
         self.ending: ShutDown | None = None
-        """Why it ended."""
+        """Why the broker shuts down."""
         self._identity = identity
         self._sender = sender
         self._controller: Endpoint | None = None

@@ -209,7 +209,7 @@ class _Broker:
         )
 
     async def run(self, stop: trio.Event, nursery: trio.Nursery) -> None:
-        """Runs until the lifecycle has ended, on request or not."""
+        """Runs until the lifecycle shuts the broker down, then stops the listeners and the Raft node."""
         nursery.start_soon(self._serve_when_running)
         nursery.start_soon(self._shut_down_on_request, stop)
         await self._lifecycle.ended.wait()
@@ -218,7 +218,7 @@ class _Broker:
         self._parts.node.stop()
 
     def check_ending(self) -> None:
-        """Raises CannotJoin if the broker ended without a request to stop."""
+        """Raises CannotJoin if the broker shut down without being asked to."""
         ending = self._lifecycle.ending
         if ending is not None and not self._asked_to_stop:
             raise CannotJoin(
