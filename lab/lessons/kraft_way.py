@@ -113,14 +113,14 @@ LESSON: Final = Lesson(
         ),
         Step(
             title="Every change, once, in order",
-            text="Kafka's brokers are observers: they follow the log and do not vote. Each remembers its position, "
+            text="Kafka brokers are observers: they follow the log and do not vote. Each remembers its position, "
             "so it can continue with any leader. A watch in etcd resumes from a revision in the same way.",
             model=lambda seed, options: Raft(seed, {"voters": 3, "observers": 2}),
             script=_observers,
         ),
         Step(
             title="A read that may be old",
-            text="Any node can serve a read from its own copy without a single message. Kafka's brokers serve Metadata "
+            text="Any node can serve a read from its own copy without a single message. Kafka brokers serve Metadata "
             "requests like this, and etcd calls it a serializable read.",
             model=lambda seed, options: Raft(seed, {"voters": 3}),
             script=_local_read,

@@ -64,7 +64,7 @@ def search(script: Callable[[Run[Raft]], object], **options: int) -> Callable[[i
                 with contextlib.suppress(InvariantViolated):  # a broken invariant is worth showing too
                     script(Run(Raft(seed, options)))
                 return seed
-        raise LabError(f"None of the 200 seeds from {first} shows this step. Draw another seed.")
+        raise LabError(f"None of the 200 seeds from {first} shows this step. Try another seed.")
 
     return lambda seed, _: Raft(find(seed), options)
 
@@ -168,7 +168,7 @@ def _split_vote(run: Run[Raft]) -> None:
     )
     run.until(lambda: not _vote_is_split(raft))
     run.caption(
-        f"Epoch {epoch} will never have a leader. Each has drawn a random wait before it tries again."
+        f"Epoch {epoch} will never have a leader. Each has picked a random wait before it tries again."
     )
     _await_next_leader(run, epoch)
     run.until(raft.settled)
