@@ -33,7 +33,7 @@ def _time_to_write(run: Both, value: str) -> Pair:
     """Returns each side's write latency in ms. The write is retried at every new leader until it is acknowledged."""
     model, began_ms = run.model, run.now_ms
     sides = (model.other, model.raft)
-    took: dict[int, int] = {}
+    latencies_ms: dict[int, int] = {}
 
     def state() -> tuple[list[str], list[bool]]:
         return model.leaders(), [value in side.acknowledged for side in sides]
@@ -43,15 +43,19 @@ def _time_to_write(run: Both, value: str) -> Pair:
         run.until(lambda: state() != before, within_ms=60_000)
 
     tried_leaders: list[str] = []
-    while len(took) < len(sides):
+    while len(latencies_ms) < len(sides):
         for index, leaders in enumerate((model.other.leaders(), model.raft.leaders())):
             for name in leaders:
-                if index not in took and name not in tried_leaders and name in model.leaders():
+                if index not in latencies_ms and name not in tried_leaders and name in model.leaders():
                     run.click("write", name, value=value)
         tried_leaders = model.leaders()
         await_change()
-        took = {index: run.now_ms - began_ms for index, done in enumerate(state()[1]) if done} | took
-    return took[0], took[1]
+        latencies_ms = {
+            index: run.now_ms - began_ms
+            for index, is_acknowledged in enumerate(state()[1])
+            if is_acknowledged
+        } | latencies_ms
+    return latencies_ms[0], latencies_ms[1]
 
 
 def _means(pairs: Sequence[Pair]) -> Pair:

@@ -20,9 +20,9 @@ SEARCHED: Final = 200
 
 def _ask(run: Run[Register], value: str = "") -> Result:
     """Writes the value, or reads if there is none."""
-    done = len(run.model.results)
+    result_count = len(run.model.results)
     run.click(*(("write", "writer") if value else ("read", "reader")), value=value)
-    run.until(lambda: len(run.model.results) > done)
+    run.until(lambda: len(run.model.results) > result_count)
     return run.model.results[-1]
 
 
