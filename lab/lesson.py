@@ -66,4 +66,4 @@ class Lesson:
     challenge: str = ""
     """Something to try on the last step."""
     words: tuple[tuple[str, str], ...] = ()
-    """The words that the lesson uses, each with its meaning."""
+    """The lesson's glossary: each term with its definition."""

@@ -14,7 +14,7 @@ Options = Mapping[str, int]
 
 
 class LabError(Exception):
-    """A state, a click or a scenario cannot be run. The text says why and what to do."""
+    """Raised when a saved state, a click or a scenario cannot be run. The message says why and what to do."""
 
 
 @attrs.frozen
@@ -60,15 +60,15 @@ class Click:
         return self.nodes[0]
 
     def outcome(self, response: str, tone: Tone = "plain") -> Outcome:
-        """The response to a client's request."""
+        """Returns the outcome that shows `response` to the reader who made this request."""
         request = f"{self.action.replace('-', ' ')} {self.value}".strip()
         return Outcome(f"Your {request} at {self.node}: {response}.", tone)
 
 
 class Model(abc.ABC):
-    """A system whose whole run follows from its seed, its options and the clicks.
+    """A simulated system whose whole run is determined by its seed, its options and the clicks.
 
-    It plans its events on `schedule`, and raises `InvariantViolated` when one of its invariants is broken.
+    It schedules its events on `schedule`, and raises `InvariantViolated` when one of its invariants is broken.
     """
 
     actions: tuple[Action, ...] = FAULTS
@@ -89,7 +89,7 @@ class Model(abc.ABC):
 
     @abc.abstractmethod
     def scene(self) -> Scene:
-        """The present state. The call must not change the run."""
+        """Returns the current state for the page to draw. The call must not change the run."""
 
     def follow(self, click: Click) -> Callable[[], Outcome]:
         """Returns a function that reports the click's outcome at any later time. Called just before `apply`.
@@ -107,6 +107,7 @@ class Model(abc.ABC):
         return told
 
     def say(self, node: str, text: str, tone: Tone = "plain") -> None:
+        """Adds a line to the narration."""
         self.lines.append(Line(self.schedule.now_ms, node, text, tone))
 
     def show_message(

@@ -52,7 +52,7 @@ class BesideRaft(Model):
             right.delay_ms, right.ordered = left.delay_ms, left.ordered
 
     def follow(self, click: Click) -> Callable[[], Outcome]:
-        if click.action == "cut":  # each side tells only of its own nodes
+        if click.action == "cut":  # each side reports only its own nodes
             return lambda: Outcome(f"A cut separates {', '.join(click.nodes)} from the rest.")
         if click.action == "heal":
             return lambda: Outcome("The cut heals.")
