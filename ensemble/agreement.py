@@ -87,7 +87,7 @@ async def ask(config: MemberConfig, member_id: NodeId, security: ClientSecurity,
             return _why_not_connected(config, error)
         if connection.version_of(SaslHandshakeRequest.api_key) is not None:
             await connection.discard()  # a member stops offering SASL once its peer has logged in
-            return LoginFailure(f"{connection.address} requires a login. {_LOG_IN}")
+            return LoginFailure(f"{connection.address} requires authentication. {_LOG_IN}")
         if connection.route.host in tried_hosts:
             await connection.discard()
             return f"no address of {connection.address} leads to it; some do not respond"
@@ -215,7 +215,7 @@ def login_failures(config: MemberConfig, answers: Answers) -> Iterator[str]:
     """Reports each running peer to which this member cannot authenticate."""
     for peer, answer in answers.items():
         if isinstance(answer, LoginFailure):
-            yield f"member {config.member_id} cannot log in to member {peer}: {answer}"
+            yield f"member {config.member_id} cannot authenticate to member {peer}: {answer}"
 
 
 def _format_conflicts(config: MemberConfig, answers: Answers) -> Iterator[str]:
@@ -354,7 +354,7 @@ class Rivals:
         return (
             f"a recovery or a restore has replaced its ensemble with {successor}, {witness}. To keep the new tree, "
             "stop the old members, run `quorate storage set-aside` for each, and start them. To keep the old tree, do "
-            f"that with the new members instead; if they are gone for good, stop the old ones and run {FORGET}"
+            f"that with the new members instead; if they are permanently gone, stop the old ones and run {FORGET}"
         )
 
     @property

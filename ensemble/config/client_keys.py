@@ -262,6 +262,6 @@ def _report_missing_users(keys: KeyReader, key: str, *, has_provider: bool) -> N
     """
     remedy = f"Set {JAAS_FILE} to a file whose Server section has users"
     if has_provider and not keys.is_given(JAAS_FILE):
-        keys.warn(key, f"no client can log in, so every request is refused. {remedy}")
+        keys.warn(key, f"no client can authenticate, so every request is refused. {remedy}")
     else:
-        keys.problem(key, f"No client could log in. {remedy}.")
+        keys.problem(key, f"No client could authenticate. {remedy}.")
