@@ -206,9 +206,9 @@ def membership_conflicts(
 
 def _differing_members(config: MemberConfig, response: DescribeMemberResponse) -> set[NodeId]:
     """Returns the members that only one of the two files lists, or that have another role in the peer's."""
-    own = {(member_id, server.is_observer) for member_id, server in config.settings.servers.items()}
+    own_roles = {(member_id, server.is_observer) for member_id, server in config.settings.servers.items()}
     peer_roles = {(member_id, server.is_observer) for member_id, server in servers_of(response).items()}
-    return {member_id for member_id, _is_observer in own ^ peer_roles}
+    return {member_id for member_id, _is_observer in own_roles ^ peer_roles}
 
 
 def login_failures(config: MemberConfig, answers: Answers) -> Iterator[str]:
@@ -233,14 +233,16 @@ def _address_differences(config: MemberConfig, answers: Answers) -> Iterator[str
     """
     for peer, response in responses(answers).items():
         for member_id, peer_server in servers_of(response).items():
-            own = config.settings.servers.get(member_id)
-            if own is None:
+            own_server = config.settings.servers.get(member_id)
+            if own_server is None:
                 continue  # `membership_conflicts` reports it
             is_same_host = (
-                own.host == peer_server.host or is_wildcard(own.host) or is_wildcard(peer_server.host)
+                own_server.host == peer_server.host
+                or is_wildcard(own_server.host)
+                or is_wildcard(peer_server.host)
             )
-            if not is_same_host or own.port != peer_server.port:
-                yield f"member {peer} has {peer_server.line(member_id)}, but this member has {own.line(member_id)}"
+            if not is_same_host or own_server.port != peer_server.port:
+                yield f"member {peer} has {peer_server.line(member_id)}, but this member has {own_server.line(member_id)}"
 
 
 def _unlisted_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
@@ -258,12 +260,12 @@ def _unlisted_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
 def _outdated_lines(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
     """Reports each other voter that has another address in the log than in this member's file."""
     for peer in config.peers:
-        listed = config.settings.servers[peer]
+        listed_server = config.settings.servers[peer]
         endpoint = voters.endpoint(peer)
-        if endpoint is not None and is_outdated(listed, endpoint):
+        if endpoint is not None and is_outdated(listed_server, endpoint):
             yield (
                 f"member {peer} votes at {Address(endpoint.host, endpoint.port)}, but member {config.member_id} lists "
-                f"it at {listed.address}: give server.{peer} one address in every file, and restart the members in turn"
+                f"it at {listed_server.address}: give server.{peer} one address in every file, and restart the members in turn"
             )
 
 

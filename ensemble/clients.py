@@ -376,9 +376,9 @@ def _configuration(config: MemberConfig, mode: Mode) -> dict[str, object]:
         "serverId": config.member_id,
     }
     if mode != "standalone":
-        own = config.settings.servers[config.member_id]
-        values["electionPort"] = own.election_port
-        values["quorumPort"] = own.port
+        own_server = config.settings.servers[config.member_id]
+        values["electionPort"] = own_server.election_port
+        values["quorumPort"] = own_server.port
         values["peerType"] = 1 if mode == "observer" else 0
     return values
 
@@ -401,20 +401,20 @@ def _pass_frames(member: Member, socket: ClientSocket, data: bytes) -> bool:
     """
     frames = socket.frames
     frames.feed(data)
-    complete = []
+    complete_frames = []
     try:
         while frames.size:
             frame = frames.next_frame()
             if frame is None:
                 break
-            complete.append(frame)
+            complete_frames.append(frame)
     except RemoteProtocolError as error:
         raise RemoteProtocolError(f"{error}; jute.maxbuffer sets the limit of a request") from None
     finally:
         # The requests before an invalid length are still carried out. A part of a frame shows that the client is
         # alive, so the member is told of it too.
-        if data or complete:
-            member.receive(socket.connection, complete)
+        if data or complete_frames:
+            member.receive(socket.connection, complete_frames)
     socket.count_buffers()
     return not socket.connection.is_full
 

@@ -130,9 +130,9 @@ def _search_options(path: pathlib.Path, used: Mapping[str, Text]) -> Iterator[Se
 def _script_folders(directory: pathlib.Path | None) -> list[pathlib.Path]:
     """Returns the folders whose scripts are read. $ZOOCFGDIR wins, because zkServer.sh reads that one."""
     folders = [] if directory is None else [directory]
-    named = os.environ.get("ZOOCFGDIR")
-    if named and os.path.realpath(named) not in map(os.path.realpath, folders):
-        folders.append(pathlib.Path(named))
+    config_dir = os.environ.get("ZOOCFGDIR")
+    if config_dir and os.path.realpath(config_dir) not in map(os.path.realpath, folders):
+        folders.append(pathlib.Path(config_dir))
     return folders
 
 

@@ -97,8 +97,8 @@ class KeyReader:
         properties, warnings = read_jvm_flags(directory)
         self.warnings.extend(warnings)
         self._properties.update({name: flag.value for name, flag in properties.items()})
-        of_server = {name: flag for name, flag in properties.items() if is_server_property(name)}
-        for key, flag in _without_prefix(of_server).items():
+        server_properties = {name: flag for name, flag in properties.items() if is_server_property(name)}
+        for key, flag in _without_prefix(server_properties).items():
             configured = self.texts.get(key)
             if unused_keys.ONLY_IN_FILE.fullmatch(key):
                 self._warn_at(flag, key, "it is ignored: Apache's server reads it only from zoo.cfg too")
@@ -221,8 +221,8 @@ class KeyReader:
             if self.read(key, str, only_value).lower() != only_value.lower():
                 self.refuse(key, f"Only {only_value} is offered.")
         known_keys = sorted(self._asked)
-        unasked_keys = [key for key in self.texts if key not in self._asked]
-        for key in unasked_keys:
+        unread_keys = [key for key in self.texts if key not in self._asked]
+        for key in unread_keys:
             self._judge(key, known_keys)
 
     def _judge(self, key: str, known_keys: list[str]) -> None:
@@ -237,9 +237,9 @@ class KeyReader:
 
     def _judge_unknown(self, key: str, known_keys: list[str]) -> None:
         """Refuses a key that looks misspelled or important. Its value is hidden, because it may be a password."""
-        meant = closest_key(key, known_keys)
-        if meant is not None:
-            self.refuse(key, f"There is no such key. Did you mean {meant}?", hide=True)
+        suggestion = closest_key(key, known_keys)
+        if suggestion is not None:
+            self.refuse(key, f"There is no such key. Did you mean {suggestion}?", hide=True)
         elif unused_keys.ABOUT_SECURITY.search(key) or key.startswith("quorate."):
             self.refuse(
                 key, "There is no such key here. Remove it; docs/zoo-cfg.md lists the keys.", hide=True
