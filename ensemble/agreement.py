@@ -37,9 +37,9 @@ from quorate.metadata.raft.log.successors import FORGET, MetSuccessors
 from quorate.metadata.zookeeper.lineage import replaces
 
 _ASK_EVERY_TIMEOUTS: Final = 5
-"""While all is well, a member waits this many fetch timeouts between two questions to a peer."""
+"""The interval between DescribeMember requests to a healthy peer, as a multiple of the fetch timeout."""
 _ASK_AGAIN_S: Final = 0.5
-"""The pause between two questions while the next answer may change what the member is allowed to do."""
+"""The interval between requests while the next response may change whether the member can serve."""
 _NOT_ASKED: Final = "it has not asked the other members yet"
 _LOG_IN: Final = f"Set {ENABLE}=true and {LEARNER_REQUIRES}=true, with the JAAS file of the other members"
 
@@ -86,7 +86,7 @@ async def ask(config: MemberConfig, member_id: NodeId, security: ClientSecurity,
         except ConnectFailed as error:
             return _why_not_connected(config, error)
         if connection.version_of(SaslHandshakeRequest.api_key) is not None:
-            await connection.discard()  # a member stops offering SASL once its peer has logged in
+            await connection.discard()  # a member stops offering SASL once its peer has authenticated
             return LoginFailure(f"{connection.address} requires authentication. {_LOG_IN}")
         if connection.route.host in tried_hosts:
             await connection.discard()
@@ -130,7 +130,7 @@ async def ask_peers(config: MemberConfig, security: ClientSecurity, timeout_ms: 
 
 
 def responses(answers: Answers) -> dict[NodeId, DescribeMemberResponse]:
-    """Leaves out the peers that have not responded."""
+    """Returns the responses, without the peers that did not respond."""
     return {peer: answer for peer, answer in answers.items() if not isinstance(answer, str)}
 
 
@@ -205,7 +205,7 @@ def membership_conflicts(
 
 
 def _differing_members(config: MemberConfig, response: DescribeMemberResponse) -> set[NodeId]:
-    """Returns the members that only one of the two files lists, or that have another role in the peer's."""
+    """Returns the members that only one of the two configurations lists, or whose roles differ."""
     own_roles = {(member_id, server.is_observer) for member_id, server in config.settings.servers.items()}
     peer_roles = {(member_id, server.is_observer) for member_id, server in servers_of(response).items()}
     return {member_id for member_id, _is_observer in own_roles ^ peer_roles}
@@ -219,7 +219,7 @@ def login_failures(config: MemberConfig, answers: Answers) -> Iterator[str]:
 
 
 def _format_conflicts(config: MemberConfig, answers: Answers) -> Iterator[str]:
-    """Reports each peer that has no format of records in common with this member."""
+    """Reports each peer that has no record format version in common with this member."""
     for peer, response in responses(answers).items():
         why = why_incompatible(response.oldest_format, response.newest_format)
         if why is not None:
@@ -246,7 +246,7 @@ def _address_differences(config: MemberConfig, answers: Answers) -> Iterator[str
 
 
 def _unlisted_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
-    """Reports each voter that is no participant in this member's file.
+    """Reports each voter that this member's zoo.cfg does not list as a participant.
 
     The log decides who votes, so editing a server line takes no vote away.
     """
@@ -258,7 +258,7 @@ def _unlisted_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
 
 
 def _outdated_lines(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
-    """Reports each other voter that has another address in the log than in this member's file."""
+    """Reports each other voter whose address in the log differs from the one in this member's zoo.cfg."""
     for peer in config.peers:
         listed_server = config.settings.servers[peer]
         endpoint = voters.endpoint(peer)
@@ -300,7 +300,7 @@ class Rivals:
         """The listed servers that belong to this member's ensemble."""
         self._rivals: set[NodeId] = set()
         self._unasked = set(config.peers)
-        """The peers to which no question has ended yet, with or without a response."""
+        """The peers whose first request has neither succeeded nor failed yet."""
         self._successors = MetSuccessors(config.directory, cluster_id)
         """The cluster id of each peer that belongs to a successor. It outlasts a restart."""
         self._reported_successors: dict[NodeId, str] = {}
@@ -393,7 +393,7 @@ class Rivals:
 
 
 class Findings:
-    """What the peers' latest answers show to be wrong. Each finding is logged once, when it appears."""
+    """Tracks the mismatches that the peers' latest responses reveal. Each is logged once, when it appears."""
 
     def __init__(self, config: MemberConfig, cluster_id: str) -> None:
         """`cluster_id` is empty if the member has no log."""
@@ -440,7 +440,7 @@ class Findings:
         allow_clients: Callable[[bool], None],
         formats: dict[NodeId, int],
     ) -> None:
-        """Asks the peers until it is cancelled. Each has its own task, so a silent one delays no other's answer.
+        """Polls the peers until cancelled. Each has its own task, so an unresponsive peer delays no other.
 
         Args:
             voters: returns the current voters of the log.

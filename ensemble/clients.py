@@ -55,7 +55,7 @@ _PREFIX_BYTES: Final = 4
 """A connection begins with the length of its first message, or with a four letter word in the length's place."""
 _TRACE_MASK_BYTES: Final = 8
 _TLS_HANDSHAKE: Final = b"\x16"
-"""The first byte of TLS. No word begins with it, and no connect request is that long."""
+"""The first byte of a TLS handshake. No four letter word begins with it, and no connect request is that long."""
 _ACCEPTED_AT_ONCE: Final = 64
 """After accepting this many waiting connections, the task lets the others run."""
 _BUFFERS_FULL: Final = (
@@ -86,7 +86,9 @@ def is_current(node: RaftNode) -> bool:
 
 
 class ClientPorts:
-    """All connections of clients. Until `attach` it answers only four letter words, and closes other connections."""
+    """Accepts and serves client connections. Until `attach`, it answers only four letter words and closes other
+    connections.
+    """
 
     def __init__(self, config: MemberConfig, warnings: RateLimitedWarnings, *, reserved: int = 0) -> None:
         """`reserved` is the number of the process's connections that clients must leave free."""
@@ -149,7 +151,7 @@ class ClientPorts:
     async def _accept(
         self, source: trio.SocketListener, tls: Callable[[], ssl.SSLContext] | None, nursery: trio.Nursery
     ) -> None:
-        """Waits for a connection, and then also takes those that wait behind it, so that a burst needs few turns."""
+        """Accepts connections in batches, so that a burst needs few event loop iterations."""
         async with source:
             while True:
                 first = await accept(source, self._warnings)
@@ -211,7 +213,9 @@ class ClientPorts:
         nursery.start_soon(self._run_aside, socket, work)
 
     async def _run_aside(self, socket: ClientSocket, work: Callable[[], None]) -> None:
-        """Checks a ticket in a thread. If that stalls, it closes the connection, and the client moves on."""
+        """Checks a Kerberos ticket in a thread. If that stalls, closes the connection so that the client tries
+        another member.
+        """
         assert self._started is not None
 
         def check_unless_gone() -> None:
@@ -434,7 +438,7 @@ async def _handshake(stream: TlsStream) -> tuple[Identity, ...]:
 
 
 async def _receive_at_least(socket: ClientSocket, size_bytes: int) -> bool:
-    """Reads until the buffer has so many bytes. Returns False if the client disconnects before."""
+    """Reads until the buffer holds `size_bytes`. Returns False if the client disconnects first."""
     while socket.frames.size < size_bytes:
         is_open = await _receive(socket)
         if not is_open:

@@ -43,10 +43,10 @@ _ENSEMBLE_PROVIDER: Final = "org.apache.zookeeper.server.auth.EnsembleAuthentica
 def read_addresses(
     keys: KeyReader, member_id: NodeId, in_line: Address | None
 ) -> tuple[Address | None, Address | None]:
-    """Returns the addresses of the plain and of the secure client port.
+    """Returns the addresses of the plain and the secure client port.
 
-    The plain one can also stand in the member's own server line (`in_line`). If both give it, they must agree, and a
-    host name replaces a wildcard.
+    The member's own server line can also give the plain address (`in_line`). If both are set, they must agree, and
+    a host name replaces a wildcard.
     """
     plain = _read_address(keys, "clientPort")
     secure = _read_address(keys, "secureClientPort")

@@ -24,13 +24,16 @@ _NO_SETTING: Final = re.compile(
     r"\w+_(HOME|PREFIX|VERSION|(BASE|BIN|CONF|VOLUME)_DIR|CONF|HEAP_SIZE|OPTS|SERVICE_(HOST|PORT\w*)|PORT_\d+_\w+)"
     r"|ZOO(KEEPER)?_((LOG|DAEMON_)\w*|USER|CLIENT_(USER|PASSWORD)|CONNECT|HOSTS?|URL)"
 )
-"""These describe an installation, a JVM or a client, or Kubernetes sets them for a service of that name."""
+"""Matches variables that are not server settings: they describe an installation, a JVM, a client or a Kubernetes
+service.
+"""
 _LINK: Final = "tcp://"
 """Kubernetes gives NAME_PORT such a value for each service."""
 _OFF_BY_DEFAULT: Final = re.compile(r"ZOO_(ENABLE_(QUORUM_)?AUTH|TLS_\w+_ENABLE)|ZOOKEEPER_SASL_ENABLED")
 
 
 def unused_image_variables(environment: Mapping[str, str]) -> list[SettingsWarning]:
+    """Returns a warning for each variable that would configure an Apache ZooKeeper image."""
     warnings = []
     for name, value in sorted(environment.items()):
         remedy = reason(_REMEDIES, name)

@@ -23,12 +23,12 @@ from quorate.metadata.server.config.settings import InvalidSettings, SettingsWar
 _VARIABLES: Final = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS")
 """The variables that hold JVM flags. A later one overrides an earlier one."""
 _SPLIT_BY_SHELL: Final = ("SERVER_JVMFLAGS", "JVMFLAGS")
-"""Quotation marks in their values reach the server. The JVM splits the other variables itself, and removes them."""
+"""The variables whose quotation marks reach the server. The JVM splits the others itself, and removes the quotes."""
 _JVM_QUOTED: Final = re.compile(r"""'[^']*'|"[^"]*\"""")
 _JVM_FLAG: Final = re.compile(rf"(?:{_JVM_QUOTED.pattern}|\S)+")
 _SCRIPTS: Final = ("zookeeper-env.sh", "java.env")
 _DEBIAN_SCRIPT: Final = "environment"
-"""Only the launchers of Debian's package read it, so it is searched but not used."""
+"""A script that only the Debian package's launchers read. It is searched for warnings, but not applied."""
 _MAX_CHARACTERS: Final = 256 * 1024
 """The size limit of a script, and of all the values that it assigns."""
 _OPTION_FILES: Final = ("jvm.options", "jvm.config")
@@ -37,7 +37,7 @@ _OF_SERVER: Final = (
     r"zookeeper\.|jute\.maxbuffer|java\.security\.auth\.login\.config|znode\.container\.|readonlymode\.enabled"
     r"|(?:leader|follower)\.nodelay|fsync\.warningthresholdms"
 )
-"""How the properties that Apache's server reads begin. A few lack its prefix."""
+"""The prefixes of the system properties that Apache ZooKeeper reads."""
 _PROPERTY: Final = re.compile(rf"-D({_OF_SERVER})")
 _NEEDS_SHELL: Final = re.compile(r"\$[({]|^\$\w|`")
 _SAFEGUARD: Final = re.compile(
@@ -72,7 +72,7 @@ def is_server_property(name: str) -> bool:
 
 
 def built_in_properties() -> dict[str, str]:
-    """Returns those properties of every JVM that have a meaning without one."""
+    """Returns the standard Java system properties that also make sense without a JVM, such as `user.home`."""
     properties = {"file.separator": os.sep, "path.separator": os.pathsep}
     with contextlib.suppress(OSError):
         properties["user.dir"] = os.getcwd()
@@ -107,7 +107,7 @@ def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], lis
 
 
 def unused_jvm_flags(environment: Mapping[str, str], remedy: str) -> list[SettingsWarning]:
-    """The warnings for a node that uses none of a JVM's flags."""
+    """Returns the warnings about JVM flags in the environment, for a node that applies none of them."""
     variables = {name: Text(value, name) for name, value in environment.items()}
     return list(_unused(variables, {}, remedy))
 
@@ -170,6 +170,7 @@ def _why_unknown(value: str) -> str:
 def _unused(
     variables: Mapping[str, Text], used: Mapping[str, Text], remedy: str
 ) -> Iterator[SettingsWarning]:
+    """Yields a warning for each ZooKeeper or security property in the variables that is not in effect."""
     for name, text in variables.items():
         if name in _NOT_FOR_SERVERS:
             continue

@@ -33,7 +33,7 @@ from quorate.metadata.server.config.settings import (
 )
 
 _HARMLESS_FLAGS: Final = ("znode.container.checkIntervalMs", "readonlymode.enabled")
-"""If such a flag is invalid, the default holds, as in Java."""
+"""The JVM flags whose invalid values fall back to the default, as in Java."""
 _SECRET: Final = re.compile(r"passw(or)?d$|superDigest|secret", re.IGNORECASE)
 """The value of a key that matches is never shown."""
 _MAX_SHOWN: Final = 200
@@ -111,11 +111,11 @@ class KeyReader:
     # ---- reading keys --------------------------------------------------------------------------------
 
     def is_given(self, key: str) -> bool:
-        """Tells whether the key has a value that is not empty. This does not count as asking for the key."""
+        """Tells whether the key has a non-empty value, without marking the key as used."""
         return key in self.texts and bool(self.texts[key].value.strip())
 
     def matching(self, pattern: str) -> list[str]:
-        """Returns the keys that match a pattern. This does not count as asking for them."""
+        """Returns the keys that match a pattern, without marking them as used."""
         return [key for key in self.texts if re.fullmatch(pattern, key)]
 
     def read(
@@ -125,7 +125,7 @@ class KeyReader:
         default: Any,
         on_error: Callable[[str, str], None] | None = None,
     ) -> _Value | Any:
-        """Asks for a key, and returns its parsed value. It returns `default` if the key is missing, empty or invalid.
+        """Marks a key as used, and returns its parsed value, or `default` if it is missing, empty or invalid.
 
         An invalid value is reported to `on_error`, which is `problem` by default.
         """
@@ -147,12 +147,12 @@ class KeyReader:
             return default
 
     def read_text(self, key: str) -> str:
-        """Asks for a key, and returns its value without any check. It is empty if the key is missing."""
+        """Marks a key as used, and returns its unchecked value, which is empty if the key is missing."""
         self._asked.add(key)
         return self.texts[key].value.strip() if key in self.texts else ""
 
     def read_property(self, name: str) -> str | None:
-        """Returns the system property for a `${name}` in the JAAS file. If a key gives it, that key is asked for."""
+        """Returns the system property for a `${name}` in the JAAS file. A key that supplies it is marked as used."""
         if name in self._properties and not is_server_property(name):
             return self._properties[name]
         key = name.removeprefix("zookeeper.")
@@ -165,7 +165,7 @@ class KeyReader:
         return bool(self.read(key, parse_switch, default))
 
     def read_fields(self, table: Mapping[str, NumberKey]) -> dict[str, Any]:
-        """Asks for all keys of a table. Returns the values of those that are given, by the names of their fields."""
+        """Reads all keys of a table. Returns the values of those that are set, by field name."""
         values = {}
         for key, number_key in table.items():
             lowest = number_key.lowest
@@ -199,7 +199,7 @@ class KeyReader:
             self.problem(key, why, hide=hide)
 
     def ignore(self, key: str, why: str) -> None:
-        """Warns that a key has no effect. This counts as asking for it, so that it is not reported twice."""
+        """Warns that a key has no effect, and marks it as used so that it is not reported twice."""
         self._asked.add(key)
         self.warn(key, f"it is ignored: {why}")
 
@@ -210,7 +210,7 @@ class KeyReader:
         self.warnings.append(SettingsWarning(origin=text.origin, key=key[:_MAX_SHOWN], why=why))
 
     def judge_unused_keys(self) -> None:
-        """Ignores or refuses each key that nobody has asked for. It is called after all other keys were read."""
+        """Ignores or rejects each unused key. Call it after all other keys have been read."""
         for key, why in unused_keys.REFUSED_IF_ON.items():
             if self.read_switch(key):
                 self.refuse(key, why)
