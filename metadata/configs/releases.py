@@ -40,7 +40,7 @@ KAFKA_3_9: Final = KafkaRelease(TOPIC_KEYS_3_9, BROKER_KEYS_3_9)
 KAFKA_4: Final = KafkaRelease(TOPIC_KEYS, BROKER_KEYS)
 
 _WHEN_3_9_APPLIES: Final = (
-    "The rules of 3.9 apply only while brokers of Kafka are registered, "
+    "The rules of 3.9 apply only while Kafka brokers are registered, "
     f"and none of them supports a metadata.version above {HIGHEST_LEVEL_OF_3_9}."
 )
 
