@@ -50,11 +50,11 @@ def unmatched_host_warnings(acls: Iterable[Acl], at_most: int = 10) -> Iterator[
     for acl in acls:
         hosts.get(acl.permission_type, set()).add(acl.host)
     for permission, verb in ((Permission.DENY, "deny"), (Permission.ALLOW, "allow")):
-        bad = sorted(host for host in hosts[permission] if not can_match_a_client(host))
-        if bad:
-            more = f" and {len(bad) - at_most} more" if len(bad) > at_most else ""
+        unmatched_hosts = sorted(host for host in hosts[permission] if not can_match_a_client(host))
+        if unmatched_hosts:
+            more = f" and {len(unmatched_hosts) - at_most} more" if len(unmatched_hosts) > at_most else ""
             yield (
-                f"ACLs {verb} nothing for the host {', '.join(map(repr, bad[:at_most]))}{more}: no client "
+                f"ACLs {verb} nothing for the host {', '.join(map(repr, unmatched_hosts[:at_most]))}{more}: no client "
                 f"has such an address. Remove them, and add them for an address, a network or {WILDCARD}"
             )
 

@@ -193,9 +193,9 @@ class AclIndex:
         ACLs.
         """
         denied_by, allowed_by = _DENIED_BY[operation], _ALLOWED_BY[operation]
-        is_allowed = is_known = False
+        is_allowed = has_acls = False
         for rules in _matching_rules(self.types.get(resource, _NO_TYPE_RULES), name):
-            is_known = True
+            has_acls = True
             for client in caller.rule_keys:
                 operation_bits = rules.get(client)
                 if operation_bits is None:
@@ -205,7 +205,7 @@ class AclIndex:
                     return self._denial(client, operation, resource, name)
                 if allowed & allowed_by and client not in caller.only_denied:
                     is_allowed = True
-        return ALLOWED if is_allowed or (if_no_acl and not is_known) else NOT_ALLOWED
+        return ALLOWED if is_allowed or (if_no_acl and not has_acls) else NOT_ALLOWED
 
     def has_acl_for(self, principal: str, host: str, resource: Resource, name: str) -> bool:
         """Whether an ACL of the resource names this principal itself, for this host and any operation."""

@@ -86,8 +86,8 @@ def _pairs(text: str) -> Iterator[tuple[str, str]]:
     """Splits text such as `a:1,b:2` into pairs. Like Java's split(), it drops trailing empty entries."""
     entries = text.strip(BLANKS).rstrip(", \t\n\r\f\v")
     for entry in entries.split(",") if entries else ():
-        left, colon, right = entry.rpartition(":")
-        yield left.strip(BLANKS), right.strip(BLANKS) if colon else ""
+        key, colon, value = entry.rpartition(":")
+        yield key.strip(BLANKS), value.strip(BLANKS) if colon else ""
 
 
 def _error_for_listeners(listeners: tuple[str, ...]) -> str | None:

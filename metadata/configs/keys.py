@@ -93,8 +93,8 @@ class ConfigKey:
         except ValueError as error:
             reason = str(error)
         else:
-            judged = text if isinstance(self.validator, ThrottledReplicas) else value
-            reason = None if self.validator is None else self.validator.error_for(judged)
+            to_validate = text if isinstance(self.validator, ThrottledReplicas) else value
+            reason = None if self.validator is None else self.validator.error_for(to_validate)
             if reason is None:
                 if isinstance(value, tuple) and isinstance(self.validator, ListOf):
                     return tuple(dict.fromkeys(value))

@@ -10,12 +10,12 @@ _ALIKE: Final = 0.75
 _WORDS_ALIKE: Final = 0.6
 
 
-def closest(name: str, known: Iterable[str]) -> str | None:
+def closest(name: str, known_names: Iterable[str]) -> str | None:
     """The known name that this one misspells. Every word must be close to its counterpart.
 
     `local.retention.ms` is not `log.retention.ms` misspelt, and `keystore` is not `truststore`.
     """
-    names = {known_name.lower(): known_name for known_name in known}
+    names = {known_name.lower(): known_name for known_name in known_names}
     for candidate in difflib.get_close_matches(name.lower(), names, n=5, cutoff=_ALIKE):
         name_parts, candidate_parts = (_BETWEEN_WORDS.split(text) for text in (name.lower(), candidate))
         same_letters = "".join(name_parts) == "".join(candidate_parts)
