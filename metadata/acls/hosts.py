@@ -1,4 +1,4 @@
-"""Parses the hosts of ACLs, and matches them with client addresses (KIP-1276; pure) (pure).
+"""Parses the hosts of ACLs, and matches them with client addresses (KIP-1276) (pure).
 
 A host is `*`, an address or a network. Any other text matches no client.
 
@@ -45,7 +45,7 @@ def can_match_a_client(host: str) -> bool:
 
 
 def unmatched_host_warnings(acls: Iterable[Acl], at_most: int = 10) -> Iterator[str]:
-    """Warnings about ACLs that match no client. `at_most` limits the hosts in one warning."""
+    """Yields warnings about ACLs whose host matches no client. `at_most` limits the hosts listed in one warning."""
     hosts: dict[int, set[str]] = {Permission.DENY: set(), Permission.ALLOW: set()}
     for acl in acls:
         hosts.get(acl.permission_type, set()).add(acl.host)
@@ -61,7 +61,9 @@ def unmatched_host_warnings(acls: Iterable[Acl], at_most: int = 10) -> Iterator[
 
 @attrs.frozen(eq=False)
 class HostIndex:
-    """The ACL hosts that a text comparison with a client's address would miss."""
+    """Indexes the ACL hosts that a string comparison with a client's address would miss: networks and IPv6
+    addresses.
+    """
 
     EMPTY: ClassVar["HostIndex"]
 
@@ -69,7 +71,7 @@ class HostIndex:
     """The number of ACLs for each host text."""
 
     def changed(self, removed: Iterable[Acl], added: Iterable[Acl]) -> "HostIndex":
-        """The hosts after a change; the same object if nothing has changed."""
+        """Returns the index after a change, or the same object if the change does not affect it."""
         hosts = self._hosts
         for acls, increment in ((removed, -1), (added, 1)):
             for acl in acls:

@@ -51,7 +51,7 @@ def _bits(*operations: Operation) -> int:
 _DENIED_BY: Final = {
     operation: _bits(operation, Operation.ALL) for operation in Operation if operation is not Operation.ALL
 } | {Operation.ALL: _bits(Operation.ALL)}
-"""A DENY implies no other operation."""
+"""For each operation, the operations whose DENY denies it: only itself and ALL."""
 _ALLOWED_BY: Final = _DENIED_BY | {
     Operation.DESCRIBE: _bits(
         Operation.DESCRIBE,
@@ -63,7 +63,7 @@ _ALLOWED_BY: Final = _DENIED_BY | {
     ),
     Operation.DESCRIBE_CONFIGS: _bits(Operation.DESCRIBE_CONFIGS, Operation.ALTER_CONFIGS, Operation.ALL),
 }
-"""Operations that allow another one (KIP-11)."""
+"""For each operation, the operations whose ALLOW implies it (KIP-11)."""
 
 
 @attrs.frozen
@@ -189,8 +189,9 @@ class AclIndex:
     def decide(
         self, caller: Caller, operation: Operation, resource: Resource, name: str, *, if_no_acl: bool
     ) -> Decision:
-        """Decides whether the caller may perform the operation. `if_no_acl` is the result for a resource without
-        ACLs.
+        """Decides whether the caller may perform the operation.
+
+        `if_no_acl` is the result for a resource without ACLs.
         """
         denied_by, allowed_by = _DENIED_BY[operation], _ALLOWED_BY[operation]
         is_allowed = has_acls = False

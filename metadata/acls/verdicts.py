@@ -4,8 +4,9 @@ from quorate.metadata.acls.permissions import Operation, Resource
 
 
 class Verdicts:
-    """The actions that a custom authorizer allowed. All others are denied, including those it was never asked
-    about.
+    """The actions that a custom authorizer allowed.
+
+    All others are denied, including those that it was never asked about.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""Checks that a Kafka broker applies to a dynamic config beyond the key's definition (KafkaConfig, LogConfig).
+"""Validates dynamic configs as a Kafka broker does, beyond the key's definition (KafkaConfig, LogConfig).
 
 These rules are not in the key table, because that also validates the configuration files of Quorate nodes, which
 must stay valid.

@@ -1,12 +1,12 @@
-"""The effective value of a config, its source, and its synonyms.
+"""Resolves the effective value of a config, its source and its synonyms, as DescribeConfigs reports them.
 
-Precedence (KIP-226): the resource's own override, then the dynamic config of this broker, the dynamic
-default of the cluster, the node's file, Kafka's default; on each level the key's synonyms in their order.
-The results are those of DescribeConfigs, without sensitive values.
+The precedence (KIP-226) is: the resource's own override, this broker's dynamic config, the cluster-wide dynamic
+default, the node's static configuration, and Kafka's default. Each level tries the key's synonyms in order.
+Sensitive values are omitted.
 
-They differ from Kafka's in three cases: a topic's `retention.ms` that comes from `log.retention.hours` has that source
-(Kafka calls it a default); `log.retention.hours` shows its own value also while `log.retention.ms` overrides it; a
-listener's own key has the update mode of its base key.
+The results differ from Kafka's in three cases. A topic's `retention.ms` that comes from `log.retention.hours` has
+that source, whereas Kafka calls it a default. `log.retention.hours` shows its own value even while
+`log.retention.ms` overrides it. A listener-prefixed key has the update mode of its base key.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -126,9 +126,10 @@ def effective_broker_configs(
     names: Collection[str] | None = None,
     own_keys: Mapping[str, ConfigKey] | None = None,
 ) -> list[EffectiveConfig]:
-    """All configs of one broker or controller, or the named ones; unknown keys if they are set.
+    """Returns all configs of one broker or controller, or the named ones. Unknown keys are included if they are
+    set.
 
-    `own_keys`: keys of this program that Kafka does not have.
+    `own_keys` defines Quorate's keys, which Kafka does not have.
     """
     set_names = {name for _, level in node.levels() for name in level}
     keys: dict[str, ConfigKey] = {**node.release.broker_keys.by_name, **(own_keys or {})}

@@ -1,7 +1,8 @@
-"""Checks whether Java compiles a regular expression (java.util.regex.Pattern), in one pass.
+"""Checks in one pass whether Java would compile a regular expression (java.util.regex.Pattern).
 
-Only brokers match with these patterns. `java_patterns.py` translates those that a node matches with; it lacks some of
-Java's syntax, and compiling a translation may take seconds, which no request may cost.
+Only brokers evaluate these patterns. `java_patterns.py`, which translates the patterns that a Quorate node
+evaluates, is not used here: it lacks some of Java's syntax, and compiling a translation can take seconds, which is
+too long for a request.
 """
 
 import re

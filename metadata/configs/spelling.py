@@ -11,7 +11,7 @@ _WORDS_ALIKE: Final = 0.6
 
 
 def closest(name: str, known_names: Iterable[str]) -> str | None:
-    """The known name that this one misspells. Every word must be close to its counterpart.
+    """Returns the known name of which `name` is a misspelling, or None. Each word must resemble its counterpart.
 
     `local.retention.ms` is not `log.retention.ms` misspelt, and `keystore` is not `truststore`.
     """
