@@ -188,7 +188,7 @@ def _check_assignor(name: ConfigValue, static: Mapping[str, str], changes: "_Cha
         changes.reject_if_changed(
             f"streams.assignor.name '{name}' is not a registered task assignor. "
             f"Registered assignors are: [{', '.join(assignors)}]. If the brokers have it, add its name to "
-            "group.streams.assignors in the controllers' files.",
+            "group.streams.assignors in the controllers' configuration.",
             "streams.assignor.name",
         )
 
@@ -570,5 +570,5 @@ def _check_match(entries: ConfigValue) -> str | None:
         try:
             unchecked = check_pattern(pattern.strip(BLANKS)) or unchecked
         except ValueError as error:
-            _invalid(f"Illegal client matching pattern: {entry}; as a regular expression of Java, {error}")
+            _invalid(f"Illegal client matching pattern: {entry}; as a Java regular expression, {error}")
     return unchecked
