@@ -116,15 +116,15 @@ def validate_broker_configs(
             raise RequestRejected(ErrorCode.invalid_request, str(InvalidConfigValue(name, text, reason)))
     if restricted and not per_broker:
         _reject_restricted(restricted, _Restriction.PER_BROKER)
-    lag, longest = (
+    min_lag, max_lag = (
         values.get("log.cleaner.min.compaction.lag.ms"),
         values.get("log.cleaner.max.compaction.lag.ms"),
     )
-    if isinstance(lag, int) and isinstance(longest, int) and lag > longest:
+    if isinstance(min_lag, int) and isinstance(max_lag, int) and min_lag > max_lag:
         raise RequestRejected(
             ErrorCode.invalid_request,
-            f"conflicting settings log.cleaner.min.compaction.lag.ms ({lag}) > "
-            f"log.cleaner.max.compaction.lag.ms ({longest}); the first must not exceed the second",
+            f"conflicting settings log.cleaner.min.compaction.lag.ms ({min_lag}) > "
+            f"log.cleaner.max.compaction.lag.ms ({max_lag}); the first must not exceed the second",
         )
 
 
@@ -394,11 +394,11 @@ class _TopicValues:
 
 
 def _check_compaction_lag(values: _TopicValues, changes: _ChangeFilter) -> None:
-    shortest, longest = values.number("min.compaction.lag.ms"), values.number("max.compaction.lag.ms")
-    if shortest > longest:
+    min_lag, max_lag = values.number("min.compaction.lag.ms"), values.number("max.compaction.lag.ms")
+    if min_lag > max_lag:
         changes.reject_if_changed(
-            f"conflict topic config setting min.compaction.lag.ms ({shortest}) > "
-            f"max.compaction.lag.ms ({longest})",
+            f"conflict topic config setting min.compaction.lag.ms ({min_lag}) > "
+            f"max.compaction.lag.ms ({max_lag})",
             "min.compaction.lag.ms",
             "max.compaction.lag.ms",
         )

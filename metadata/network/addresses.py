@@ -223,9 +223,9 @@ def _check_form(text: str) -> None:
     if re.search(r"[\s;]", text):
         raise ValueError(f"{text} is not of the form host:port; separate several addresses with commas")
     if "://" in text:
-        alone = text.rpartition("://")[2].partition("/")[0]
+        host_and_port = text.rpartition("://")[2].partition("/")[0]
         hint = " (Kubernetes sets variables such as NAME_PORT to URLs)" if "tcp://" in text else ""
-        raise ValueError(f"{text} is a URL, but host:port is expected; write only {alone}{hint}")
+        raise ValueError(f"{text} is a URL, but host:port is expected; write only {host_and_port}{hint}")
     if re.search(r"\$\{?\w", text):
         raise ValueError(f"{text} contains a variable, but variables are not expanded here; write its value")
     if text.isdecimal():

@@ -92,12 +92,12 @@ def warn_if_only_loopback(bind_address: Address, sources: Sequence[trio.SocketLi
 
 async def _targets(bind_address: Address, one_family: bool) -> list[_Target]:
     if is_wildcard(bind_address.host):
-        named = socket.AF_INET6 if ":" in bind_address.host else socket.AF_INET
-        both = [
-            _Target(family, (host, 0), is_implied=bool(bind_address.host) and family != named)
+        configured_family = socket.AF_INET6 if ":" in bind_address.host else socket.AF_INET
+        targets = [
+            _Target(family, (host, 0), is_implied=bool(bind_address.host) and family != configured_family)
             for family, host in ((socket.AF_INET, "0.0.0.0"), (socket.AF_INET6, "::"))
         ]
-        return [target for target in both if not (one_family and target.is_implied)]
+        return [target for target in targets if not (one_family and target.is_implied)]
     address_infos = await _look_up(bind_address.host)
     # A hosts file may list an address twice.
     return list(dict.fromkeys(_Target(family, address) for family, _, _, _, address in address_infos))
@@ -119,38 +119,38 @@ async def _look_up(host: str) -> Sequence[tuple[Any, ...]]:
 def _listen_on_all(
     targets: list[_Target], port: int, backlog: int, *, may_skip_implied: bool
 ) -> list[trio.SocketListener]:
-    opened: list[socket.socket] = []
+    sockets: list[socket.socket] = []
     skipped: list[OSError] = []
     for target in targets:
         try:
-            opened.append(_listening_socket(target, port, backlog))
+            sockets.append(_listening_socket(target, port, backlog))
         except OSError as error:
             is_shared = may_skip_implied and target.is_implied and error.errno == errno.EADDRINUSE
             if not is_shared and error.errno not in _NOT_ON_THIS_MACHINE:
-                for sock in opened:
+                for sock in sockets:
                     sock.close()
                 raise
             skipped.append(error)
         else:
-            port = opened[-1].getsockname()[1]
-    if not opened:
+            port = sockets[-1].getsockname()[1]
+    if not sockets:
         raise skipped[-1]
     if any(error.errno == errno.EADDRINUSE for error in skipped):
-        family = "IPv6" if opened[0].family == socket.AF_INET else "IPv4"
+        family = "IPv6" if sockets[0].family == socket.AF_INET else "IPv4"
         _log.warning("another program has this port in one address family", port=port, family=family)
-    return [trio.SocketListener(trio.socket.from_stdlib_socket(sock)) for sock in opened]
+    return [trio.SocketListener(trio.socket.from_stdlib_socket(sock)) for sock in sockets]
 
 
 def _listening_socket(target: _Target, port: int, backlog: int) -> socket.socket:
-    opened = socket.socket(target.family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    sock = socket.socket(target.family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
-        opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        configure_keepalive(opened)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        configure_keepalive(sock)
         if target.family == socket.AF_INET6:
-            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        opened.bind((target.address[0], port, *target.address[2:]))
-        opened.listen(min(backlog, _LARGEST_BACKLOG))
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        sock.bind((target.address[0], port, *target.address[2:]))
+        sock.listen(min(backlog, _LARGEST_BACKLOG))
     except OSError:
-        opened.close()
+        sock.close()
         raise
-    return opened
+    return sock

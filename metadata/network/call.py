@@ -630,8 +630,8 @@ class _EnvelopeSink:
         self._outer.reject(call.unsent_error)
 
     def deliver(self, call: Call, response: Any, data: bytes) -> None:
-        moved = response is not None and reports_not_controller(call.api_key, response)
-        if moved:
+        is_not_controller = response is not None and reports_not_controller(call.api_key, response)
+        if is_not_controller:
             self._outer.respond(EnvelopeResponse(error_code=ErrorCode.not_controller))
         elif self._outer.uses_workers and len(data) > LARGE_RESPONSE_BYTES:
             self._outer.respond_from_worker(partial(_enveloped, data, self._required_offset()))
