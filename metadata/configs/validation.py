@@ -61,7 +61,7 @@ def validate_topic_configs(
     release: KafkaRelease = KAFKA_4,
     changed: Container[str] | None = None,
 ) -> None:
-    """Checks all configs a topic would have: those it keeps and those that are set.
+    """Validates the complete set of configs that a topic would have after a change.
 
     `changed`: the keys that are set or deleted now; None: all of them.
     `existing`: its configs before the change. `defaults`: the node's defaults for a topic without overrides
@@ -166,7 +166,7 @@ def validate_group_configs(
     if isinstance(tags, tuple) and tags and (configs[_TAGS] or "").count(",") >= len(tags):
         changes.reject_if_changed(
             f"{_TAGS} must not contain duplicate tag keys.", _TAGS
-        )  # parsing has counted them once
+        )  # parsing has removed the duplicates
     dead_letters = values.get(_DEAD_LETTERS)
     if isinstance(dead_letters, str) and dead_letters.startswith("__"):
         changes.reject_if_changed(f"{_DEAD_LETTERS}: DLQ topic name must not start with '__'", _DEAD_LETTERS)
@@ -196,7 +196,9 @@ def _check_assignor(name: ConfigValue, static: Mapping[str, str], changes: "_Cha
 def validate_client_metrics_configs(
     configs: Mapping[str, str | None], *, changed: Container[str] | None = None
 ) -> str | None:
-    """Checks all configs of one client metrics subscription (KIP-714). Returns what only a broker can check of `match`.
+    """Validates all configs of a client metrics subscription (KIP-714).
+
+    Returns a description of any part of `match` that only a broker can check.
 
     `changed`: the keys that are set or deleted now; None: all of them.
 
@@ -257,7 +259,7 @@ def is_invalid_alone(
 
 
 def broker_id_of(resource_name: str) -> NodeId | None:
-    """Which node a BROKER resource names; None: the default of the whole cluster.
+    """Returns the node id of a BROKER resource, or None for the cluster-wide default.
 
     Raises:
         RequestRejected: INVALID_REQUEST.
@@ -281,8 +283,8 @@ def broker_id_of(resource_name: str) -> NodeId | None:
 class _ChangeFilter:
     """Rejects only violations that involve a changed key.
 
-    A key that Kafka has removed since it was set (KAFKA-19851), a bound that was moved and a rule that is new would
-    otherwise block every change of the resource.
+    Otherwise a stored config would block every change to its resource once Kafka removes the key (KAFKA-19851), a
+    bound moves or a rule is added.
     """
 
     def __init__(self, changed: Container[str] | None) -> None:
@@ -499,7 +501,7 @@ _SECURITY_KEYS = frozenset({
 
 
 class _Restriction(Enum):
-    """Why a broker config cannot be set, or not for all brokers at once; in Kafka's words."""
+    """Why a broker config cannot be set dynamically or cluster-wide. The values are Kafka's error messages."""
 
     READ_ONLY = "Cannot update these configs dynamically"
     PER_LISTENER = (

@@ -1,7 +1,9 @@
-"""Accepts connections for every server of a node: the budget of descriptors, retries, rate-limited warnings (shell).
+"""Accepts connections for a node's servers, with a file descriptor budget, retries and rate-limited warnings
+(shell).
 
-The limit of open files is divided in this order: what is open already; a reserve for the node's files, its outgoing
-connections and its metrics endpoint; spare connections, through which peers enter a full node; and clients.
+The open file limit is allocated in this order: descriptors that are already open; a reserve for the node's files,
+outgoing connections and metrics endpoint; spare connections, which let peers connect to a node at its limit; and
+clients.
 """
 
 import contextlib
@@ -48,7 +50,7 @@ class ConnectionBudget:
 
 
 def connection_budget() -> ConnectionBudget:
-    """The budget of this node, now. The nodes of one process get equal shares."""
+    """Computes this node's current connection budget. Nodes in one process get equal shares."""
     (in_use, limit), nodes = file_descriptors(), NODES_IN_PROCESS.get()
     return ConnectionBudget.of(limit // nodes, in_use // nodes)
 
@@ -63,7 +65,7 @@ def file_descriptors() -> tuple[int, int]:
 
 
 class RateLimitedWarnings:
-    """Logs each of a fixed set of warnings a limited number of times in ten seconds, with the number left out."""
+    """Logs each kind of warning a limited number of times per ten seconds, and reports how many were omitted."""
 
     def __init__(self, listener: str) -> None:
         self._listener = listener
@@ -95,7 +97,7 @@ class _Window:
 
 
 async def accept(source: trio.abc.Listener[Stream], warnings: RateLimitedWarnings) -> Stream:
-    """The next connection. After an error, such as too many open files, it pauses and tries again."""
+    """Accepts the next connection. After an error, such as too many open files, it pauses and retries."""
     while True:
         try:
             return await source.accept()

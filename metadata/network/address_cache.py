@@ -23,7 +23,7 @@ Found = TypeVar("Found")
 
 @attrs.frozen(kw_only=True)
 class Answer(Generic[Found]):
-    """The last good addresses of a name, if there are any."""
+    """The last successfully resolved addresses of a name, if any."""
 
     found: tuple[Found, ...]
     problem: str | None
@@ -49,7 +49,9 @@ class AddressCache(Generic[Name, Found]):
         """The entries by name, least recently used first."""
 
     def begin(self, name: Name, now_ms: int) -> bool:
-        """Whether the caller must start a lookup. It reports the end with `on_found` or `on_failed`."""
+        """Returns whether the caller must start a lookup, whose result it then reports to `on_found` or
+        `on_failed`.
+        """
         if name not in self._entries and not self._make_room():
             return False
         entry = self._entries.pop(name, None) or _Entry[Found]()

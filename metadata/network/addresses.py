@@ -43,7 +43,7 @@ _HOST_NAME = re.compile(
 
 @attrs.frozen
 class Address:
-    """A host and a port. An empty host means every interface, port 0 any free port: both only to listen on."""
+    """A host and a port. In a bind address, an empty host means every interface, and port 0 any free port."""
 
     host: str
     port: int

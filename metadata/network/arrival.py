@@ -1,4 +1,4 @@
-"""The progress of one frame that takes long to arrive (pure)."""
+"""Measures the progress of a frame that arrives slowly (pure)."""
 
 from typing import Final
 
@@ -18,7 +18,9 @@ class Arrival:
         self._began_size = self._reported_size = size
 
     def report(self, now: float, size: int) -> int | None:
-        """The rate since the first bytes, in bytes a second; None: too little has happened since the last report."""
+        """Returns the average rate in bytes per second, or None if too little time or data has passed since the
+        last report.
+        """
         if now - self._reported < REPORT_EVERY_S or size - self._reported_size < LEAST_BYTES:
             return None
         self._reported, self._reported_size = now, size

@@ -1,4 +1,4 @@
-"""Tasks that run beside a block of code, and end with it (shell)."""
+"""Runs background tasks that are cancelled when a block of code exits (shell)."""
 
 import contextlib
 from collections.abc import AsyncIterator

@@ -34,7 +34,7 @@ class _Target:
     family: socket.AddressFamily
     address: tuple[Any, ...]
     is_implied: bool = False
-    """The wildcard of the family that the configuration does not name."""
+    """Whether this is the wildcard address of the family that the configuration does not name."""
 
 
 async def listen(
@@ -58,7 +58,7 @@ async def listen(
 
 
 def remedy_for(error: OSError, setting: str) -> str:
-    """What to do about an error of `listen`. `setting`: the key or option that gives the address."""
+    """Returns advice for an error from `listen`. `setting` is the key or option that sets the address."""
     if isinstance(error, socket.gaierror) and error.errno == socket.EAI_AGAIN:
         return f"DNS gives no answer for the host name in {setting}; check the name servers and the name"
     if isinstance(error, socket.gaierror):

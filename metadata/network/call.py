@@ -1,8 +1,8 @@
-"""A request in progress, and the interface of services.
+"""Defines `Call`, a request in progress, and the `Service` that handles it. Also wraps and unwraps envelopes.
 
-The receiver of a request (a connection of `listener`, or an opened envelope) creates a `Call` and passes it to a
-`Service`, which responds immediately or later, at most once. Nothing here waits: requests have no tasks.
-Large responses are encoded in a worker thread, and so are large requests in envelopes decoded.
+A listener's connection, or an unwrapped envelope, creates a `Call` and passes it to a `Service`, which responds at
+most once, immediately or later. Nothing here blocks, because requests have no tasks of their own. Worker threads
+encode large responses and decode large forwarded requests.
 """
 
 import ipaddress
@@ -140,7 +140,7 @@ class Call:
     own_tags: bool
     """Whether the response may have Quorate's own tagged fields (`protocol.own_tags`)."""
     verdicts: Verdicts | None
-    """The decisions of an operator's authorizer, once it has made them."""
+    """The decisions of a custom authorizer, once it has made them."""
     closes_connection: bool
     """Whether to close the connection after its pending responses. The service may set this before it responds."""
     unsent_error: ErrorCode
@@ -257,7 +257,9 @@ class Call:
             Worker.ENCODER.submit(work, lambda encoded: self._sink.deliver(self, *encoded), failed)
 
     def encode(self, response: Any) -> tuple[Any, bytes]:
-        """The response and its frame, or an error response in its place. Callable in any thread."""
+        """Returns the response and its frame, or an error response if it cannot be encoded. Any thread may call
+        this.
+        """
         try:
             return response, self.response_frame(response)
         except UnencodableValue as error:
@@ -277,8 +279,9 @@ class Call:
         )
 
     def _unencodable(self, error: UnencodableValue) -> Any:
-        """Logs an encoding bug and returns UNKNOWN_SERVER_ERROR, so that one bad value cannot crash each node in
-        turn.
+        """Logs an encoding bug and returns an UNKNOWN_SERVER_ERROR response.
+
+        Raising instead would let one bad value crash each node in turn.
         """
         _log.error("a response could not be encoded", request=self.summary(), why=str(error), exc_info=error)
         return self.error_response(ErrorCode.unknown_server_error, str(error)[:200])
@@ -349,7 +352,9 @@ class Call:
             self._sink.abandon(self)
 
     def respond_with_copy(self, response: Any, frame: bytes) -> None:
-        """Sends the response of another call with the same API, version and `own_tags`: this value, in this frame."""
+        """Sends a copy of another call's response and frame. Both calls must have the same API, version and
+        `own_tags`.
+        """
         self._deliver(response, with_correlation_id(frame, self.correlation_id))
 
     def respond_with_frame(self, response: Any, frame: bytes) -> None:
@@ -420,7 +425,7 @@ class ForwardingBroker:
 
 
 def too_large(error: TooLongToWrite) -> tuple[ErrorCode, str]:
-    """The error in place of a response that exceeds the limit."""
+    """Returns the error code and message that replace a response which exceeds the size limit."""
     return ErrorCode.invalid_request, f"The response is too large: {error}. Ask for less."
 
 
@@ -443,10 +448,10 @@ class Service(Protocol):
     def api_versions(
         self, listener_name: str, request: ApiVersionsRequest | None = None
     ) -> ApiVersionsResponse:
-        """The advertised APIs: see `table.offered`, and `ApiVersionsResponse` for the features.
+        """Returns the advertised APIs (see `table.offered`) and features.
 
-        `request`: that of an authenticated client; None before authentication. It has both a cluster id and a node id,
-        or neither: see `advertised`.
+        `request` is None before authentication. Otherwise it has both a cluster id and a node id, or neither: see
+        `advertised`.
         """
         ...
 
@@ -468,7 +473,7 @@ def advertised(
 
 
 def respond_to_read(call: Call, read: Callable[[Call], Any]) -> None:
-    """Serves a read from local state. A bug costs the client its response, but does not crash the node."""
+    """Serves a read from local state. A bug fails only this request, and does not crash the node."""
     try:
         response = read(call)
     except RequestRejected as error:
@@ -480,7 +485,9 @@ def respond_to_read(call: Call, read: Callable[[Call], Any]) -> None:
 
 
 def envelope_of(call: Call, forwarded_by: ForwardingBroker | None = None) -> EnvelopeRequest:
-    """The envelope in which a broker forwards the call (KIP-590). `forwarded_by`: this broker, if it has no image."""
+    """Wraps a call in an envelope for forwarding (KIP-590). `forwarded_by` is this broker, if it has no metadata
+    image.
+    """
     *new, former = all_spellings(call.principal)
     envelope = EnvelopeRequest(
         request_data=call.frame,
@@ -499,7 +506,7 @@ def envelope_of(call: Call, forwarded_by: ForwardingBroker | None = None) -> Env
 
 
 def decoded_ahead(frame: bytes) -> Decode:
-    """Decodes now, in any thread. The returned decoder gives the result, or raises the error."""
+    """Decodes a frame now, in any thread. Returns a decoder that replays the result or the error."""
     try:
         decoded = decode_request(frame)
     except UnsupportedRequest as error:
@@ -517,7 +524,7 @@ def _raise(new_error: Callable[[], Exception], _frame: bytes) -> RequestFrame:
 def handle_envelope(
     outer: Call, served: Set[int], required_offset: Callable[[], int], handle: Callable[[Call], None]
 ) -> None:
-    """Passes the call of `open_envelope` to `handle`: now, or after a worker thread has decoded it."""
+    """Unwraps an envelope and passes the inner call to `handle`. A large one is first decoded in a worker thread."""
 
     def open_with(decode: Decode) -> None:
         inner = open_envelope(outer, served, required_offset, decode) if outer.connected() else None
@@ -536,7 +543,7 @@ def handle_envelope(
 def open_envelope(
     outer: Call, served: Set[int], required_offset: Callable[[], int], decode: Decode = decode_request
 ) -> Call | None:
-    """The client's call inside a broker's envelope; None if the envelope is invalid and was rejected.
+    """Returns the client's call inside a broker's envelope, or rejects an invalid envelope and returns None.
 
     `served`: the supported APIs. A broker forwards all forwardable requests, and may be newer than this node.
     `required_offset`: the last offset that a response may depend on now.
