@@ -72,7 +72,7 @@ class StepDriver(Generic[Event, Effect]):
             try:
                 self._carry_out(effect)
             except Exception as error:  # noqa: BLE001  the other effects still happen
-                survive(f"carrying out {type(effect).__name__}", error)
+                survive(f"executing {type(effect).__name__}", error)
 
     async def run(self) -> None:
         """Delivers the `time_passed` event at each deadline, until cancelled."""

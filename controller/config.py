@@ -164,7 +164,7 @@ class ControllerConfig(NodeConfig):
         "max.queued.requests",
         ConfigType.INT,
         "10000",
-        "How many requests may wait for their turn. Further ones are rejected as busy.",
+        "How many requests may wait in the queue. Further ones are rejected as busy.",
         allowed=at_least(1),
     )
 
