@@ -33,8 +33,8 @@ from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.queries.viewpoint import AtBroker
 
 _DATA_CLIENT_APIS: Final = frozenset(
-    kind.api_key
-    for kind in (
+    request_type.api_key
+    for request_type in (
         coordinators.FindCoordinatorRequest,
         coordinators.InitProducerIdRequest,
         coordinators.ListTransactionsRequest,
@@ -96,7 +96,7 @@ class BrokerServer:
             },
         )
         forwarded = (key for key, api in APIS.items() if api.forwardable)
-        self.serves = frozenset((*(kind.api_key for kind in self._reads.kinds), *forwarded))  # type: ignore[attr-defined]
+        self.serves = frozenset((*(request_type.api_key for request_type in self._reads.kinds), *forwarded))  # type: ignore[attr-defined]
 
     def api_versions(
         self, listener_name: str, request: cluster.ApiVersionsRequest | None = None

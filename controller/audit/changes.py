@@ -102,13 +102,13 @@ def _describe(record: AnyDataRecord | None, before: MetadataImage, after: Metada
 
 
 def _topic(change: str, image: MetadataImage, topic_id: uuid.UUID) -> Change:
-    described: Change = {"change": change, "topic_id": uuid_to_text(topic_id)}
+    description: Change = {"change": change, "topic_id": uuid_to_text(topic_id)}
     topic = image.topics.by_id(topic_id)
     if topic is not None:
-        described["topic"] = topic.name
-        described["partitions"] = topic.partition_count
-        described["replication_factor"] = topic.replication_factor
-    return described
+        description["topic"] = topic.name
+        description["partitions"] = topic.partition_count
+        description["replication_factor"] = topic.replication_factor
+    return description
 
 
 def _added_partitions(
@@ -130,15 +130,15 @@ def _partition_change(record: records.PartitionChangeRecord, before: MetadataIma
         "adding": record.adding_replicas,
         "removing": record.removing_replicas,
     }
-    described: Change = {
+    description: Change = {
         "change": "alter_partition",
         "topic": None if topic is None else topic.name,
         "partition": record.partition_id,
         **{name: value for name, value in fields.items() if value is not UNCHANGED},
     }
     if record.leader_recovery_state == records.RECOVERING:
-        described["unclean"] = True
-    return described
+        description["unclean"] = True
+    return description
 
 
 def _config(record: records.ConfigRecord, before: MetadataImage) -> Change:
@@ -230,11 +230,11 @@ def _listeners(endpoints: Iterable[Endpoint | records.BrokerEndpoint]) -> list[s
     return [f"{endpoint.name}://{endpoint.host}:{endpoint.port}" for endpoint in endpoints]
 
 
-def _name(kind: type[enum.IntEnum], number: int) -> str:
+def _name(enum_type: type[enum.IntEnum], number: int) -> str:
     """Returns the enum member's name, or the number as text: a newer Kafka controller may have stored an unknown
     one.
     """
     try:
-        return kind(number).name
+        return enum_type(number).name
     except ValueError:
         return str(number)

@@ -80,12 +80,12 @@ class AuditFile:
         with contextlib.suppress(FileNotFoundError):
             if os.path.samestat(self._path.stat(), os.fstat(self._descriptor)):
                 return
-        fresh = _open(self._path)
+        new_descriptor = _open(self._path)
         with self._replacing:
             if not self._is_closed:
                 # The sink's thread may be writing. This replaces the file behind its descriptor in one step.
-                os.dup2(fresh, self._descriptor, inheritable=False)
-        os.close(fresh)
+                os.dup2(new_descriptor, self._descriptor, inheritable=False)
+        os.close(new_descriptor)
 
     def close(self) -> None:
         self.trail.flush()

@@ -68,9 +68,9 @@ def lines_of(entry: Entry, node_id: int) -> Iterator[str]:
     request_bytes = 0
     for part, (changes, size, has_more) in enumerate(_in_parts(entry.changes), start=1):
         request_bytes += size
-        is_cut = has_more and request_bytes >= MAX_REQUEST_BYTES
-        yield _json({**head, "part": part, "truncated": is_cut, "changes": changes})
-        if is_cut:
+        is_truncated = has_more and request_bytes >= MAX_REQUEST_BYTES
+        yield _json({**head, "part": part, "truncated": is_truncated, "changes": changes})
+        if is_truncated:
             return
 
 
@@ -88,16 +88,16 @@ def _in_parts(changes: Iterable[Change | None]) -> Iterator[tuple[list[Change], 
     part: list[Change] = []
     part_bytes = 0
     for change in filter(None, changes):
-        shown = _bounded(change)
-        size = len(_json(shown))
+        bounded_change = _bounded(change)
+        size = len(_json(bounded_change))
         if size > MAX_CHANGES_BYTES:
-            shown = {"change": change["change"], "truncated": True}
-            size = len(_json(shown))
+            bounded_change = {"change": change["change"], "truncated": True}
+            size = len(_json(bounded_change))
         if part and (len(part) == CHANGES_PER_LINE or part_bytes + size > MAX_CHANGES_BYTES):
             yield part, part_bytes, True
             part = []
             part_bytes = 0
-        part.append(shown)
+        part.append(bounded_change)
         part_bytes += size
     if part:
         yield part, part_bytes, False
@@ -110,10 +110,10 @@ def _bounded(value: Any) -> Any:
         case float() if not math.isfinite(value):
             return str(value)  # JSON has no such number
         case tuple() | list():
-            kept = [_bounded(item) for item in islice(value, MAX_ITEMS)]
+            items = [_bounded(item) for item in islice(value, MAX_ITEMS)]
             if len(value) > MAX_ITEMS:
-                kept.append(f"[{len(value) - MAX_ITEMS} more items]")
-            return kept
+                items.append(f"[{len(value) - MAX_ITEMS} more items]")
+            return items
         case dict():
             return {key: _bounded(item) for key, item in value.items()}
         case _:

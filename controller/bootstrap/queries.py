@@ -41,15 +41,15 @@ class PeerQueries:
 
     async def ask_all(self, addresses: Sequence[Address], query: Query) -> Answers:
         request = DescribeBootstrapRequest(node_id=query.node_id, is_confirming=query.is_confirming)
-        answers: dict[Address, Report | str] = {}
+        reports: dict[Address, Report | str] = {}
 
         async def ask(address: Address) -> None:
-            answers[address] = await self._ask(address, request)
+            reports[address] = await self._ask(address, request)
 
         async with trio.open_nursery() as nursery:
             for address in addresses:
                 nursery.start_soon(ask, address)
-        return answers
+        return reports
 
     async def _ask(self, address: Address, request: DescribeBootstrapRequest) -> Report | str:
         """Asks every host behind the name, so that an empty controller does not hide one with a log."""

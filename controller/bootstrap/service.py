@@ -48,7 +48,7 @@ class WaitingService:
     """
 
     def __init__(self, config: ControllerConfig, bootstrap: Bootstrap) -> None:
-        self.serves = frozenset(kind.api_key for kind in _REQUESTS)
+        self.serves = frozenset(request_type.api_key for request_type in _REQUESTS)
         self.why = "it is asking its peers"
         """The reason for waiting, which `quorate quorum status` shows."""
         self._node_id = config.node_id

@@ -63,14 +63,14 @@ async def bootstrap_directory(
         new_cluster_id=config.bootstrap_cluster_id,
         existing_cluster_id=config.cluster_id,
     )
-    own, meta = directory.prepare(rng), directory.read_meta()
-    if own is None:
+    own_report, meta = directory.prepare(rng), directory.read_meta()
+    if own_report is None:
         if meta is not None and directory.is_unused(meta):
             _explain_unused_directory(meta)
         return True
-    if veto := _configuration_veto(config, own, bound):
-        own = attrs.evolve(own, state=State.VETO, reason=veto)
-    bootstrap = Bootstrap(own, rng, config.bootstrap_servers)
+    if veto := _configuration_veto(config, own_report, bound):
+        own_report = attrs.evolve(own_report, state=State.VETO, reason=veto)
+    bootstrap = Bootstrap(own_report, rng, config.bootstrap_servers)
     service = WaitingService(config, bootstrap)
     peers = PeerQueries(config, certificates.login())
     with DirectoryLock.held(directory.files, directory.path):
@@ -84,8 +84,8 @@ async def bootstrap_directory(
         for name, level in default_features(DEFAULT_METADATA_VERSION).items()
         if name != KRAFT_VERSION
     }
-    directory.format(own, decision, format_records(DEFAULT_METADATA_VERSION, features), rng)
-    _log_decision(config, own, decision)
+    directory.format(own_report, decision, format_records(DEFAULT_METADATA_VERSION, features), rng)
+    _log_decision(config, own_report, decision)
     return True
 
 
@@ -162,11 +162,11 @@ async def _decide(
     """Runs rounds until there is a decision. `meta` is the identity of a directory that was formatted by hand."""
     pause_s, warn_at = _FIRST_PAUSE_S, trio.current_time() + _WARN_EVERY_S
     while True:
-        answers = await peers.ask_all(bootstrap.addresses, bootstrap.begin_round())
-        decision = bootstrap.end_round(answers)
+        reports = await peers.ask_all(bootstrap.addresses, bootstrap.begin_round())
+        decision = bootstrap.end_round(reports)
         if isinstance(decision, Format):
             return decision
-        if meta is not None and Report(state=State.KAFKA) in answers.values():
+        if meta is not None and Report(state=State.KAFKA) in reports.values():
             return Format(quorum_name=meta.cluster_id)  # the operator has formatted it as a standby
         if decision == ASK_AGAIN:
             continue

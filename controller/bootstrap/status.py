@@ -59,17 +59,17 @@ class BootstrapWarnings:
         if config.node_id not in listed_ids or only_joins:
             return
         servers = set(map(normalized, config.bootstrap_servers))
-        unasked = [
+        unlisted_ids = [
             voter_id
             for voter_id in voters.ids
             if voter_id not in listed_ids
             and (endpoint := voters.endpoint(voter_id, config.controller_listener_names[0]))
             and normalized(Address(endpoint.host, endpoint.port)) not in servers
         ]
-        if unasked and len(voters) - len(unasked) < voters.majority:
+        if unlisted_ids and len(voters) - len(unlisted_ids) < voters.majority:
             yield Finding(
                 "outdated bootstrap voters",
-                f"{VOTERS_KEY} of controller {config.node_id} lacks voter {listed(unasked)}. If the listed "
+                f"{VOTERS_KEY} of controller {config.node_id} lacks voter {listed(unlisted_ids)}. If the listed "
                 "controllers lose their disks, they create a second cluster beside this one. List all voters or "
                 "remove the setting, and restart the controller (docs/bootstrap.md).",
             )

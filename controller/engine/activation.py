@@ -37,11 +37,11 @@ def activate(
     aborted = [AbortTransactionRecord(reason="The leader that began it is gone.")] if transaction_open else []
     records: list[AnyDataRecord] = []
     if is_new(context.image):
-        first = bootstrap or features.format_records()
-        records += first
-        if eligible_leaders.is_enabled_by(first):
+        bootstrap_records = bootstrap or features.format_records()
+        records += bootstrap_records
+        if eligible_leaders.is_enabled_by(bootstrap_records):
             records += eligible_leaders.first_records(context.image, context.config)
-        level = _metadata_version(first)
+        level = _metadata_version(bootstrap_records)
         if level >= features.MIGRATION_SINCE:
             may_migrate = context.config.migration_enabled and not context.kafkas_voters()
             state = MigrationState.PRE_MIGRATION if may_migrate else MigrationState.NONE
