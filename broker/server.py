@@ -1,9 +1,9 @@
 """The request handler of a broker: serves reads from the published image and forwards writes (shell).
 
-ApiVersions has only what works. There is no topic data, so Produce, Fetch and the APIs of coordinators are left out. A
-forwarded API has only the versions that the active controller supports too (KIP-590). In a cluster with brokers that
-store topic data it also supports what their clients ask of any broker: FindCoordinator, InitProducerId,
-ListTransactions. Clients would otherwise take it for too old and fail.
+ApiVersions lists only the APIs that work. This broker stores no topic data, so Produce, Fetch and the coordinator
+APIs are left out. A forwarded API has only the versions that the active controller supports too (KIP-590). If other
+brokers store topic data, this broker also supports the requests that their clients send to any broker:
+FindCoordinator, InitProducerId and ListTransactions. Clients would otherwise consider it too old and fail.
 """
 
 from collections.abc import Callable

@@ -1,7 +1,7 @@
 """Formats one request's changes as lines of JSON (pure).
 
-A line is printable ASCII: JSON escapes all else, so no name can end a line, close a string or steer a terminal. Texts,
-lists, lines and the number of a request's lines are bounded, and whatever is cut says so.
+A line is printable ASCII. JSON escapes everything else, so no name can end a line, close a string or control a
+terminal. Strings, lists, lines and the number of lines per request are bounded, and every truncation is marked.
 """
 
 import datetime
@@ -24,7 +24,7 @@ MAX_CHANGES_BYTES: Final = 32 * 1024
 MAX_REQUEST_BYTES: Final = 4 * 1024 * 1024
 """The description of a request ends at this size, which suffices for 10,000 changes with names of usual lengths."""
 CHANGES_PER_LINE: Final = 100
-"""A line ends after so many changes, so that formatting it is a short step."""
+"""The maximum number of changes in a line, so that formatting a line is a short step."""
 
 
 @attrs.frozen(kw_only=True)
@@ -104,6 +104,7 @@ def _in_parts(changes: Iterable[Change | None]) -> Iterator[tuple[list[Change], 
 
 
 def _bounded(value: Any) -> Any:
+    """Returns the value with its long strings and lists truncated, ready for JSON."""
     match value:
         case str() if len(value) > MAX_TEXT:
             return f"{value[:MAX_TEXT]}[{len(value) - MAX_TEXT} more characters]"

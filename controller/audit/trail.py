@@ -32,9 +32,9 @@ from quorate.metadata.slices import in_slices
 MAX_BACKLOG: Final = 200_000
 """The maximum number of records that wait to be written. Further requests are dropped and counted."""
 REQUEST_WEIGHT: Final = 100
-"""A waiting request counts as so many more records, because it keeps two images alive."""
+"""A waiting request counts as this many additional records, because it keeps two images alive."""
 _LINES_AT_ONCE: Final = 8
-"""A commit formats so many lines itself, before its responses leave."""
+"""The number of lines that are formatted at commit time, before the responses are sent."""
 _REST: Final = 1.0
 
 _ROUTINE: Final = (
@@ -46,7 +46,9 @@ _ROUTINE: Final = (
 )
 """Brokers and producers send these as a part of their normal work."""
 _OF_BROKERS: Final = (brokers.BrokerRegistrationRequest, brokers.UnregisterBrokerRequest)
-"""These requests also change the broker's partitions. That follows from them, and would flood the audit log."""
+"""These requests also change the broker's partitions. Those changes are omitted, because they would flood the audit
+log.
+"""
 _OWN_UPDATE: Final = Origin(operation="UpdateRaftVoter")
 
 
@@ -87,7 +89,9 @@ class AuditTrail:
                 self._uncommitted.append(write)
 
     def on_voter_response(self, call: Call, epoch: Epoch, response: Response | None) -> None:
-        """Notes who asked for a set of voters. Raft appends that record, and responds before it reports the commit."""
+        """Records who requested a voter change. Raft appends that record, and responds before it reports the
+        commit.
+        """
         if not isinstance(response, AddVoterResponse | RemoveVoterResponse) or response.offset is None:
             return
         origin = Origin(
@@ -132,6 +136,7 @@ class AuditTrail:
             pass
 
     def _resolve_writes(self, batch: RecordBatch) -> None:
+        """Moves the writes that this batch commits to the backlog, and forgets those that it replaces."""
         while self._uncommitted:
             write = self._uncommitted[0]
             if batch.epoch > write.epoch:
@@ -146,6 +151,7 @@ class AuditTrail:
                 self._add(_origin_of(write), write.epoch, range(write.offset, end), _changes(write, end))
 
     def _resolve_voters(self, batch: RecordBatch, voters: VoterHistory, led: Epoch | None) -> None:
+        """Adds the voter changes of a committed control batch to the backlog, if this node appended it."""
         request = self._voter_requests.pop(batch.base_offset, None)
         # A later leader's first batch is a control batch too, so no replaced request stays for ever.
         self._voter_requests = {

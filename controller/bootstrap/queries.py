@@ -109,7 +109,9 @@ async def _call(connection: Connection, request: DescribeBootstrapRequest, timeo
 
 
 def report_from_versions(versions: ApiVersionsResponse) -> Report:
-    """Judges a server that does not offer DescribeBootstrap. It never counts as empty."""
+    """Derives a report from the ApiVersions of a server that lacks DescribeBootstrap. Such a server never counts as
+    empty.
+    """
     api_keys = {api.api_key for api in versions.api_keys}
     if FetchRequest.api_key not in api_keys or DescribeMemberRequest.api_key in api_keys:
         hint = ", or it requires SASL" if SaslHandshakeRequest.api_key in api_keys else ""

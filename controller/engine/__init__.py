@@ -1,1 +1,1 @@
-"""The engine of the active controller: queue, turns, uncommitted state, purgatory (pure)."""
+"""The engine of the active controller: its request queue, event processing, uncommitted state and purgatory (pure)."""

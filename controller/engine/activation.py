@@ -28,11 +28,11 @@ def is_new(image: MetadataImage) -> bool:
 def activate(
     context: Context, bootstrap: Sequence[AnyDataRecord], transaction_open: bool
 ) -> ControllerResult[None]:
-    """Aborts the open transaction of a former leader, and writes the first records of an empty log.
+    """Aborts the open transaction of a former leader, and writes the bootstrap records of an empty log.
 
-    First records that do not fit one batch are a transaction, as in Kafka. The log's metadata.version takes precedence
-    over the one that this node was formatted with. A quorum with voters of Kafka prepares no migration, because they
-    would not write to ZooKeeper.
+    Bootstrap records that do not fit one batch form a transaction, as in Kafka. The log's metadata.version takes
+    precedence over the one that this node was formatted with. A quorum with Kafka voters prepares no migration,
+    because they would not write to ZooKeeper.
     """
     aborted = [AbortTransactionRecord(reason="The leader that began it is gone.")] if transaction_open else []
     records: list[AnyDataRecord] = []
