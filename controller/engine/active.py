@@ -294,9 +294,11 @@ class ActiveController:
         request = pending.request
         replaced: list[OutboundResponse] = []
         leadership.held.hold(attrs.evolve(pending, deadline_ms=now_ms + ROLL_CALL_HOLD_MS), replaced)
-        why = why_held_by_roll_call(request.broker_id)
-        should_warn = leadership.refused.add(request.broker_id, first_address(request.listeners), why, now_ms)
-        return ControllerEffects(responses=tuple(replaced), warnings=(why,) if should_warn else ())
+        reason = why_held_by_roll_call(request.broker_id)
+        should_warn = leadership.refused.add(
+            request.broker_id, first_address(request.listeners), reason, now_ms
+        )
+        return ControllerEffects(responses=tuple(replaced), warnings=(reason,) if should_warn else ())
 
     def _on_heartbeat(
         self, leadership: Leadership, pending: PendingRequest, request: BrokerHeartbeatRequest, now_ms: int
@@ -339,13 +341,13 @@ class ActiveController:
         is_stale = outbound.response.error_code is ErrorCode.stale_broker_epoch
         if not is_stale or holder is None or heartbeat.broker_epoch > holder.epoch:
             return ()
-        why = (
+        reason = (
             f"A process at {pending.client_host or 'an unknown address'} was broker {holder.id} until its session "
             f"expired, and is still alive. The id now belongs to the process at {first_address(holder.listeners)}. "
             "Stop one of them; an Apache Kafka broker must be restarted to register again."
         )
-        should_warn = leadership.refused.add(holder.id, pending.client_host, why, now_ms)
-        return (why,) if should_warn else ()
+        should_warn = leadership.refused.add(holder.id, pending.client_host, reason, now_ms)
+        return (reason,) if should_warn else ()
 
     def _leader_hint(self) -> str:
         if self._leader.leader_id in (None, self._config.node_id):
@@ -459,8 +461,10 @@ class ActiveController:
             # The next turn begins with the tasks, so requests would otherwise wait until all dead brokers are fenced.
             self._run_requests(leadership, outcome)
 
-    def _finish_long_request(self, leadership: Leadership, done: LongRequest, outcome: Outcome) -> None:
-        finished = leadership.finish_long_request(done, outcome)
+    def _finish_long_request(
+        self, leadership: Leadership, long_request: LongRequest, outcome: Outcome
+    ) -> None:
+        finished = leadership.finish_long_request(long_request, outcome)
         if finished is not None:
             pending, outbound = finished
             self._send_or_park(leadership, pending, outbound, outcome)
@@ -598,8 +602,8 @@ class ActiveController:
         self._leadership = None
         self.crash_detector = None
         self._purgatory.leadership_lost()
-        why = rejection(Situation.NOT_ACTIVE, self._leader_hint())
-        return tuple([pending.reject(why) for pending in leadership.unanswered()])
+        error = rejection(Situation.NOT_ACTIVE, self._leader_hint())
+        return tuple([pending.reject(error) for pending in leadership.unanswered()])
 
     def _on_became_active(self, event: BecameActive, now_ms: int) -> ControllerEffects:
         check(self._leadership is None, "became active twice without losing the leadership in between")

@@ -57,7 +57,7 @@ class Situation(enum.Enum):
     )
 
 
-def rejection(situation: Situation, more: str = "") -> RequestRejected:
+def rejection(situation: Situation, detail: str = "") -> RequestRejected:
     """The error that the caller gets."""
     code, message = situation.value
-    return RequestRejected(code, f"{message} {more}".rstrip())
+    return RequestRejected(code, f"{message} {detail}".rstrip())

@@ -131,7 +131,7 @@ class Leadership(Operations[UncommittedState]):
         return expiry_ms is None or now_ms < expiry_ms  # fencing a broker does not wait
 
     def finish_long_request(
-        self, done: LongRequest, outcome: Outcome
+        self, long_request: LongRequest, outcome: Outcome
     ) -> tuple[PendingRequest, OutboundResponse] | None:
         """Adds the records of a long request as batches of their own, and returns the request with its response.
 
@@ -139,14 +139,14 @@ class Leadership(Operations[UncommittedState]):
         It also returns None if the request has further steps.
         """
         self.running = None
-        context = done.context
+        context = long_request.context
         duration_ms = outcome.now_ms - context.now_ms
         self.long_requests_wait_until_ms = outcome.now_ms + duration_ms
         if context.next_offset != self.uncommitted.next_offset:
             return None
 
         def add(_context: Context, _request: Any) -> Handled:
-            result, groups = done.result()
+            result, groups = long_request.result()
             return result, self.uncommitted.add_groups(groups, context.wall_ms)
 
         pending = self.queue.popleft()
@@ -235,7 +235,7 @@ class Leadership(Operations[UncommittedState]):
 
 
 def _run_handler(context: Context, request: Any) -> ControllerResult[Any]:
-    why = migration_guard.rejection_reason(context.image, request)
-    if why is not None:
-        raise RequestRejected(ErrorCode.not_controller, why)
+    reason = migration_guard.rejection_reason(context.image, request)
+    if reason is not None:
+        raise RequestRejected(ErrorCode.not_controller, reason)
     return HANDLERS[type(request)](context, request)

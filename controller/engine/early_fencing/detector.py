@@ -297,8 +297,10 @@ class CrashDetector:
             if suspect.isrs.small_isrs:
                 suspect.obstacle = REASONS[Availability.SMALL_ISR]
                 return False
-            if silent := sorted(set(suspect.isrs.peers) - alive):
-                suspect.obstacle = f"these ISR peers have not shown that they are alive: {listed(silent)}"
+            if unconfirmed_peers := sorted(set(suspect.isrs.peers) - alive):
+                suspect.obstacle = (
+                    f"these ISR peers have not shown that they are alive: {listed(unconfirmed_peers)}"
+                )
                 return False
         self._fence(broker_id, suspect, outcome)
         return True
