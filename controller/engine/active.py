@@ -1,4 +1,5 @@
-"""ActiveController: the pure state machine of every controller node, active or follower.
+"""The pure state machine of every controller node, active or follower. It works in turns: a turn is one pass over
+the due tasks and the queued requests.
 
 Its caller passes each event to `step`, executes the effects that it returns, and gives it a turn at `next_deadline`.
 A follower replays the log (`image.committed`) and rejects requests. The active controller handles them:
@@ -88,7 +89,7 @@ _OF_BROKERS: Final = (BrokerHeartbeatRequest, BrokerRegistrationRequest, Unregis
 
 
 class _MissedDeadline(NamedTuple):
-    """A turn is overdue."""
+    """The deadline of a turn that is overdue."""
 
     due_ms: int
     last_step_ms: int
@@ -434,6 +435,9 @@ class ActiveController:
             leadership.run_no_op_if_due(outcome)
 
     def _release_registrations(self, leadership: Leadership, outcome: Outcome) -> None:
+        """Requeues the held registrations that may run again. While a recovery raises counters, it only expires
+        them.
+        """
         if not leadership.held:
             return
         if leadership.tasks.is_raising_counters:
@@ -448,6 +452,7 @@ class ActiveController:
             self.crash_detector.run(outcome)
 
     def _awaits_commits(self, leadership: Leadership) -> bool:
+        """Whether an incremental operation must pause because too many records are uncommitted."""
         return leadership.uncommitted.next_offset - self._committed.end >= self._limits.uncommitted_records
 
     def _run_next_step(self, leadership: Leadership, operation: Unfinished, outcome: Outcome) -> None:
@@ -557,7 +562,9 @@ class ActiveController:
     # ---- the log -------------------------------------------------------------------------------------------
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
-        """Replays a batch ahead, in steps. The active controller need not: it did so before it appended the batch."""
+        """Incrementally replays a batch ahead of `Committed`. The active controller skips this, because it replayed
+        the batch before appending it.
+        """
         return self._committed.prepare(batch) if self._leadership is None else iter(())
 
     def _on_committed(self, event: Committed) -> ControllerEffects:

@@ -10,14 +10,14 @@ class Counters:
     operations_started: int = 0
     """Requests and tasks that were run [EventQueueOperationsStartedCount]."""
     operations_timed_out: int = 0
-    """Requests whose deadline passed before their turn [EventQueueOperationsTimedOutCount]."""
+    """Requests that timed out in the queue [EventQueueOperationsTimedOutCount]."""
     heartbeats_timed_out: int = 0
     """Heartbeats among them: a sign of overload [TimedOutBrokerHeartbeatCount]."""
     heartbeats_without_records: int = 0
     requests_over_limit: int = 0
     """Rejected because the queue or the purgatory was full."""
     requests_rejected: int = 0
-    """Rejected by their handler."""
+    """Requests that their handler rejected."""
     faults: int = 0
     """Bugs [MetadataErrorCount]; anything above 0 needs an investigation."""
     records_appended: int = 0
@@ -31,5 +31,5 @@ class Counters:
     sessions_extended_ms: int = 0
     """Pauses of this process, by which the brokers' sessions were extended."""
     unclean_elections: int = 0
-    """Committed ones, whichever controller decided them [UncleanLeaderElectionsPerSec]."""
+    """Committed unclean elections, whichever controller decided them [UncleanLeaderElectionsPerSec]."""
     min_isr_lowered: int = 0

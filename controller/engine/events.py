@@ -32,8 +32,8 @@ class Submitted:
 class Turn:
     """Runs due tasks and queued requests, and seals their records into batches. Allowed at any time.
 
-    `log_end`: the base offset of the next batch. `wall_ms`: for append times. `voters`: the voter sets in the log.
-    `fetchers`: it is asked only where the kind of the voters matters.
+    `log_end` is the base offset of the next batch, `wall_ms` is its append time, and `voters` has the voter sets in
+    the log. `fetchers` is called only when a handler must tell Kafka voters from Quorate voters.
     """
 
     log_end: Offset
@@ -174,7 +174,7 @@ class ControllerEffects:
     """Problems that an operator has to fix, for logs."""
     faults: tuple[Fault, ...] = ()
     run: LongRequest | None = None
-    """To run in a worker thread."""
+    """A request to run in a worker thread."""
     probes: tuple[Probe, ...] = ()
     """Each must be followed by one `PortsProbed` event."""
 

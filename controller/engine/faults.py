@@ -58,6 +58,6 @@ class Situation(enum.Enum):
 
 
 def rejection(situation: Situation, detail: str = "") -> RequestRejected:
-    """The error that the caller gets."""
+    """Returns the error that the client gets in this situation."""
     code, message = situation.value
     return RequestRejected(code, f"{message} {detail}".rstrip())

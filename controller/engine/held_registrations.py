@@ -16,7 +16,9 @@ from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import BrokerRegistrationResponse
 
 ROLL_CALL_HOLD_MS: Final = 3_000
-"""It is shorter than the timeout of a Kafka broker's request, so that the broker logs the response."""
+"""How long a registration is held during a roll call. This is shorter than a Kafka broker's request timeout, so
+that the broker logs the response.
+"""
 
 
 def why_held_by_roll_call(broker_id: int) -> str:
@@ -40,7 +42,9 @@ class HeldRegistrations:
         return iter(self._held.values())
 
     def takes(self, pending: PendingRequest, response: object, responses: list[OutboundResponse]) -> bool:
-        """Holds the request if its handler has said "not yet". A request that it replaces goes to `responses`."""
+        """Holds the request if it is a registration that its handler has deferred, and returns whether it did. The
+        rejection of a request that it replaces is appended to `responses`.
+        """
         if not (
             isinstance(response, BrokerRegistrationResponse)
             and response.error_code is ErrorCode.request_timed_out
@@ -50,7 +54,7 @@ class HeldRegistrations:
         return True
 
     def hold(self, pending: PendingRequest, responses: list[OutboundResponse]) -> None:
-        """Holds a registration. A request that it replaces goes to `responses`."""
+        """Holds a registration. The rejection of a request that it replaces is appended to `responses`."""
         if (replaced := self._held.get(pending.request.broker_id)) is not None:
             responses.append(replaced.reject_for(Situation.EXPIRED))
         self._held[pending.request.broker_id] = pending

@@ -110,7 +110,7 @@ class Leadership(Operations[UncommittedState]):
         return not self.tasks.is_failing_over or now_ms >= self.long_requests_wait_until_ms
 
     def start_long_request(self, outcome: Outcome) -> None:
-        """Leaves the first request of the queue to a worker thread."""
+        """Hands the first request of the queue to a worker thread."""
         pending = self.queue.first
         context = self.context(outcome.now_ms, outcome.wall_ms, pending)
 
@@ -175,10 +175,11 @@ class Leadership(Operations[UncommittedState]):
         return outbound
 
     def is_in_steps(self) -> bool:
+        """Whether an incremental operation is in progress. Other requests and tasks wait for its last step."""
         return self.unfinished is not None
 
     def _renew_waiting_sessions(self, origin: PendingRequest | Task, now_ms: int) -> None:
-        """Keeps the brokers alive whose heartbeats had to wait for an operation in steps, or began it."""
+        """Renews the sessions of brokers whose heartbeats started an incremental operation or had to wait for it."""
         for waiting in (origin, *self.queue):
             if isinstance(waiting, PendingRequest) and isinstance(waiting.request, BrokerHeartbeatRequest):
                 self.sessions.renew(waiting.request.broker_id, waiting.request.broker_epoch, now_ms)

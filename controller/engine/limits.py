@@ -18,7 +18,9 @@ class EngineLimits:
     partitions_per_slice: int = PARTITIONS_PER_SLICE
     """How many partitions an operation or a task checks; requests are served between the slices."""
     uncommitted_records: int = 20_000
-    """An operation in steps pauses while so many records are uncommitted, because each batch keeps an image alive."""
+    """An incremental operation pauses while this many records are uncommitted, because each batch keeps an image
+    alive.
+    """
     long_cost: int = LONG
     """A request that costs more runs in a worker thread."""
     record_group: BatchLimit = LOG_BATCH

@@ -1,7 +1,7 @@
 """Decides which requests the active controller accepts while its disk is below the free-space floor.
 
-The remaining space is kept for what running brokers need. Fencing and voter changes are no requests to the engine, so
-they always continue.
+The remaining space is reserved for what running brokers need. Fencing and voter changes do not pass through this
+check, so they always continue.
 """
 
 from typing import Final
