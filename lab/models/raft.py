@@ -259,8 +259,8 @@ class Raft(Model):
     def scene(self) -> Scene:
         tables = []
         if observers := [name for name in self.nodes if name not in self.voters]:
-            seen = tuple((name, ", ".join(self.applied(name)) or "nothing") for name in observers)
-            tables.append(Table("What observers have applied", ("observer", "since its start"), seen))
+            applied_rows = tuple((name, ", ".join(self.applied(name)) or "nothing") for name in observers)
+            tables.append(Table("What observers have applied", ("observer", "since its start"), applied_rows))
         if shown := self.requests[-_SHOWN_REQUESTS:]:  # last: the page keeps the last row in view
             rows = tuple((request.text, request.node.name, request.response) for request in shown)
             tones: tuple[Tone, ...] = tuple(request.tone for request in shown)

@@ -107,11 +107,11 @@ class RaftTrace(Trace):
         if response.diverging is not None:
             return "logs differ", "data"
         before = self._high_watermarks.get(target, 0)
-        now = self._high_watermarks[target] = response.high_watermark or 0
+        high_watermark = self._high_watermarks[target] = response.high_watermark or 0
         if len(response.batches) > 2:
             return f"{len(response.batches)} entries", "data"
         if response.batches:
             return ", ".join(map(value_of, response.batches)), "data"
-        if now > before:
+        if high_watermark > before:
             return "committed", "data"
         return "heartbeat", "announce" if self.in_paper_words else "heartbeat"

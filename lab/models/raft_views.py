@@ -119,17 +119,15 @@ class RaftViews:
             return "Copies committed entries. It never votes or leads."
         if node.core.leads:
             return f"Leads and {self._commit_ability(node)}."
-        reached = self._reached(node)
+        reachable = self._reached(node)
         election = node.core.election
         is_successor = election.leader_id is None and (node.name, election.epoch) in self._trace.successors
-        if len(reached) < self._majority and is_successor:
-            return (
-                f"Stood as the old leader's successor. It reaches only {len(reached)} of {len(self._voters)}."
-            )
-        if len(reached) < self._majority:
-            return f"Cannot be elected: it reaches {len(reached)} of {len(self._voters)} voters."
-        newer = [voter.name for voter in reached if _last_entry(voter) > _last_entry(node)]
-        if len(reached) - len(newer) < self._majority:
+        if len(reachable) < self._majority and is_successor:
+            return f"Stood as the old leader's successor. It reaches only {len(reachable)} of {len(self._voters)}."
+        if len(reachable) < self._majority:
+            return f"Cannot be elected: it reaches {len(reachable)} of {len(self._voters)} voters."
+        newer = [voter.name for voter in reachable if _last_entry(voter) > _last_entry(node)]
+        if len(reachable) - len(newer) < self._majority:
             return f"Cannot be elected: its log is behind {', '.join(newer)}."
         may_lead = " Its log is new enough to lead." if node.core.log.end.offset else ""
         match node.core.role:
