@@ -34,7 +34,7 @@ REORDER: Final = Action("reorder", "Random delay, ms", choices=("0", "100", "300
 
 @attrs.define(eq=False)
 class Host(Generic[P]):
-    """A machine. Only its disk survives a crash."""
+    """A simulated machine that runs one process. Only its disk survives a crash."""
 
     id: NodeId
     name: str
@@ -76,7 +76,7 @@ class Cluster(Model, Generic[P]):
 
     @abc.abstractmethod
     def observe(self, host: Host[P], effects: Effects) -> None:
-        """Sees the effects that are carried out."""
+        """Called with each step's effects after they were executed, so that a subclass can check them."""
 
     @abc.abstractmethod
     def label(self, message: object) -> tuple[str, MessageKind]: ...
@@ -188,6 +188,7 @@ class Cluster(Model, Generic[P]):
         self._set_alarm(host)
 
     def _release(self, host: Host[P]) -> None:
+        """Executes, in order, the waiting effects whose flush has finished."""
         while host.status == "up" and host.unflushed and host.unflushed[0][0] <= self.schedule.now_ms:
             self._carry_out(host, host.unflushed.popleft()[1])
 
@@ -243,5 +244,5 @@ class Cluster(Model, Generic[P]):
 
 
 def in_row(index: int, count: int, y: float) -> tuple[float, float]:
-    """The place of one of `count` nodes that are spread over a row."""
+    """Returns the position of one of `count` nodes that are spread over a row."""
     return (index / (count - 1) if count > 1 else 0.5), y

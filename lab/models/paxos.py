@@ -68,7 +68,7 @@ class Paxos(Cluster[Role]):
         self.learned: dict[str, str] = {}
         self.ballots = 0
         self._erased = False
-        """The invariants assume that disks last. After an erasure the scene shows the damage, and the run goes on."""
+        """Whether a disk was erased. The invariants assume durable disks, so they are then no longer checked."""
         super().__init__(seed, (*PROPOSERS, *acceptors, *LEARNERS), world)
 
     def boot(self, node_id: NodeId, disk: Sequence[object]) -> Role:

@@ -6,6 +6,8 @@ from quorate.metadata.errors import check
 
 
 class PaxosInvariants:
+    """Checks Paxos's safety properties against the effects of all nodes."""
+
     def __init__(self, acceptors: int) -> None:
         self.requested = {NO_OP}
         self.chosen: dict[int, str] = {}

@@ -110,7 +110,7 @@ class Raft(Model):
         return self.in_role("leader")
 
     def leader(self) -> str:
-        """The leader with the highest epoch, or an empty text."""
+        """The leader with the highest epoch, or an empty string."""
         return "".join(self.leaders()[-1:])
 
     def others(self, *names: str) -> list[str]:

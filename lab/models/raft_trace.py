@@ -35,7 +35,7 @@ class RaftTrace(Trace):
         self.after_step: Callable[[SimNode], None] = lambda node: None
         self.in_paper_words = False
         self.successors: set[tuple[str, int]] = set()
-        """The nodes that stood because a resigning leader named them, each with that epoch."""
+        """The nodes that became candidates because a resigning leader named them, each with that epoch."""
         self._pre_voters: set[str] = set()
         """The nodes whose latest decision was on a pre-vote. The response itself does not say."""
         self._fetch_offsets: dict[NodeId, int] = {}

@@ -36,7 +36,7 @@ class ReplicatedLog(Cluster[P]):
 
     @abc.abstractmethod
     def applied(self, host: Host[P]) -> list[str]:
-        """The values that the node takes for final, in order."""
+        """The values that the node considers final, in order."""
 
     @abc.abstractmethod
     def stored(self, host: Host[P]) -> list[str]: ...
@@ -80,6 +80,7 @@ class ReplicatedLog(Cluster[P]):
         return ""
 
     def damage(self) -> str:
+        """Describes lost writes or conflicting logs. Returns an empty string if there are none."""
         lost = self.lost
         return f"Acknowledged and then lost: {', '.join(lost)}." if lost else self.conflict()
 

@@ -9,6 +9,8 @@ from quorate.lab.scene import Table
 
 @attrs.frozen(kw_only=True)
 class Takeover:
+    """The measured cost of one controller failover."""
+
     node: str
     partitions: int
     """The number of partitions in the controller's image when it becomes active."""

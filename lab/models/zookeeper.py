@@ -40,7 +40,7 @@ class ZooKeeperElection(Cluster[Part]):
         self.woken = 0
         self.rejected: list[Put] = []
         self._writers: dict[Put, int] = {}
-        """The number of the znode with which the writer was elected. It is the reference for the tokens."""
+        """For each write, the number of its writer's election znode. `damage` compares these, not the tokens."""
         self._elected_with: dict[str, int] = {}
         self._options = options
         store = ("store",) if "fence" in options else ()

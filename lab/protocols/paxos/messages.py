@@ -74,11 +74,15 @@ class Heartbeat:
 
 @value_class
 class CatchUp:
+    """A lagging replica asks the leader for the chosen values from `first_slot` on."""
+
     first_slot: int
 
 
 @value_class
 class Chosen:
+    """Tells another replica that these votes are chosen."""
+
     votes: tuple[Vote, ...]
 
 

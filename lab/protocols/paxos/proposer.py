@@ -33,6 +33,8 @@ class RoundUsed:
 
 
 class Proposer:
+    """A proposer's current ballot, the promises that it has received, and its proposals."""
+
     def __init__(self, node_id: NodeId, acceptors: Sequence[NodeId], disk: Iterable[object]) -> None:
         self.phase = Phase.IDLE
         self.ballot = NO_BALLOT
