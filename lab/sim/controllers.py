@@ -152,7 +152,7 @@ class SimController(ControllerMachine):
         elif type(request) in HANDLERS:
             self._submit(request, respond, connected)
         else:
-            raise InvariantViolated(f"{self._node.name} was asked {request}")
+            raise InvariantViolated(f"{self._node.name} received an unexpected request: {request}")
 
     def _read(self, request: ReadTopic, respond: Respond) -> None:
         """Serves a read. A leader confirms its leadership first; other nodes use a possibly stale image."""

@@ -86,7 +86,7 @@ class LivenessPhase:
             leader.crash()
             world.schedule.after(world.rng.randint(1, 5000), lambda: None if leader.up else leader.start())
         within_ms = 2 * world.options.session_ms + SERVED_WITHIN_MS
-        world.run_while(lambda: not self._fencing_is_correct(), within_ms, "fence around the dead broker")
+        world.run_while(lambda: not self._fencing_is_correct(), within_ms, "fencing of the dead broker")
 
 
 def _is_running(node: "SimNode") -> bool:
