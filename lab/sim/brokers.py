@@ -119,10 +119,12 @@ class SimBroker(BrokerMachine):
         """Notifies the invariant checks, the forwarder and, last, the lifecycle."""
         self._images.on_published(self._node.name, self._node.incarnation, publication)
         self._forward(forwarding.ImagePublished(Offset(publication.image.offset)))
-        seen = publication.image.cluster.brokers.get(self._node.id)
+        own_registration = publication.image.cluster.brokers.get(self._node.id)
         registration = None
-        if seen is not None:
-            registration = lifecycle.SeenRegistration(seen.incarnation_id, seen.epoch, seen.fenced)
+        if own_registration is not None:
+            registration = lifecycle.SeenRegistration(
+                own_registration.incarnation_id, own_registration.epoch, own_registration.fenced
+            )
         self._step_lifecycle(lifecycle.Published(Offset(publication.image.offset), registration))
         if publication.cause is Cause.LOG and any(
             broker is not None and broker.is_stopping and broker_id != self._node.id
@@ -168,7 +170,7 @@ class SimBroker(BrokerMachine):
                 self._node.note(effect.text)
 
     def _registration(self) -> brokers.BrokerRegistrationRequest:
-        marks = (
+        quorate_features = (
             brokers.Feature(name=LIGHTWEIGHT, min_supported_version=1, max_supported_version=1),
             brokers.Feature(
                 name=SNAPSHOT_FORMAT, min_supported_version=0, max_supported_version=PACKED_FORMAT
@@ -184,7 +186,7 @@ class SimBroker(BrokerMachine):
             features=(
                 brokers.Feature(name=ELR_VERSION, min_supported_version=0, max_supported_version=1),
                 brokers.Feature(name="metadata.version", min_supported_version=1, max_supported_version=25),
-                *(() if self._node.is_kafka else marks),
+                *(() if self._node.is_kafka else quorate_features),
             ),
             listeners=(listener,) if self._node.options.has_early_fencing else (),
             log_dirs=self._directories,

@@ -71,8 +71,8 @@ class Clients:
         self._waiting[node] = still_waiting
 
     def _complete(self, node: SimNode, batch: RecordBatch) -> None:
-        own = node.disk.log.at(batch.base_offset)
-        if own is not None and own.data == batch.data:
+        stored_batch = node.disk.log.at(batch.base_offset)
+        if stored_batch is not None and stored_batch.data == batch.data:
             self.acknowledged.append(batch)
             self.acknowledged_by.append(node)
             self._marks["write acknowledged"] += 1
