@@ -1,4 +1,7 @@
-"""Runs a state from time 0 and records its frames for the page. Nothing is kept between two replays."""
+"""Runs a saved lab state (lesson, seed and clicks) from time 0 and records its frames for the page.
+
+Nothing is kept between two replays.
+"""
 
 from collections.abc import Sequence
 from typing import Any, Final
@@ -83,7 +86,7 @@ def version_notice(state: State) -> str:
 
 
 def replay(lessons: Sequence[Lesson], state: State) -> dict[str, Any]:
-    """The run of a state, ready for JSON."""
+    """Runs the state and returns its frames, messages and captions as a JSON document."""
     step = find_step(lessons, state)
     seed, options = step.seed if state.seed is None else state.seed, step.defaults | state.options
     state = attrs.evolve(state, seed=seed, options=options)

@@ -55,6 +55,7 @@ class Connection:
         return Packet(self.opened_ms, self.sent, data, label)
 
     def takes(self, packet: Packet) -> bool:
+        """Counts the packet as received if it is the next one of this connection, and returns whether it is."""
         is_next = (packet.connection, packet.number) == (self.opened_ms, self.received + 1)
         self.received += is_next
         return is_next

@@ -140,14 +140,15 @@ class AvailabilityPhase:
         world.run_while(is_waiting, within_ms + stays_ms, f"suitable active controller after: {change}")
 
     def _may_refuse(self, voter: SimNode) -> bool:
-        """Tells whether the one exception for configuration drift can apply to this voter."""
+        """Whether the voter may decline the leadership indefinitely, because it would not enforce the ACLs."""
         config = self._configurations.processes[voter.id].config
         return self._configurations.has_acls and not (
             voter.is_kafka or config.has_authorizer or config.leads_when_unfit
         )
 
     def _must_yield(self, voter: SimNode) -> bool:
-        """Tells whether it conflicts with a healthy Kafka voter, or with a healthy majority with equal settings.
+        """Whether the voter's settings conflict with a healthy Kafka voter's, or with those shared by a healthy
+        majority.
 
         That is not required after links were cut, because a failed handover is retried only much later.
         """

@@ -1,4 +1,4 @@
-"""Runs the controllers' real preference logic on random configurations.
+"""Simulates configuration drift: runs the controllers' real leader preference logic on random configurations.
 
 This module replaces the tasks and sockets of `quorate.controller.fitness.watch`.
 """
@@ -103,7 +103,9 @@ class Configurations:
 
 
 class ConfiguredProcess:
-    """One incarnation of a voter. It answers questions about its settings and, unless it is Kafka's, asks them."""
+    """One incarnation of a voter. It reports its settings to peers and, unless it is a Kafka voter, requests
+    theirs.
+    """
 
     def __init__(
         self,
