@@ -1,7 +1,7 @@
 """Commands that read Kafka's znodes, from --dump FILE or from --zookeeper HOST:PORT,…/CHROOT.
 
     @tree_command
-    def plan(printer: Printer, found: LoadedTree, ...) -> None:
+    def plan(printer: Printer, tree: LoadedTree, ...) -> None:
 
 --zookeeper-config FILE has the credentials and secrets.
 """
