@@ -127,7 +127,7 @@ async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Addres
     kinds = [failure.kind for failure in failures.values()]
     if kinds.count(FailureKind.AUTHENTICATION_FAILED) == len(addresses):
         reasons = {addresses[id]: failure.text for id, failure in failures.items()}
-        raise NoResponse("The login failed at the brokers", reasons, Kind.REFUSED)
+        raise NoResponse("Authentication failed at the brokers", reasons, Kind.REFUSED)
     return [
         f"broker {id} does not respond at {addresses[id]}: {failure.text}" for id, failure in failures.items()
     ]

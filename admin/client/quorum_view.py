@@ -68,7 +68,7 @@ from quorate.metadata.server.reported_quorums import (
     group_by_quorum,
 )
 
-_DENIES_VOTERS: Final = "it denies the requests of Kafka's voters; correct its super.users"
+_DENIES_VOTERS: Final = "it denies the requests of Kafka voters; correct its super.users"
 IDENTITY_REQUEST: Final = MetadataRequest(topics=(), allow_auto_topic_creation=False)
 """A request that every node except a Kafka controller responds to, in any state."""
 
@@ -206,7 +206,7 @@ def with_observers(replicas: Sequence[Replica], responses: Iterable[Any]) -> tup
 
     def completed(replica: Replica) -> Replica:
         if replica.role == "voter" and replica.id in replaced:
-            why = f"the process at {replica.address} is a controller of Kafka with a new directory"
+            why = f"the process at {replica.address} is a Kafka controller with a new directory"
             return attrs.evolve(replica, kind=None, no_vote=why, is_replaced=True)
         if replica.role == "observer" and (replica.id, replica.directory_id) in identified:
             return attrs.evolve(replica, kind=Kind.QUORATE)

@@ -81,7 +81,7 @@ class VoterReport:
         majority = len(self.voters) // 2 + 1
         if len(others) < majority:
             return (
-                f"keep voter {node_id} running, because the others are no majority. Give the new node an unused id and "
+                f"keep voter {node_id} running, because the others are too few. Give the new node an unused id and "
                 f"an address of its own, run `quorate quorum add-controller`, and then `remove-controller {node_id}`"
             )
         if len(others) - len(failed) < majority:
@@ -367,7 +367,7 @@ async def _endpoint(
         return former
     raise Refused(
         f"Node {key.id} has not registered as a controller.",
-        why="it is a broker, which cannot vote, a controller that has just started, or a standby of Kafka's quorum",
+        why="it is a broker, which cannot vote, a controller that has just started, or a standby of a Kafka quorum",
         remedy="if it is a controller, add --address HOST:PORT of its controller listener",
     )
 
