@@ -50,7 +50,7 @@ class Look:
 
 
 async def wait_until_stable(
-    look: Callable[[], Awaitable[Look]], report: Callable[[str], None], *, wait_s: float, stable_s: float
+    observe: Callable[[], Awaitable[Look]], report: Callable[[str], None], *, wait_s: float, stable_s: float
 ) -> Look:
     """Returns when there has been no obstacle for `stable_s`, or with the first obstacles after `wait_s`."""
     deadline = trio.current_time() + wait_s
@@ -58,7 +58,7 @@ async def wait_until_stable(
     reported: Sequence[str] = ()
     while True:
         began = trio.current_time()
-        observation = await look()
+        observation = await observe()
         if observation.obstacles:
             clear_since = None
             if trio.current_time() >= deadline:
@@ -97,7 +97,7 @@ async def _look_at(session: Session, broker: int) -> Look:
         return Look([f"broker {broker} is fenced or not registered (unfenced brokers: {unfenced})"])
     partitions = _partitions(cluster)
     adding = await _adding_replicas(session)
-    holders = {broker}.union(*(partition.isr_nodes for partition in partitions.values()))
+    required_brokers = {broker}.union(*(partition.isr_nodes for partition in partitions.values()))
     obstacles = [*replica_obstacles(partitions, adding)]
     if obstacles:
         assigned = {replica for partition in partitions.values() for replica in partition.replica_nodes}
@@ -105,14 +105,16 @@ async def _look_at(session: Session, broker: int) -> Look:
             f"broker {id} is fenced or not registered" for id in sorted(assigned - addresses.keys())
         ]
     obstacles += await _unresponsive_brokers(
-        session, {id: addresses[id] for id in holders & addresses.keys()}
+        session, {id: addresses[id] for id in required_brokers & addresses.keys()}
     )
     if obstacles:
         return Look(obstacles)
-    own = await session.client.call_at(addresses[broker], _ALL_TOPICS, session.timeout_ms)
-    if own.cluster_id != cluster.cluster_id or all(node.node_id != broker for node in own.brokers):
+    broker_metadata = await session.client.call_at(addresses[broker], _ALL_TOPICS, session.timeout_ms)
+    if broker_metadata.cluster_id != cluster.cluster_id or all(
+        node.node_id != broker for node in broker_metadata.brokers
+    ):
         return Look([f"the process at {addresses[broker]} does not serve as broker {broker} yet"])
-    partitions = _partitions(own)
+    partitions = _partitions(broker_metadata)
     return Look([*replica_obstacles(partitions, adding)], partitions, addresses[broker])
 
 
@@ -168,7 +170,7 @@ async def lasting_risks(session: Session, observation: Look) -> list[str]:
                 for result in response.results
                 for config in result.configs
             }
-    tight = [
+    at_min_isr = [
         topic_partition
         for topic_partition, partition in observation.partitions.items()
         if len(partition.isr_nodes) <= minimums.get(topic_partition[0], 1)
@@ -176,9 +178,9 @@ async def lasting_risks(session: Session, observation: Look) -> list[str]:
     warnings = await hidden_topic_warnings(session)
     if len(minimums) < len(topics):
         warnings.append("could not read min.insync.replicas of all topics, and assumed 1 for the others")
-    if tight:
+    if at_min_isr:
         warnings.append(
-            f"there is no replica beyond min.insync.replicas in {partition_names(tight)}: "
+            f"there is no replica beyond min.insync.replicas in {partition_names(at_min_isr)}: "
             "writes with acks=all fail there while one of the replicas is stopped"
         )
     return warnings

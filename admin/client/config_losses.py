@@ -56,9 +56,9 @@ def inherited(layers: Layers) -> dict[str, str]:
     return values
 
 
-def altered(own: Values, changes: Iterable[IncrementalAlterableConfig]) -> dict[str, str]:
+def altered(overrides: Values, changes: Iterable[IncrementalAlterableConfig]) -> dict[str, str]:
     """Applies changes as a controller does: an unset list starts from Kafka's default, not the inherited one."""
-    values = dict(own)
+    values = dict(overrides)
     for change in changes:
         present = _items(values.get(change.name, TOPIC_KEYS[_POLICY].default or ""))
         operand = change.value or ""

@@ -68,7 +68,7 @@ async def of_topic_configs(session: Session, names: Sequence[str], changes: _Cha
             for loss in losses({**fallback, **topic.own}, fallback | altered(topic.own, changes)):
                 topics_by_loss[loss].add(name)
     return Impact(
-        warnings=[*warnings, *(f"{_named(losers)}: {loss}" for loss, losers in topics_by_loss.items())]
+        warnings=[*warnings, *(f"{_named(affected)}: {loss}" for loss, affected in topics_by_loss.items())]
     )
 
 
@@ -101,11 +101,11 @@ async def of_broker_configs(session: Session, names: Sequence[str], changes: _Ch
         for loss in losses(before, after):
             topics_by_loss.setdefault(loss, set())
         for topic in topics_by_broker[broker] & topics.keys():
-            own = topics[topic].own
-            for loss in losses({**before, **own}, {**after, **own}):
+            overrides = topics[topic].own
+            for loss in losses({**before, **overrides}, {**after, **overrides}):
                 topics_by_loss.setdefault(loss, set()).add(topic)
     return Impact(
-        warnings=[*warnings, *(f"{_named(losers)}: {loss}" for loss, losers in topics_by_loss.items())]
+        warnings=[*warnings, *(f"{_named(affected)}: {loss}" for loss, affected in topics_by_loss.items())]
     )
 
 

@@ -29,29 +29,29 @@ async def elect_all(session: Session, election_type: int) -> Outcomes:
     if response.error_code is not ErrorCode.policy_violation:
         return _outcomes(response, "No leader was elected.")
     partitions = await read_partitions(session)
-    in_need = [
+    candidates = [
         topic_partition
         for topic_partition, partition in partitions.items()
         if _needs(election_type, partition)
     ]
-    return await elect(session, election_type, in_need)
+    return await elect(session, election_type, candidates)
 
 
 async def elect(session: Session, election_type: int, topic_partitions: Sequence[TopicPartition]) -> Outcomes:
     """Returns an outcome for each of these partitions."""
     outcomes: Outcomes = {}
     batch_size = _BATCH_SIZE
-    done = 0
+    completed = 0
     failure = "No leader was elected."
-    while done < len(topic_partitions):
-        batch = topic_partitions[done : done + batch_size]
+    while completed < len(topic_partitions):
+        batch = topic_partitions[completed : completed + batch_size]
         response = await _request(session, election_type, batch)
         if response.error_code is ErrorCode.policy_violation and len(batch) > 1:
             batch_size = len(batch) // 2  # the controller's limit is configured lower
             continue
         outcomes |= _outcomes(response, failure)
-        done += len(batch)
-        failure = f"The elections stopped after {done:,} of {len(topic_partitions):,} partitions."
+        completed += len(batch)
+        failure = f"The elections stopped after {completed:,} of {len(topic_partitions):,} partitions."
     return outcomes
 
 

@@ -86,24 +86,24 @@ async def describe_quorum(
 async def quorum_view(session: Session) -> QuorumView:
     """Collects the quorum's status from the leader and every voter or, without a leader, from all known nodes."""
     # Half of the time is reserved for the other nodes, in case there is no leader.
-    patience_ms = session.timeout_ms // 2
+    leader_timeout_ms = session.timeout_ms // 2
     try:
-        response, partition = await describe_quorum(session, patience_ms)
+        response, partition = await describe_quorum(session, leader_timeout_ms)
     except NoResponse:
         view = await _leaderless(session)
         if not any(replica.leads and replica.error is None for replica in view.replicas):
             return view
         # A leader has responded after all. Slow DNS or an election used up the first attempt.
         try:
-            response, partition = await describe_quorum(session, patience_ms)
+            response, partition = await describe_quorum(session, leader_timeout_ms)
         except NoResponse:
             return view
     addresses = _addresses(response)
     voters = [voter.replica_id for voter in partition.current_voters]
     requests = {id: (addresses[id], flush_times_request(id)) for id in voters if id in addresses}
-    of_voters = [address for address, _ in requests.values()]
+    voter_addresses = [address for address, _ in requests.values()]
     responses = await call_nodes(
-        {**requests, **_about([*of_voters, *session.servers])}, session.request_options
+        {**requests, **_about([*voter_addresses, *session.servers])}, session.request_options
     )
     unreachable = {id: unreachable_reason(responses[id], has_leader=True) for id in requests}
     replicas = [
@@ -374,10 +374,10 @@ async def _leaderless(session: Session) -> QuorumView:
     requests = {str(address): (address, IDENTITY_REQUEST) for address in session.servers}
     responses = await call_nodes({**requests, **_about(session.servers)}, session.request_options)
     voters = await _find_voters(session, responses)
-    controllers, of_kafka = await _kafka_controllers(session, responses)
-    responses |= of_kafka
+    controllers, kafka_responses = await _kafka_controllers(session, responses)
+    responses |= kafka_responses
     received = [responses[address] for address in requests if failure_text(responses[address]) is None]
-    of_voters = {voter.address for voter, _ in voters}
+    voter_addresses = {voter.address for voter, _ in voters}
     versions = {str(address): responses[address, API_VERSIONS] for address in session.servers}
     denying = {
         address
@@ -392,10 +392,10 @@ async def _leaderless(session: Session) -> QuorumView:
         replicas=(
             *(
                 attrs.evolve(
-                    _with_vote(voter, where, responses),
-                    error=unreachable_reason(responses[where], has_leader=False),
+                    _with_vote(voter, voter_address, responses),
+                    error=unreachable_reason(responses[voter_address], has_leader=False),
                 )
-                for voter, where in voters
+                for voter, voter_address in voters
             ),
             *(
                 Replica(
@@ -408,7 +408,7 @@ async def _leaderless(session: Session) -> QuorumView:
                     error=failure_text(responses[address]),
                 )
                 for address in requests | controllers
-                if address not in of_voters
+                if address not in voter_addresses
             ),
         ),
         quorums=_quorums(session, responses),
@@ -458,9 +458,9 @@ async def _find_voters(session: Session, responses: dict[Any, Any]) -> list[tupl
             for node in response.brokers
         ]
         await ask(Address(node.host, node.port) for node in listed)
-    await ask(where for _, where in known())
+    await ask(voter_address for _, voter_address in known())
     voters = known()
-    await ask(where for _, where in voters)
+    await ask(voter_address for _, voter_address in voters)
     return voters
 
 

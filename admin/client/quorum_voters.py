@@ -344,15 +344,15 @@ def _observer(report: VoterReport, node_id: int, directory_id: uuid.UUID | None)
 
 
 async def _endpoint(
-    session: Session, report: VoterReport, key: ReplicaKey, given: Address | None
+    session: Session, report: VoterReport, key: ReplicaKey, explicit_address: Address | None
 ) -> Endpoint:
     """Returns the controller's endpoint: the given one, or else the best of those that its id is known by.
 
     Beside Kafka's voters, Quorate's controller does not register before it votes. A registration with its id is then
     that of the voter which it replaces.
     """
-    if given is not None:
-        return Endpoint(report.listener, given.host, given.port)
+    if explicit_address is not None:
+        return Endpoint(report.listener, explicit_address.host, explicit_address.port)
     former = report.endpoints.get(key.id)
     if former is not None and await _found_at(session, key, [Address(former.host, former.port)]):
         return former
@@ -444,15 +444,15 @@ async def apply_step(session: Session, step: Step, report: Callable[[str], None]
     deadline = trio.current_time() + session.timeout_ms / 1000
     last_error = "the leader did not respond"
     while True:
-        left_ms = int((deadline - trio.current_time()) * 1000)
-        if left_ms <= 0:
+        remaining_ms = int((deadline - trio.current_time()) * 1000)
+        if remaining_ms <= 0:
             raise TimedOut(
                 f"Could not {step} in {session.timeout_ms / 1000:g} s.",
                 why=last_error,
                 remedy="see `quorate quorum status`; you can repeat the command at any time",
             )
         try:
-            response = await session.client.call_controller(step.request(left_ms), left_ms)
+            response = await session.client.call_controller(step.request(remaining_ms), remaining_ms)
         except cluster_client.NoResponse as error:
             last_error = str(error)
         else:
