@@ -1,8 +1,9 @@
-"""Waits in a rolling restart until a broker is back, and the next one may stop.
+"""Waits during a rolling restart until a broker has recovered, so that the next one can be stopped.
 
-The cluster's metadata alone cannot tell. A dead broker may stay in its ISRs until its session expires, so each broker
-must respond itself. A broker serves only after it has replayed its new registration, so its own metadata never has the
-ISRs of its former process. A broker that was just told to stop still responds, so the result must hold for a while.
+The cluster metadata is not enough to tell. A dead broker may stay in its ISRs until its session expires, so each
+broker must also respond to a request. A broker serves requests only after it has replayed its new registration, so
+its own metadata never shows the ISRs of its previous process. A broker that was just told to stop still responds,
+so the result must stay the same for a while.
 """
 
 import contextlib

@@ -116,7 +116,7 @@ def _named(topics: Collection[str]) -> str:
 
 
 async def _topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _Topic], list[str]]:
-    """Returns the topics that were described, and a warning of the others that may exist."""
+    """Returns the topics that could be described, and a warning about those that could not but may exist."""
     topics, unread = {}, []
     for part in in_parts(names):
         for result in (await session.write(_request(ResourceType.TOPIC, part, KEYS))).results:

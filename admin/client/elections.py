@@ -1,7 +1,7 @@
-"""Leader elections for any number of partitions.
+"""Requests leader elections for any number of partitions.
 
-A controller, Kafka's too, limits the changes of one request. A restarted broker of a large cluster needs more
-elections than that, so they are then requested in batches.
+Both Quorate and Kafka controllers limit the changes that one request may make. After a broker restart, a large
+cluster needs more elections than that, so they are then requested in batches.
 """
 
 from collections.abc import Sequence
@@ -93,7 +93,7 @@ def _outcomes(response: ElectLeadersResponse, failure: str) -> Outcomes:
         for topic in response.replica_election_results
         for partition in topic.partition_result
     }
-    # The response has no message at its top, so the partitions carry the reason for a rejected request.
+    # The response has no top-level error message, so the partitions carry the reason for a rejected request.
     reason = next((message for _, message in outcomes.values()), None)
     check_response(failure, response.error_code, reason)
     return outcomes

@@ -27,7 +27,7 @@ DISPLAY_NAMES: Final = {
     "silent": "not fetching",
     "asked": "unknown",
 }
-"""The roles and states that people see, where the JSON document keeps an older word."""
+"""The text output's names for roles and states whose JSON values keep an older name."""
 EMPTY_MEMBER: Final = "run `quorate storage set-aside` for it, and start it"
 """The advice for emptying an ensemble member, which corresponds to reformatting a controller."""
 _SEVERAL_ENSEMBLES_REMEDY: Final = (
@@ -206,7 +206,7 @@ class QuorumView:
         return 0 < len(self.voters) < self._needed + sum(voter.is_replaced for voter in self.voters)
 
     def _votes(self) -> list[str]:
-        """How many votes are needed, and how many there are."""
+        """Returns a message that compares the available votes with the majority, if the voters are known."""
         total, votes = len(self.voters), sum(voter.can_vote for voter in self.voters)
         if total == 0:
             return [_NO_VOTERS] if self.has_no_voters else []
@@ -225,7 +225,7 @@ class QuorumView:
             return _SEVERAL_ENSEMBLES_REMEDY if self.is_ensemble else SEVERAL_QUORUMS_REMEDY
         if self.leader_id is not None:
             replaced = [voter.id for voter in self.voters if voter.is_replaced]
-            if replaced and not self.is_ensemble:  # a member asks for its vote by itself
+            if replaced and not self.is_ensemble:  # an ensemble member rejoins the voters automatically
                 is_mixed = any(replica.kind is Kind.KAFKA for replica in self.replicas)
                 condition = (
                     "to give the new controller the vote" if is_mixed else "if its former disk is lost"

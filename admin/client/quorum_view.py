@@ -135,7 +135,7 @@ def _about(addresses: Iterable[Address]) -> dict[Any, tuple[Address, Any]]:
 
 
 def has_members(responses: Iterable[Any]) -> bool:
-    """Whether a response to ApiVersions among these is from a member of a ZooKeeper ensemble."""
+    """Tells whether any of these responses is an ApiVersions response from a ZooKeeper ensemble member."""
     offered = [
         api
         for response in responses
@@ -178,10 +178,10 @@ def is_from_another_node(configs: DescribeConfigsResponse | Failure | None) -> b
 
 
 def with_observers(replicas: Sequence[Replica], responses: Iterable[Any]) -> tuple[Replica, ...]:
-    """Adds the kinds of the observers that have responded, and finds the voters that a node of Kafka has replaced.
+    """Sets the implementation of each observer that responded, and marks voters that a Kafka node has replaced.
 
-    Kafka's controllers do not report their directory. But if the voter at an address is silent while an observer with
-    its id fetches, the process there is that observer.
+    Kafka controllers do not report their directory id. But if the voter at an address has stopped fetching while an
+    observer with the same id fetches, the process at that address is the observer.
     """
     identified = {
         (response.replica_id, response.replica_directory_id)
@@ -262,7 +262,7 @@ def _quorums(session: Session, responses: Mapping[Any, Any]) -> dict[ReportedQuo
 
 
 def remarks(responses: Collection[Any]) -> tuple[str, ...]:
-    """The problems that these responses report, each once. Failures are skipped."""
+    """Returns the distinct problems that these responses report. Failures are skipped."""
     texts = [response.remarks for response in responses if isinstance(response, DescribeQuorumResponse)]
     if has_members(responses):  # members before release 0.5.0 give the advice for controllers
         texts = [
@@ -296,7 +296,7 @@ def unreachable_reason(response: Any, *, has_leader: bool) -> str | None:
 async def recovery_id(
     session: Session, partition: DescribeQuorumResponsePartitionData, leader: Address | None
 ) -> uuid.UUID | None:
-    """The recovery id of the leader's log: the response to an empty Fetch contains it."""
+    """Returns the recovery id of the leader's log, which it reads from the response to an empty Fetch."""
     if leader is None:
         return None
     empty_fetch = FetchPartition(
@@ -326,7 +326,7 @@ def replicas_of(
     addresses: Mapping[int, Address],
     unreachable: Mapping[int, str | None],
 ) -> tuple[Replica, ...]:
-    """The leader's report, with addresses and the errors of the nodes that were asked."""
+    """Converts the leader's report to `Replica`s, with their addresses and connection errors."""
     states = [*partition.current_voters, *partition.observers]
     leader = next((state for state in states if state.replica_id == partition.leader_id), None)
     # The leader's own entry has its clock and log end. The others are compared with these, not with our clock.
@@ -433,9 +433,10 @@ def _are_all_unused(servers: Iterable[Address], responses: Mapping[Any, Any]) ->
 
 
 async def _find_voters(session: Session, responses: dict[Any, Any]) -> list[tuple[Replica, Address]]:
-    """Asks the voters that the given servers know, then those that these know. Adds their responses.
+    """Queries the voters that the bootstrap servers know, and then the voters that those know.
 
-    An emptied member knows no voters, but it has the addresses of the other members.
+    Their responses are added to `responses`. An ensemble member with an empty directory knows no voters, but it has
+    the addresses of the other members.
     """
 
     def known() -> list[tuple[Replica, Address]]:
@@ -467,7 +468,10 @@ async def _find_voters(session: Session, responses: dict[Any, Any]) -> list[tupl
 async def _kafka_controllers(
     session: Session, responses: Mapping[Any, Any]
 ) -> tuple[dict[str, int], dict[str, Any]]:
-    """The ids and responses of Kafka's registered controllers, by address. Only Kafka's leader names the voters."""
+    """Returns the ids and the responses of the registered Kafka controllers, by address.
+
+    Registrations are used because in a Kafka quorum only the leader reports the voters.
+    """
     request = DescribeClusterRequest(endpoint_type=CONTROLLERS)
     requests = {
         str(address): (address, request)
@@ -488,7 +492,10 @@ async def _kafka_controllers(
 
 
 def voters_known(responses: Sequence[DescribeQuorumResponse]) -> list[tuple[Replica, Address]]:
-    """The voters and their addresses, from the replica with the highest epoch; empty from older releases."""
+    """Returns the voters and their addresses according to the replica with the highest epoch.
+
+    The list is empty if only older releases responded.
+    """
     reports = [
         response
         for response in responses

@@ -53,9 +53,9 @@ class VoterReport:
     listeners: Mapping[int, tuple[Endpoint, ...]] = attrs.field(factory=dict)
     """All endpoints of each voter. Kafka's leader reports only that of the controller listener."""
     fetching: frozenset[ReplicaKey] = frozenset()
-    """The replicas that have fetched lately. A leader lists a stopped observer for minutes."""
+    """The replicas that have fetched recently. A leader keeps listing a stopped observer for minutes."""
     caught_up: frozenset[ReplicaKey] = frozenset()
-    """The replicas that lately had the whole log."""
+    """The replicas that have recently caught up with the leader."""
     is_ensemble: bool = False
 
     @property
@@ -70,7 +70,7 @@ class VoterReport:
         return self.voters.get(key.id) == key
 
     def instead_of_stop(self, node_id: int, working: Collection[int] | None = None) -> str | None:
-        """Returns what to do if this voter's stop would cost the majority; None if it may stop.
+        """Returns advice if stopping this voter would lose the majority, or None if it can stop safely.
 
         By default, the voters that fetch count as `working`.
         """
@@ -169,7 +169,7 @@ def _is_recent(ms_ago: int | None) -> bool:
 
 
 def after(report: VoterReport, steps: tuple[Step, ...]) -> dict[int, ReplicaKey]:
-    """The voters after the steps."""
+    """Returns the voter set that results from the steps."""
     voters = dict(report.voters)
     for step in steps:
         if step.adds:
@@ -238,7 +238,7 @@ async def plan_to_add(
     directory_id: uuid.UUID | None,
     address: Address | None,
 ) -> tuple[Step, ...]:
-    """The step that adds the voter."""
+    """Plans the addition of a voter."""
     voter = report.voters.get(node_id)
     if voter is not None and directory_id in (None, voter.directory_id):
         return (Step(adds=True, key=voter, endpoint=report.endpoints[node_id], already=True),)
@@ -254,7 +254,7 @@ async def plan_to_add(
 
 
 def plan_to_remove(report: VoterReport, node_id: int, directory_id: uuid.UUID | None) -> tuple[Step, ...]:
-    """The step that removes the voter; empty if it is not a voter."""
+    """Plans the removal of a voter. The plan is empty if the node is not a voter."""
     voter = report.voters.get(node_id)
     if voter is None:
         return ()
@@ -275,7 +275,7 @@ def plan_to_remove(report: VoterReport, node_id: int, directory_id: uuid.UUID | 
 
 
 def _before_replacing(report: VoterReport, voter: ReplicaKey) -> str:
-    """Returns what to do about a voter that has no successor yet."""
+    """Returns advice for a voter whose replacement is not an observer yet."""
     if report.is_ensemble:
         remedy = f"stop the member, {EMPTY_MEMBER}: it then replaces its former vote by itself"
         if voter not in report.fetching:
@@ -320,7 +320,10 @@ async def plan_to_replace(
 
 
 def _observer(report: VoterReport, node_id: int, directory_id: uuid.UUID | None) -> ReplicaKey:
-    """The node's observer: the one with the given directory id, or the only one that still fetches."""
+    """Returns the observer to promote: the one with the given directory id, or else the node's only candidate.
+
+    Observers that still fetch are preferred to those that have stopped.
+    """
     listed = [observer for observer in report.observers if observer.id == node_id]
     candidates = [observer for observer in listed if observer in report.fetching] or listed
     if directory_id is not None:
@@ -346,10 +349,10 @@ def _observer(report: VoterReport, node_id: int, directory_id: uuid.UUID | None)
 async def _endpoint(
     session: Session, report: VoterReport, key: ReplicaKey, explicit_address: Address | None
 ) -> Endpoint:
-    """Returns the controller's endpoint: the given one, or else the best of those that its id is known by.
+    """Returns the controller's endpoint: the explicit address, or else the best one known for its node id.
 
-    Beside Kafka's voters, Quorate's controller does not register before it votes. A registration with its id is then
-    that of the voter which it replaces.
+    In a quorum with Kafka voters, a Quorate controller registers only once it is a voter. Until then, a
+    registration with its id belongs to the voter that it replaces.
     """
     if explicit_address is not None:
         return Endpoint(report.listener, explicit_address.host, explicit_address.port)
@@ -373,7 +376,7 @@ async def _endpoint(
 
 
 async def _found_at(session: Session, key: ReplicaKey, addresses: Sequence[Address]) -> Address | None:
-    """Returns the first address at which a node of Quorate says that it is this replica."""
+    """Returns the first address at which a Quorate node identifies itself as this replica."""
     responses = await call_nodes(
         {address: (address, API_VERSIONS) for address in addresses}, session.request_options
     )
@@ -480,7 +483,7 @@ async def _is_applied(session: Session, step: Step) -> bool:
 
 
 async def check_stopped(session: Session, node_id: int) -> bool:
-    """Returns whether the controller is registered; True also if that is unknown.
+    """Checks that a controller may be unregistered. Returns False only if it is known not to be registered.
 
     A feature upgrade needs the support of every registered controller, so a removed one is unregistered (KIP-1312).
     Kafka's controllers reject that only for the active one, and newer releases also for voters.
