@@ -51,7 +51,7 @@ async def hidden_topic_warnings(session: Session) -> list[str]:
     """
     (topic,) = await _topics(session, [f"quorate-unused-{uuid.uuid4()}"])
     if topic.error_code is ErrorCode.topic_authorization_failed:
-        return ["this login may not describe all topics, so the others were not checked"]
+        return ["this principal may not describe all topics, so the others were not checked"]
     return []
 
 
@@ -62,7 +62,7 @@ async def of_topic_deletion(session: Session, names: Sequence[str], *, if_exists
         item = f"topic {topic.name}"
         if topic.error_code is ErrorCode.topic_authorization_failed:
             targets.append(f"delete {item}, if it exists")
-            warnings.append(f"this login may not describe {item}, so its partitions are unknown")
+            warnings.append(f"this principal may not describe {item}, so its partitions are unknown")
         elif topic.partitions:
             targets.append(
                 f"delete {item}, and the messages of its {plural(len(topic.partitions), 'partition')}"
@@ -188,7 +188,7 @@ async def of_passwords(
                 missing.append(ItemError(item=item, code=ErrorCode.resource_not_found, message=None))
         if present and present <= lost and not added:
             warnings.append(
-                f"user {result.user} loses the last password, and can no longer log in with SCRAM"
+                f"user {result.user} loses the last password, and can no longer authenticate with SCRAM"
             )
     return Impact(targets=targets, warnings=warnings, missing=missing)
 
@@ -201,10 +201,11 @@ async def of_token_expiry(session: Session, hmac: bytes) -> Impact:
             # Its id is a secret too.
             item = f"a token of {token.principal_type}:{token.principal_name}"
             return Impact(
-                targets=[f"expire {item}"], warnings=[f"clients cannot log in with {item} once it expires"]
+                targets=[f"expire {item}"],
+                warnings=[f"clients cannot authenticate with {item} once it expires"],
             )
     raise Refused(
-        "No token that this login may describe has this HMAC.", remedy="check `quorate tokens describe`"
+        "No token that this principal may describe has this HMAC.", remedy="check `quorate tokens describe`"
     )
 
 

@@ -11,7 +11,7 @@ from quorate.metadata.explained import ExplainedError
 
 _REMEDIES: Final = {
     ErrorCode.delegation_token_auth_disabled: "set the same delegation.token.secret.key on all nodes",
-    ErrorCode.delegation_token_request_not_allowed: "log in with a password or certificate (--command-config)",
+    ErrorCode.delegation_token_request_not_allowed: "authenticate with a password or certificate (--command-config)",
 }
 """Remedies by error code, for responses that have no field for an error message."""
 

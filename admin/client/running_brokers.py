@@ -27,7 +27,7 @@ from quorate.metadata.protocol.configs import (
     DescribeConfigsResourceResult,
 )
 
-REMEDY: Final = "write the dynamic values into that broker's file, and restart it"
+REMEDY: Final = "write the dynamic values into that broker's configuration, and restart it"
 
 _DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
 _NO_ANSWER: Final = (NoResponse, CallFailed, RequestRejected)
@@ -92,7 +92,7 @@ async def check_brokers(session: Session, ids: Collection[int]) -> BrokerFinding
     hold = (
         f"brokers {', '.join(map(str, holding))} still delay compaction and the deletion of segments, as "
         "`migrate offline prepare` has set them to: once `verify` has passed, "
-        f"remove {' and '.join(HOLD)} from their files"
+        f"remove {' and '.join(HOLD)} from their configurations"
     )
     return BrokerFindings(rejections=tuple(rejections), unasked=unasked, holds=(hold,) if holding else ())
 

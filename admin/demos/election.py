@@ -41,7 +41,7 @@ _EVENT: Final = re.compile(r"([\d.]+) (\w+) (\w+)")
 
 
 def demo() -> None:
-    """Elects a leader among three workers, and kills leaders.
+    """Demonstrates leader election and failover.
 
     Starts three members and three workers. Kills the leading worker, then the leading member. Needs no setup. All
     processes and files are removed at the end, also after Ctrl-C.
@@ -174,7 +174,7 @@ class _Demo:
             if (
                 not kept and worker.files.members[0] is not dead
             ):  # an election may have made its member the leader
-                raise Refused(f"{worker.name} lost its connection, although its member lives.")
+                raise Refused(f"{worker.name} lost its connection, although its member is running.")
             how = "kept its connection" if kept else "was that member's client, and moved to another"
             typer.echo(f"  {worker.name} {how}; at most {pauses[-1] * 1000:.0f} ms between two writes")
         has_resigned = any(worker.events("lost") for worker in self.workers)
@@ -194,7 +194,8 @@ class _Demo:
         names = [(entry.data or b"").decode() for entry in queue]
         if [worker.name for worker in leading] != names[:1] or int(event.detail) != queue[0].stat.czxid:
             raise Refused(
-                "Not only the lowest znode leads.", why=f"{[worker.name for worker in leading]} of {names}"
+                "The worker with the lowest znode is not the only leader.",
+                why=f"{[worker.name for worker in leading]} of {names}",
             )
         for name, znode in zip(names, queue, strict=True):
             role = f"<- leads, token {znode.stat.czxid:#x}" if znode is queue[0] else "waits"

@@ -348,6 +348,6 @@ async def values_at_brokers(files: ClusterFiles) -> dict[str, str | None]:
         response = await call_node(Address(LOOPBACK, node.port), request, request_options)
         why = failure_text(response)
         if why is not None:
-            raise Refused(f"{node.name} did not answer.", why=why)
+            raise Refused(f"{node.name} did not respond.", why=why)
         values[node.name] = response.results[0].configs[0].value
     return values

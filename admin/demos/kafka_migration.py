@@ -126,7 +126,7 @@ class _Demo:
             f"--controllers {cluster.voters} --metadata-dir {cluster.metadata_dir.name} "
             f"--out move {' '.join(inventories)}"
         )
-        self._step("Give it to three controllers")
+        self._step("Restore it on three controllers")
         for controller in cluster.controllers:
             cluster.install_controller(controller, cluster.directory / "move")
             await self._quorate(
@@ -155,7 +155,7 @@ class _Demo:
         )
 
     async def _go_on(self) -> None:
-        self._step("The group goes on")
+        self._step("The consumer group resumes")
         rest = _OLD_ORDERS - _READ_FIRST + _NEW_ORDERS
         await self._clients(self.new, write=_NEW_ORDERS, read=rest)
         starts = {order.partition: order.offset for order in reversed(self.read[_READ_FIRST:])}
@@ -170,7 +170,7 @@ class _Demo:
     async def _clients(self, release: Release, *, write: int, read: int) -> None:
         args = (self.cluster.bootstrap, "write", str(write), "read", str(read))
         command = release.command("-Dorg.slf4j.simpleLogger.defaultLogLevel=error", _CLIENTS, *args)
-        output = await output_of(command, "Kafka's client", self.cluster.directory)
+        output = await output_of(command, "The Kafka client", self.cluster.directory)
         for kind, partition, offset, value in re.findall(r"(?m)^(written|read) (\d+) (\d+) (\S+)$", output):
             (self.read if kind == "read" else self.written).append(Order(int(partition), int(offset), value))
 

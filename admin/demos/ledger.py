@@ -90,4 +90,4 @@ class LedgerClient(ChildProcess[_ClientFiles]):
         return self.ledger()
 
     def _failure(self) -> Refused:
-        return Refused("Kafka's client has failed.", why=f"its last output:\n{errors_or_end(self.lines())}")
+        return Refused("The Kafka client has failed.", why=f"its last output:\n{errors_or_end(self.lines())}")

@@ -43,14 +43,15 @@ PageOption = Annotated[
     pathlib.Path, typer.Option("--page", metavar="FILE", help="Write a report as one HTML page.")
 ]
 MembersOption = Annotated[
-    int, typer.Option("--members", metavar="N", min=1, max=MAX_MEMBERS, help="Number of ZooKeeper's members.")
+    int,
+    typer.Option("--members", metavar="N", min=1, max=MAX_MEMBERS, help="Size of the ZooKeeper ensemble."),
 ]
 KafkaOption = Annotated[
     str | None,
     typer.Option(
         "--kafka",
         metavar="RELEASE",
-        help="Instead, move this release of Apache Kafka (2.0.0 to 3.9.x) to 4.4 offline. Needs a JDK and Maven.",
+        help="Instead, migrate this Apache Kafka release (2.0.0 to 3.9.x) to 4.4 offline. Needs a JDK and Maven.",
     ),
 ]
 
