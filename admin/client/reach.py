@@ -97,10 +97,10 @@ async def of_unregistration(session: Session, broker: int) -> Impact:
     missing = []
     if is_complete and all(other.broker_id != broker for other in listed.brokers):
         missing = [ItemError(item=f"broker {broker}", code=ErrorCode.broker_id_not_registered, message=None)]
-    only, last_in_sync, others = [], [], []
+    sole_replica, last_in_sync, others = [], [], []
     for topic_partition, partition in (await read_partitions(session)).items():
         if partition.replica_nodes == (broker,):
-            only.append(topic_partition)
+            sole_replica.append(topic_partition)
         elif broker not in partition.replica_nodes:
             continue
         elif {*partition.isr_nodes} <= {broker}:
@@ -108,9 +108,9 @@ async def of_unregistration(session: Session, broker: int) -> Impact:
         else:
             others.append(topic_partition)
     warnings = await hidden_topic_warnings(session)
-    if only:
+    if sole_replica:
         warnings.append(
-            f"broker {broker} holds the only replica of {partition_names(only)}: "
+            f"broker {broker} holds the only replica of {partition_names(sole_replica)}: "
             "without it, the messages are lost. Start it and drain it"
         )
     if last_in_sync:
@@ -177,7 +177,7 @@ async def of_passwords(
         if result.error_code is not ErrorCode.resource_not_found:
             check_response("Could not describe the users.", result.error_code, result.error_message)
         present = {info.mechanism for info in result.credential_infos}
-        lost = {mechanism for mechanism, losers in removed.items() if result.user in losers}
+        lost = {mechanism for mechanism, affected_users in removed.items() if result.user in affected_users}
         for mechanism in sorted({*added, *lost}):
             item = f"the {SCRAM_MECHANISMS[mechanism]} password of user {result.user}"
             if mechanism in added:

@@ -71,30 +71,33 @@ async def with_broker_findings(session: Session, view: QuorumView) -> QuorumView
 
 async def check_brokers(session: Session, ids: Collection[int]) -> BrokerFindings:
     """Checks the configs that these brokers run with. Ids of unregistered brokers are ignored."""
-    answers = await _ask(session, ids)
+    configs_by_broker = await _ask(session, ids)
     # A broker stores a change a moment before it applies it, so a difference must show twice.
-    answers |= await _ask(
-        session, [id for id, configs in _described(answers).items() if any(rejected_values(configs))]
+    configs_by_broker |= await _ask(
+        session,
+        [id for id, configs in _described(configs_by_broker).items() if any(rejected_values(configs))],
     )
-    rejections, holding = [], []
-    for id, configs in _described(answers).items():
+    rejections, delaying_cleanup = [], []
+    for id, configs in _described(configs_by_broker).items():
         if rejected := ", ".join(rejected_values(configs)):
             rejections.append(f"broker {id} has rejected its dynamic configs: {rejected}")
         if has_hold(configs):
-            holding.append(id)
-    unasked = tuple(
+            delaying_cleanup.append(id)
+    unchecked = tuple(
         f"broker {id} could not be asked whether it applies the cluster's dynamic configs: {why}"
-        for id, why in answers.items()
+        for id, why in configs_by_broker.items()
         if isinstance(why, str)
     )
-    if unasked and not await _may_have_defaults(session):
-        unasked = ()
-    hold = (
-        f"brokers {', '.join(map(str, holding))} still delay compaction and the deletion of segments, as "
+    if unchecked and not await _may_have_defaults(session):
+        unchecked = ()
+    cleanup_warning = (
+        f"brokers {', '.join(map(str, delaying_cleanup))} still delay compaction and the deletion of segments, as "
         "`migrate offline prepare` has set them to: once `verify` has passed, "
         f"remove {' and '.join(HOLD)} from their configurations"
     )
-    return BrokerFindings(rejections=tuple(rejections), unasked=unasked, holds=(hold,) if holding else ())
+    return BrokerFindings(
+        rejections=tuple(rejections), unasked=unchecked, holds=(cleanup_warning,) if delaying_cleanup else ()
+    )
 
 
 def rejected_values(configs: _Configs) -> Iterator[str]:
@@ -121,8 +124,8 @@ def has_hold(configs: _Configs) -> bool:
     return all(in_file.get(key) == str(HOLD_MS) for key in HOLD)
 
 
-def _described(answers: _Answers) -> Mapping[int, _Configs]:
-    return {id: configs for id, configs in answers.items() if not isinstance(configs, str)}
+def _described(configs_by_broker: _Answers) -> Mapping[int, _Configs]:
+    return {id: configs for id, configs in configs_by_broker.items() if not isinstance(configs, str)}
 
 
 async def _ask(session: Session, ids: Collection[int]) -> _Answers:
@@ -137,7 +140,7 @@ async def _ask(session: Session, ids: Collection[int]) -> _Answers:
             sorted(ids), "its address is unknown, or it is a standby; name a broker with --bootstrap"
         )
     brokers = [broker for broker in cluster.brokers if broker.broker_id in ids]
-    answers: _Answers = {broker.broker_id: "it is fenced" for broker in brokers if broker.is_fenced}
+    configs_by_broker: _Answers = {broker.broker_id: "it is fenced" for broker in brokers if broker.is_fenced}
     running = [broker for broker in brokers if not broker.is_fenced]
     for first in range(0, len(running), _AT_ONCE):
         requests = {
@@ -146,12 +149,12 @@ async def _ask(session: Session, ids: Collection[int]) -> _Answers:
         }
         for id, response in (await call_nodes(requests, session.request_options)).items():
             if isinstance(response, Failure):
-                answers[id] = response.text
+                configs_by_broker[id] = response.text
                 continue
             for result in response.results:
                 is_described = result.error_code is ErrorCode.none
-                answers[id] = result.configs if is_described else result.error_code.name.upper()
-    return dict(sorted(answers.items()))
+                configs_by_broker[id] = result.configs if is_described else result.error_code.name.upper()
+    return dict(sorted(configs_by_broker.items()))
 
 
 async def _may_have_defaults(session: Session) -> bool:

@@ -126,8 +126,11 @@ class _Demo:
             member for member in self.ensemble.members.values() if member is not leader
         )
         for number in (1, 2, 3):
-            own, name = next(followers), f"worker-{number}"
-            order = (own, *(member for member in self.ensemble.members.values() if member is not own))
+            first_member, name = next(followers), f"worker-{number}"
+            order = (
+                first_member,
+                *(member for member in self.ensemble.members.values() if member is not first_member),
+            )
             self.workers.append(
                 _Worker(_WorkerFiles(name=name, log=self.directory / f"{name}.log", members=order))
             )
@@ -170,12 +173,16 @@ class _Demo:
         for worker in self.workers:
             times = [killed_at, *(event.at for event in worker.events("wrote", killed_at))]
             pauses.append(max(later - earlier for earlier, later in itertools.pairwise(times)))
-            kept = not worker.events("connection", killed_at)
+            stayed_connected = not worker.events("connection", killed_at)
             if (
-                not kept and worker.files.members[0] is not dead
+                not stayed_connected and worker.files.members[0] is not dead
             ):  # an election may have made its member the leader
                 raise Refused(f"{worker.name} lost its connection, although its member is running.")
-            how = "kept its connection" if kept else "was that member's client, and moved to another"
+            how = (
+                "kept its connection"
+                if stayed_connected
+                else "was that member's client, and moved to another"
+            )
             typer.echo(f"  {worker.name} {how}; at most {pauses[-1] * 1000:.0f} ms between two writes")
         has_resigned = any(worker.events("lost") for worker in self.workers)
         if has_resigned or await self._show_leader() != before:

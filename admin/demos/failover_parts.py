@@ -133,10 +133,10 @@ class Writer:
 
     def latencies_ms(self) -> tuple[float, float]:
         """p50 and p99 latency so far."""
-        took = sorted((change.at - change.sent) * 1000 for change in self.acknowledged)
-        if not took:
+        latencies = sorted((change.at - change.sent) * 1000 for change in self.acknowledged)
+        if not latencies:
             raise TimedOut("No change was acknowledged.")
-        return statistics.median(took), took[int(len(took) * 0.99)]
+        return statistics.median(latencies), latencies[int(len(latencies) * 0.99)]
 
     async def _run(self) -> None:
         await self._go.wait()
@@ -193,12 +193,12 @@ async def create_topics(files: ClusterFiles) -> list[tuple[str, int]]:
     Raises:
         Refused: one was not created.
     """
-    wanted = tuple(
+    new_topics = tuple(
         CreatableTopic(name=name, num_partitions=partitions, replication_factor=2)
         for name, partitions in TOPICS.items()
     )
     async with open_client(parse_servers(files.bootstrap.split(",")), security=files.login()) as client:
-        response = await client.call_controller(CreateTopicsRequest(topics=wanted), _TIMEOUT_MS)
+        response = await client.call_controller(CreateTopicsRequest(topics=new_topics), _TIMEOUT_MS)
     for topic in response.topics:
         if topic.error_code is not ErrorCode.none:
             why = f"{topic.error_code.name.upper()}: {topic.error_message}"
@@ -304,18 +304,21 @@ async def replicated_to(files: ClusterFiles, ids: Sequence[NodeId], *, within_s:
     async with controller_session(files) as session:
         _, first = await describe_quorum(session, _TIMEOUT_MS)
         goal = first.high_watermark
-        ends: dict[int, int] = {}
+        end_offsets: dict[int, int] = {}
         with trio.move_on_after(within_s):
             while True:
                 _, now = await describe_quorum(session, _TIMEOUT_MS)
-                ends = {}
+                end_offsets = {}
                 for replica in (*now.current_voters, *now.observers):  # a lost disk may still be listed
-                    ends[replica.replica_id] = max(replica.log_end_offset, ends.get(replica.replica_id, -1))
-                if all(ends.get(id, -1) >= goal for id in ids):
+                    end_offsets[replica.replica_id] = max(
+                        replica.log_end_offset, end_offsets.get(replica.replica_id, -1)
+                    )
+                if all(end_offsets.get(id, -1) >= goal for id in ids):
                     return goal
                 await trio.sleep(_POLL_INTERVAL_S)
     raise TimedOut(
-        f"Not all of {list(ids)} reached offset {goal} within {within_s:g} s.", why=f"they are at {ends}"
+        f"Not all of {list(ids)} reached offset {goal} within {within_s:g} s.",
+        why=f"they are at {end_offsets}",
     )
 
 

@@ -74,8 +74,8 @@ class LedgerClient(ChildProcess[_ClientFiles]):
 
     async def wait_for_writes(self) -> Ledger:
         """Waits until a topic is created whose request began after this call. Orders are written in between."""
-        wanted = len(self.ledger().created) + 2
-        while len(self.ledger().created) < wanted:
+        target_count = len(self.ledger().created) + 2
+        while len(self.ledger().created) < target_count:
             if not self.running:
                 raise self._failure()
             await trio.sleep(_POLL_INTERVAL_S)
