@@ -18,9 +18,9 @@ _REMEDIES: Final = {
 
 @attrs.frozen(kw_only=True)
 class ItemError:
-    """The error of one item. `item` is named as in "topic orders".
+    """The error of one item in a response.
 
-    `many`: the name is a plural, as in "the quotas of user alice".
+    `item` names it, as in "topic orders". `many` is set if that name is a plural, as in "the quotas of user alice".
     """
 
     item: str
@@ -33,7 +33,7 @@ class ItemError:
 
 
 def error_document(code: ErrorCode, message: str | None) -> dict[str, Any] | None:
-    """The "error" member of an item; null where it is none."""
+    """Returns the "error" member of an item's JSON, or None if the item succeeded."""
     if code is ErrorCode.none:
         return None
     return {"code": code.name.upper(), "message": message}

@@ -36,7 +36,7 @@ class Session(Access):
     """A client session with a cluster, with the requests that many commands need."""
 
     async def brokers(self) -> tuple[Any, bool]:
-        """The DescribeCluster response, and whether it has the fenced brokers: Kafka 3.9 cannot list them."""
+        """Returns the DescribeCluster response, and whether it lists fenced brokers, which Kafka 3.9 cannot."""
         try:
             return await self.read(DescribeClusterRequest(include_fenced_brokers=True)), True
         except NeedsBroker:
@@ -47,7 +47,7 @@ class Session(Access):
     async def ask_each(
         self, nodes: Mapping[int, Address], request_for: Callable[[int], Any]
     ) -> dict[int, Any]:
-        """Asks these nodes side by side, without retries. Returns the response or the `Failure` of each."""
+        """Calls these nodes concurrently, without retries. Returns the response or the `Failure` of each."""
         options = attrs.evolve(self.request_options, timeout_ms=min(self.timeout_ms, _PER_NODE_MS))
         responses: dict[int, Any] = dict.fromkeys(nodes)
         limiter = trio.CapacityLimiter(_NODES_AT_ONCE)
@@ -68,7 +68,7 @@ class Session(Access):
                 raise belongs_to_ensemble("This port", ",".join(map(str, self.servers)))
 
     async def read(self, request: Any) -> Any:
-        """Sends a request to any node, and returns its response. Warns of a node without a leader."""
+        """Sends a request to any node, and returns its response. Warns if that node knows no active controller."""
         response, leaderless = await self.client.read_where_led(request, self.timeout_ms)
         if leaderless:
             self.reporter.warn([f"{leaderless} {_LEADERLESS}"])

@@ -16,7 +16,7 @@ from quorate.metadata.zookeeper.interface import ConnectSettings
 def load_zookeeper_settings(
     hosts: str, path: pathlib.Path | None, timeout_s: float | None = None, *, warn: Warn
 ) -> ConnectSettings:
-    """The settings of the file, if there is one. `timeout_s` takes precedence over the file's timeout.
+    """Loads the ZooKeeper client settings, from a file if one is given. `timeout_s` overrides the file's timeout.
 
     Raises:
         InvalidSettings: lists all errors in the file.

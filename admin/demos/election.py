@@ -1,6 +1,7 @@
-"""`quorate zookeeper demo`: three workers elect a leader on three members, and both kinds of leader are killed.
+"""`quorate zookeeper demo`: three workers elect a leader through a three-member ensemble.
 
-Everything is real: six processes, and workers that use the public library. Any failure ends the demo with exit code 1.
+The demo kills the leading worker, and then the ensemble's leader. All six are separate processes, and the workers
+use the public library. Any failure makes the demo exit with code 1.
 """
 
 import contextlib

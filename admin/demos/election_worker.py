@@ -1,7 +1,7 @@
-"""A worker of `quorate zookeeper demo`: an ordinary program that stands for election. It ends with its stdin.
+"""A worker of `quorate zookeeper demo`: an ordinary program that takes part in a leader election.
 
-It also writes all the time, with kazoo, to show what a client notices of a failover. It prints a line for each event:
-the time of `time.monotonic`, a word, and details.
+It also writes continuously with kazoo, to show how a failover affects a client. It prints a line for each event:
+the value of `time.monotonic`, the event's kind, and details. It exits when its stdin is closed.
 """
 
 import contextlib

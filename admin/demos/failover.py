@@ -75,7 +75,7 @@ def demo(
 
 
 class _Demo:
-    """The demo, step by step."""
+    """Runs the steps of the failover demo, and checks the outcome of each."""
 
     def __init__(self, files: ClusterFiles) -> None:
         self._files = files

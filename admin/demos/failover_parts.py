@@ -91,8 +91,11 @@ class Writer:
         pause_s: float = 0,
         reads_topics: bool = False,
     ) -> AsyncIterator[Self]:
-        """A writer that works from `go` to `stop`. It waits `pause_s` after each change and before each retry. With
-        `reads_topics` it also lists the topics after each change."""
+        """Yields a writer, which runs from `start` until `stop`.
+
+        It waits `pause_s` after each change and before it retries a rejected one. With `reads_topics`, it also
+        lists the topics after each change.
+        """
         async with open_client(parse_servers(files.bootstrap.split(",")), security=files.login()) as client:
             writer = cls(client, retriable, pause_s, reads_topics)
             async with background_tasks() as nursery:
@@ -127,7 +130,7 @@ class Writer:
         return max((change.at - change.sent for change in self.acknowledged), default=0.0)
 
     def longest_wait_since(self, moment: float, known: int) -> float:
-        """The longest time without an acknowledgement after a given time; `known` changes were acknowledged by then."""
+        """Returns the longest gap between acknowledgements after `moment`. Skips the first `earlier_count` changes."""
         times = [moment, *(change.at for change in self.acknowledged[known:])]
         return max(later - earlier for earlier, later in itertools.pairwise(times))
 

@@ -1,4 +1,4 @@
-"""`quorate migrate demo --kafka RELEASE`: a cluster of Apache Kafka leaves ZooKeeper offline.
+"""`quorate migrate demo --kafka RELEASE`: migrates an Apache Kafka cluster from ZooKeeper offline.
 
 The servers and clients are Kafka's own, and the steps are the commands of docs/offline-migration.md, each in a process.
 """

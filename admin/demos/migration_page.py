@@ -12,7 +12,7 @@ from quorate.admin.text.table import Table
 
 @attrs.frozen
 class Row:
-    """One kind of metadata on both sides."""
+    """The comparison of one kind of metadata between ZooKeeper and the quorum."""
 
     kind: str
     zookeeper: str
