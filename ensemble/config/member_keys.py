@@ -134,7 +134,7 @@ def warn_of_quorum_port(keys: KeyReader, config: MemberConfig, *, has_tls: bool)
         key = keys.matching(_SERVER_KEYS)[0]
         who = "has a certificate of a member" if has_tls else "reaches it"
         if config.peer_logins is not None and config.peer_logins.is_required:
-            who = "can log in as a member"
+            who = "can authenticate as a member"
         keys.warn(
             key,
             "it opens the quorum port, which Apache's server does not for a single server line. "

@@ -84,7 +84,7 @@ def _ignore_unknown_keys(keys: KeyReader, known: tuple[str, ...]) -> None:
             continue
         if unused_keys.reason(unused_keys.IGNORED, key) is not None:
             continue  # It gets a warning with its own reason.
-        why = "there is no such key, and the members do not log in to each other"
+        why = "there is no such key, and the members do not authenticate to each other"
         meant = closest_key(key, known)
         keys.ignore(key, why if meant is None else f"{why}. Did you mean {meant}?")
 
@@ -136,9 +136,11 @@ def _read_passwords(
         _check_user(user, password, sections.server)
     _check_user(learner.username, learner.password, sections.learner)
     if server.users.get(learner.username) != learner.password:
-        why = f"a member with the same file would reject this one's login. {sections.password_advice}"
+        why = (
+            f"a member with the same file would reject this member's credentials. {sections.password_advice}"
+        )
         keys.warn(JAAS_FILE, why)
-    _ignore(keys, _KERBEROS_KEYS, "the members log in by passwords")
+    _ignore(keys, _KERBEROS_KEYS, "the members authenticate with passwords")
     admission = settings.admission_by_password(server.users, sections)
     return admission, settings.account_by_password(learner, sections)
 

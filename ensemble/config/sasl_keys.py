@@ -106,7 +106,7 @@ def _is_only_for_members(keys: KeyReader, text: str, section: str) -> bool:
 
 
 def warn_of_renewal(why: str) -> None:
-    _log.warning("a credential of Kerberos was not renewed", why=why)
+    _log.warning("a Kerberos credential was not renewed", why=why)
 
 
 def checked_key(entry: jaas.LoginEntry, section: str, service: str) -> library.ServerKey:
@@ -156,6 +156,6 @@ def _warn_of_machine(keys: KeyReader, realm: str, default_realm: str) -> None:
     if folder is not None:
         keys.warn(
             JAAS_FILE,
-            f"logins fail if Kerberos cannot write its replay cache, and {folder} is not writable. "
+            f"authentication fails if Kerberos cannot write its replay cache, and {folder} is not writable. "
             "Let KRB5RCACHEDIR name a writable folder",
         )

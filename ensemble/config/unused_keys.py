@@ -24,7 +24,7 @@ IGNORED: Final[Mapping[str, str]] = {
     "key that names the section ends in saslLoginContext",
     r"leaderServes": "the leader serves clients too",
     r"jute\.maxbuffer\.extrasize": "the record of every request within jute.maxbuffer can be read",
-    r"(db|datadir)\.autocreate": "an empty member fetches the log before it votes, and only empty ones found an "
+    r"(db|datadir)\.autocreate": "an empty member fetches the log before it votes, and only empty ones create an "
     "ensemble",
     r"globalOutstandingLimit|(connection|request)_throttle.*|request_stale_.*|throttled_op_wait_time"
     r"|largeRequest\w+": "under load requests wait, and are not refused; docs/limits.md has the limits",
