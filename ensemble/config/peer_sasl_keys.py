@@ -71,10 +71,10 @@ def read_peer_sasl_settings(keys: KeyReader, *, has_peers: bool) -> PeerSaslSett
     if not keys.is_given(JAAS_FILE):
         why = f"It needs {JAAS_FILE}: a JAAS file with the sections {sections.server} and {sections.learner}."
         keys.problem(ENABLE, why)
-    logins: PeerSaslSettings | None = keys.read(
+    sasl_settings: PeerSaslSettings | None = keys.read(
         JAAS_FILE, lambda path: _read_file(keys, path, sections), None
     )
-    return logins
+    return sasl_settings
 
 
 def _ignore_unknown_keys(keys: KeyReader, known: tuple[str, ...]) -> None:
@@ -85,8 +85,8 @@ def _ignore_unknown_keys(keys: KeyReader, known: tuple[str, ...]) -> None:
         if unused_keys.reason(unused_keys.IGNORED, key) is not None:
             continue  # It gets a warning with its own reason.
         why = "there is no such key, and the members do not authenticate to each other"
-        meant = closest_key(key, known)
-        keys.ignore(key, why if meant is None else f"{why}. Did you mean {meant}?")
+        suggestion = closest_key(key, known)
+        keys.ignore(key, why if suggestion is None else f"{why}. Did you mean {suggestion}?")
 
 
 def _ignore(keys: KeyReader, names: tuple[str, ...], why: str) -> None:

@@ -45,12 +45,12 @@ def read_client_sasl_settings(keys: KeyReader) -> ClientSaslSettings:
     """Reads the JAAS file. If that asks for Kerberos, it also checks that the keytab has the member's key."""
     section = keys.read("sasl.serverconfig", str, "Server")
     _warn_of_default_file(keys)
-    logins: ClientSaslSettings | None = keys.read(
+    sasl_settings: ClientSaslSettings | None = keys.read(
         JAAS_FILE, lambda value: _read_jaas_file(keys, value, section), None, on_error=keys.refuse
     )
-    if logins is not None and logins.kerberos is not None:
-        return logins
-    is_unusable = logins is None and keys.is_given(JAAS_FILE)
+    if sasl_settings is not None and sasl_settings.kerberos is not None:
+        return sasl_settings
+    is_unusable = sasl_settings is None and keys.is_given(JAAS_FILE)
     for key in filter(keys.is_given, (_REMOVE_HOST, _REMOVE_REALM, _RULES)):
         if is_unusable and JAAS_FILE not in keys.problems:
             # A flag with an unusable file only gets a warning. But this key shows that the member needs the file.
@@ -58,7 +58,7 @@ def read_client_sasl_settings(keys: KeyReader) -> ClientSaslSettings:
             keys.refuse(key, f"It needs Kerberos, which {JAAS_FILE} could not set up; its warning says why.")
         else:
             keys.ignore(key, f"no JAAS file ({JAAS_FILE}) sets up Kerberos")
-    return logins or ClientSaslSettings()
+    return sasl_settings or ClientSaslSettings()
 
 
 def _warn_of_default_file(keys: KeyReader) -> None:
