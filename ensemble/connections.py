@@ -108,7 +108,7 @@ class Connections:
     # ---- input ---------------------------------------------------------------------------------------
 
     def connect(self, connection: Connection, request: Connect) -> None:
-        """Takes the handshake of a new connection. Only its record in the log gives the connection a session."""
+        """Accepts the handshake of a new connection, which gets its session once the handshake's record is applied."""
         connection.ticket = self._rng.getrandbits(62) + 1  # The origin 0 marks the leader's own records.
         connection.opened_ms = self._now_ms()
         connection.timeout_ms = self._settings.granted_timeout_ms(request.timeout_ms)
@@ -239,7 +239,7 @@ class Connections:
                 self.send(connection, data)
 
     def client_of(self, entry: Entry) -> Connection | None:
-        """Returns the connection that has sent this record's write, if it is one of this member."""
+        """Returns the connection that sent this record's write, if it is connected to this member."""
         connection = self._by_session.get(entry.transaction.session)
         return connection if connection is not None and connection.attachment == entry.origin else None
 
@@ -271,7 +271,7 @@ class Connections:
             self._answer_handshake(connecting, entry)
 
     def answer_short_write(self, connection: Connection, entry: Entry, results: list[Applied]) -> None:
-        """Does at once what `on_applied` does, for a short record that has changed znodes."""
+        """The fast path of `on_applied`, for a short record that has changed znodes."""
         forwarded = connection.requests.forwarded
         write = forwarded[0] if forwarded else None
         if write is None or write.request.kind not in SINGLE_WRITES or not _is_result_of(write, entry):
@@ -296,7 +296,7 @@ class Connections:
             self.close(connection, pieces[0])
             return
         if connection.is_closed:
-            return  # That has happened between two steps of a long response.
+            return  # It was closed between two steps of a long response.
         self.send(connection, *pieces)
         self._on_write_answered(connection, write)
 

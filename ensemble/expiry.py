@@ -31,7 +31,7 @@ class SessionExpiry:
 
     @property
     def due_ms(self) -> int | None:
-        """No session expires before this time."""
+        """The earliest time at which a session can expire."""
         return self._queue.next_ms()
 
     def touch(self, session: int, timeout_ms: int, heard_ms: int) -> None:

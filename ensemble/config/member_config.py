@@ -24,7 +24,7 @@ STANDALONE_ID: Final = NodeId(1)
 
 @attrs.frozen(kw_only=True)
 class AdminSettings:
-    """Where the AdminServer listens, and the path below which it has its commands."""
+    """The AdminServer's listen address and the URL prefix of its commands."""
 
     address: Address
     command_url: str
@@ -32,7 +32,7 @@ class AdminSettings:
 
 @attrs.frozen(kw_only=True)
 class MemberConfig:
-    """All that a member's process is started with. The part that its pure state machine needs is `settings`."""
+    """The complete configuration of a member's process. `settings` is the part that the pure state machine needs."""
 
     directory: pathlib.Path
     """The directory of the log and the snapshots: zoo.cfg's dataLogDir if it has one, and otherwise its dataDir."""
@@ -41,7 +41,7 @@ class MemberConfig:
     member_id: NodeId = STANDALONE_ID
     settings: MemberSettings = attrs.Factory(MemberSettings)
     tick_ms: int = TICK_MS
-    """ZooKeeper's tickTime. It is only reported, because `settings` has the limits of timeouts that follow from it."""
+    """ZooKeeper's tickTime. It is only reported, because `settings` has the session timeout limits derived from it."""
     client_address: Address | None = None
     secure_client_address: Address | None = None
     quorum_listen_address: Address | None = None
@@ -49,10 +49,10 @@ class MemberConfig:
     client_tls: Callable[[], ssl.SSLContext] | None = None
     """Returns the current TLS context for a connection to the secure client port."""
     unifies_client_port: bool = False
-    """The plain client port also takes connections with `client_tls`."""
+    """Whether the plain client port also accepts TLS connections."""
     metrics_address: Address | None = None
     further_metrics_address: Address | None = None
-    """The same pages are served here too, if the port is free (`metrics_variable`)."""
+    """A second address for the metrics endpoint, used if its port is free. See `metrics_variable`."""
     admin: AdminSettings | None = None
     certificates: Mapping[str, TlsContexts] = attrs.Factory(dict)
     """The certificates by the name of their listener. If `LISTENER` is among them, members use mutual TLS."""

@@ -110,7 +110,7 @@ def warn_of_renewal(why: str) -> None:
 
 
 def checked_key(entry: jaas.LoginEntry, section: str, service: str) -> library.ServerKey:
-    """Returns the key that a section for Kerberos names. It raises ValueError, in which `service` is an example."""
+    """Loads the key that a Kerberos section names. Raises ValueError, whose message uses `service` as an example."""
     if entry.keytab is None or entry.principal is None:
         raise ValueError(
             f'For Kerberos, the section {section} needs useKeyTab=true, keyTab="FILE" and principal="{service}/HOST"'

@@ -22,6 +22,8 @@ def is_large(message: bytes) -> bool:
 
 @attrs.define
 class Outbox:
+    """The buffered responses and watch events of one connection."""
+
     pieces: list[bytes] = attrs.Factory(list)
     """The queued data, in the order in which the client must receive it. A long message has several pieces."""
     size_bytes: int = 0

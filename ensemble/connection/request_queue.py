@@ -15,7 +15,7 @@ from quorate.metadata.zookeeper.messages import InvalidRequest, Multi, Request
 
 
 class Decoded(NamedTuple):
-    """A request whose turn has come."""
+    """A decoded request at the head of the queue."""
 
     request: Request | InvalidRequest
     frame: bytes
@@ -27,7 +27,7 @@ class Decoded(NamedTuple):
 
 
 class PassedReads(NamedTuple):
-    """The reads between a write and the one before it."""
+    """The reads that a write has overtaken: those between it and the previous write."""
 
     frames: tuple[bytes, ...]
     response_bytes: int
@@ -54,10 +54,12 @@ class Forwarded:
 
 @attrs.define
 class RequestQueue:
+    """Tracks a connection's requests from their arrival until they are answered."""
+
     waiting: deque[bytes] = attrs.Factory(deque)
-    """These requests are not decoded yet."""
+    """The requests that are not decoded yet."""
     next: Decoded | None = None
-    """This request is served next. A read stays here while `forwarded` has writes."""
+    """The request to serve next. A read stays here while `forwarded` has writes."""
     forwarded: deque[Forwarded] = attrs.Factory(deque)
     """The writes that wait for their records. Their numbers are consecutive, and end with `last_number`."""
     last_number: int = 0
@@ -67,7 +69,7 @@ class RequestQueue:
     owed_bytes: int = 0
     """The response size of the reads that `forwarded` has passed. `passed_count` is their number."""
     largest_write_bytes: int = 0
-    """No write in `forwarded` is larger."""
+    """An upper bound on the size of each write in `forwarded`."""
 
     @property
     def count(self) -> int:

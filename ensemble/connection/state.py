@@ -43,7 +43,9 @@ class Link(Protocol):
         ...
 
     def reserve(self, size_bytes: int) -> bool:
-        """Counts responses that are about to be owed against the memory of all clients. False: there is no room."""
+        """Reserves space for future responses in the clients' shared buffer budget. Returns False if there is no
+        room.
+        """
         ...
 
     def send(self, data: bytes) -> None:
@@ -79,14 +81,14 @@ class Connection:
     link: Link
     address: str
     identities: tuple[Identity, ...]
-    """ACLs are checked against these."""
+    """The identities against which ACLs are checked."""
     skips_acls: bool = False
     """The member has skipACL=yes. That concerns only reads and events, because the leader checks writes."""
     login: SaslExchange | None = None
     """The SASL exchange in progress, if any."""
 
     opened_ms: int = 0
-    """The handshake, which is the client's first message, arrived at this time."""
+    """The arrival time of the handshake, which is the client's first message."""
     ticket: int = 0
     """This random number matches the connection with the record of its handshake, before it has a session."""
     handshake: Handshake | None = None
@@ -94,11 +96,11 @@ class Connection:
     has_read_only: bool = False
     """The handshake had the optional flag `readOnly`, so its response must have it too."""
     timeout_ms: int = 0
-    """The member has granted this session timeout."""
+    """The negotiated session timeout."""
     session: int = 0
     """The session id, or 0 until the record of the handshake is applied."""
     attachment: int = 0
-    """The zxid of that record tells this connection from the other connections that the session has had."""
+    """The zxid of the handshake's record. It distinguishes this connection from the session's other connections."""
 
     is_full: bool = False
     """Whether too many requests are unanswered. If so, the socket must not be read until `Link.resume`."""
@@ -107,7 +109,7 @@ class Connection:
     is_closed: bool = False
     """The member has closed the connection. That is final."""
     had_long_turn: bool = False
-    """Its last turn was long, so its next one comes after those of the other connections."""
+    """Whether its last turn was long. If so, the other connections are served first."""
 
     requests: RequestQueue = attrs.Factory(RequestQueue)
     outbox: Outbox = attrs.Factory(Outbox)

@@ -5,7 +5,7 @@ import attrs
 
 @attrs.define
 class Traffic:
-    """What one connection has exchanged, or all connections since the process started."""
+    """Packet counts and write latencies, for one connection or for the whole member."""
 
     received: int = 0
     sent: int = 0
@@ -13,7 +13,7 @@ class Traffic:
     last_header: bytes = b""
     """The xid and type of the last answered request. It is kept per connection, and not in the member's totals."""
     last_zxid: int = 0
-    """The tree had this zxid at that answer."""
+    """The tree's zxid at the time of the last response."""
     last_answer_ms: int = 0
 
     writes: int = 0
