@@ -46,7 +46,7 @@ def heartbeats_pass_their_stages_in_order(connection: Connection) -> None:
     lease = connection.lease
     check(
         lease.caught_up_ms <= lease.confirmed_ms <= lease.heard_ms,
-        "a sign of life is confirmed before it was heard, or caught up with before it was confirmed",
+        "a heartbeat is confirmed before it was heard, or caught up with before it was confirmed",
     )
 
 
@@ -54,7 +54,7 @@ def lease_counts_from_the_confirmed_heartbeat(connection: Connection) -> None:
     """Checks that the lease counts from the confirmed heartbeat, as the session does, and so ends long before it."""
     lease = connection.lease
     ends_ms = lease.confirmed_ms + lease_duration_ms(connection.timeout_ms) if connection.session else 0
-    check(lease.ends_ms == ends_ms, "a lease does not count from the confirmed sign of life")
+    check(lease.ends_ms == ends_ms, "a lease does not count from the confirmed heartbeat")
 
 
 def wait_for_the_leader_is_limited(connection: Connection) -> None:
@@ -82,7 +82,7 @@ def wait_for_records_is_limited(connection: Connection) -> None:
 def timer_rings_in_time(connection: Connection, leases: Leases) -> None:
     check(
         leases.timer_ms(connection) <= closes_ms(connection),
-        "the timer of a connection rings after it must be closed",
+        "the timer of a connection fires after it must be closed",
     )
 
 

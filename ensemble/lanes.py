@@ -57,7 +57,7 @@ _BROKEN: Final = "the member accepts no clients"
 class _Kind(enum.Enum):
     WRITES = "writes"
     HANDSHAKES = "new sessions"
-    TOUCHES = "signs of life"
+    TOUCHES = "client heartbeats"
 
 
 class _Destination(NamedTuple):
