@@ -207,9 +207,9 @@ def _read_writes(reader: Reader, max_frames: int) -> Writes:
     return Writes(session, attachment, identities, first_number, frames)
 
 
-def write_taken(taken: Taken) -> bytes:
-    writer = Writer().i64(taken.zxid).i32(len(taken.refused))
-    for session in taken.refused:
+def write_taken(result: Taken) -> bytes:
+    writer = Writer().i64(result.zxid).i32(len(result.refused))
+    for session in result.refused:
         writer.i64(session)
     return writer.done()
 

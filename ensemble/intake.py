@@ -151,16 +151,16 @@ class Intake:
         this_round = self._held
         self._held = deque()
         self._begin_round()
-        for held in this_round:
-            self._take(held.forward, held.respond)
+        for held_forward in this_round:
+            self._take(held_forward.forward, held_forward.respond)
 
     def _take(self, forward: Forward, respond: OnResult) -> None:
         self.add(forward)
         respond(Taken())
 
-    def _refuse(self, held: _Held) -> None:
-        self._refused_in_round[_sender_key(held.forward)] = self._rounds
+    def _refuse(self, held_forward: _Held) -> None:
+        self._refused_in_round[_sender_key(held_forward.forward)] = self._rounds
         if len(self._refused_in_round) > _MAX_HELD:
             oldest = next(iter(self._refused_in_round))
             del self._refused_in_round[oldest]
-        held.respond(NotTaken.REFUSED)
+        held_forward.respond(NotTaken.REFUSED)
