@@ -40,13 +40,13 @@ _DATA_BYTES: Final = 4096
 
 
 def work_of(frame: bytes) -> int:
-    """Returns what a write costs, counted in short writes, as far as that is known without decoding it."""
+    """Estimates a write's cost without decoding it, as an equivalent number of short writes."""
     bytes_per_unit = _OP_BYTES if frame[_TYPE] == _MULTI else _DATA_BYTES
     return 1 + len(frame) // bytes_per_unit
 
 
 def decoded_work_of(request: Request, frame: bytes) -> int:
-    """Returns what a write costs, now that the ops of a multi can be counted. It is at most `work_of`."""
+    """Estimates a decoded write's cost, counting the operations of a multi. The result is at most `work_of`."""
     if not isinstance(request.body, Multi):
         return work_of(frame)
     ops = request.body.ops
@@ -83,7 +83,7 @@ class Writes(NamedTuple):
 
 
 class Touch(NamedTuple):
-    """A member's report that it has heard from a client; see `leases`."""
+    """A client heartbeat that a member reports to the leader to extend the session; see `leases`."""
 
     session: int
     attachment: int

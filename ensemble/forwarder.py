@@ -76,7 +76,7 @@ class Forwarder:
         self._handshakes.waiting.add(connection, is_heavy=False)
 
     def add_write(self, connection: Connection) -> None:
-        """Takes note that the connection's newest forwarded write is to be sent."""
+        """Schedules the connection's newest write for sending."""
         forwarded = connection.requests.forwarded
         is_heavy = len(forwarded) > LIGHT_WORK or forwarded[-1].work > LIGHT_WORK
         self._writes.waiting.add(connection, is_heavy=is_heavy)
@@ -86,7 +86,7 @@ class Forwarder:
         self._writes.waiting.discard(connection)
 
     def on_leader_change(self, leader: LeaderAndEpoch | None, connections: Iterable[Connection]) -> None:
-        """Sends every write again that is not applied here, because the former leader may have lost it."""
+        """Resends every write that this member has not applied, because the former leader may have lost it."""
         self._leader = leader
         for channel in (self._handshakes, self._writes):
             channel.in_flight = None
@@ -186,7 +186,7 @@ class Forwarder:
         channel.retry_ms = self._now_ms() + RETRY_MS
         for connection, _ in reversed(sent):
             if connection.handshake is None or connection.is_closed:
-                continue  # Its record has overtaken the answer, or it has ended.
+                continue  # Its record arrived before the response, or the connection is closed.
             if result is NotTaken.UNKNOWN:
                 self._close(connection)
             else:

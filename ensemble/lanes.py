@@ -244,7 +244,7 @@ def _kind_of(forward: Forward) -> _Kind:
 
 
 def _fail(pending: _Forwarding | _Probe, failure: Failure) -> None:
-    """Ends a request for which no connection could be made."""
+    """Fails a request for which no connection could be opened."""
     pending.lane.on_result(failure.text)
     if isinstance(pending, _Forwarding):
         pending.on_result(_result_of(failure))

@@ -35,7 +35,7 @@ from quorate.ensemble.member import Member, Sizes
 from quorate.metadata.zookeeper.paths import CONFIG
 
 HARMLESS: Final = frozenset({"conf", "cons", "envi", "isro", "mntr", "ruok", "srvr", "stat", "wchs"})
-"""A server without a zoo.cfg answers these words. They change nothing, and show no path."""
+"""The read-only commands that show no paths. A server without a zoo.cfg answers these."""
 OFFERED: Final = HARMLESS | {"crst", "dirs", "dump", "gtmk", "srst", "stmk", "wchc", "wchp"}
 WORDS: Final = frozenset(command.encode() for command in (*OFFERED, "hash"))
 DEFAULT_TRACE_MASK: Final = 306

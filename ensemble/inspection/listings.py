@@ -1,7 +1,7 @@
 """The four letter words that list sessions, ephemeral znodes and watches: `dump`, `wchc` and `wchp` (pure).
 
-A member may have millions of those, and builds a response in one turn of its event loop. So each list has a limit,
-and nothing beyond it is visited. A list that was cut ends with a line that says so.
+A member may have millions of entries, and builds a response without yielding to its event loop. So each list has a
+limit, and nothing beyond it is visited. A truncated list ends with a line that says so.
 """
 
 from collections.abc import Iterable, Iterator

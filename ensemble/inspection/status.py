@@ -59,7 +59,7 @@ class NotServing:
 
 
 class SessionValues(NamedTuple):
-    """What is reported of a connection that has a session.
+    """The reported statistics of a connection that has a session.
 
     A field that begins with `last` describes the last response, or the handshake if there was none. Pings do not count,
     and the latencies are those of writes. Times are in milliseconds.
