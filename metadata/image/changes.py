@@ -128,9 +128,9 @@ def _any_order(key: Any) -> Any:
 def _changed_inner_entries(
     before: dict[K, Map[str, V]], after: dict[K, Map[str, V]]
 ) -> dict[K, dict[str, V | None]]:
-    nothing: Map[str, V] = Map()
+    empty: Map[str, V] = Map()
     all_keys = [*after, *(key for key in before if key not in after)]
-    pairs = ((key, _changed_entries(before.get(key, nothing), after.get(key, nothing))) for key in all_keys)
+    pairs = ((key, _changed_entries(before.get(key, empty), after.get(key, empty))) for key in all_keys)
     return {key: changes for key, changes in pairs if changes}
 
 
