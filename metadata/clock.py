@@ -6,10 +6,10 @@ import trio
 
 
 def now_ms() -> int:
-    """The node's clock: trio's, in whole milliseconds."""
+    """Returns trio's monotonic clock in whole milliseconds."""
     return int(trio.current_time() * 1000)
 
 
 def wall_ms() -> int:
-    """The wall clock, in whole milliseconds since 1970: for times that operators and other hosts read."""
+    """Returns the wall clock in whole milliseconds since 1970, for times that operators and other hosts read."""
     return time.time_ns() // 1_000_000

@@ -182,7 +182,10 @@ class CannotReplay(InvariantViolated):
 
 
 class LogSetBack(InvariantViolated):
-    """Raised when this node's log contradicts the quorum's, as after reverted disks (`raft.core.set_back`)."""
+    """Raised when this node's log contradicts the quorum's, for example after disks were reverted.
+
+    `raft.core.set_back` has the rules.
+    """
 
 
 class UnreadableLog(ExplainedError, ValueError):

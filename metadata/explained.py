@@ -68,7 +68,7 @@ class ExplainedError(Exception):
         return error_text(self.what, where=self.where, why=self.why, remedy=self.remedy)
 
     def document(self) -> dict[str, Any]:
-        """Returns the member "error" of a JSON document."""
+        """Returns the "error" object of a command's JSON output."""
         kind = Kind.REFUSED if self.kind is Kind.SETTINGS else self.kind
         return {
             "kind": kind.value,

@@ -105,7 +105,7 @@ class ReplicaKey:
 
 @attrs.frozen
 class Endpoint:
-    """Where a listener can be reached. `name` is the listener's, in upper case (Kafka normalises it so)."""
+    """The address of a listener. `name` is the listener name, in upper case as in Kafka."""
 
     name: str
     host: str

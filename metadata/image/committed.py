@@ -46,13 +46,16 @@ class PendingBatch:
     deltas: tuple[MetadataDelta, ...]
     """The changes from the previous batch's image to `image`, in order."""
     transactional: bool = False
-    """The batch begins, ends or aborts a transaction. Then `take` replays it again, in order to follow that."""
+    """Whether the batch begins, ends or aborts a transaction. `take` replays such a batch again to track that."""
 
 
 @attrs.define
 class _Transaction:
-    """An open transaction. Its records are replayed as they arrive and become visible at its end: to replay a copy of a
-    whole cluster at once would block the event loop for longer than an election timeout."""
+    """An open transaction, whose records are replayed as they arrive and become visible at its end.
+
+    A transaction may hold a whole cluster's metadata. Replaying that at once would block the event loop for longer
+    than an election timeout.
+    """
 
     image: MetadataImage
     """The image with the transaction's records so far."""
@@ -82,7 +85,7 @@ class CommittedImage:
         return self._transaction is not None
 
     def load(self, image: MetadataImage, end: Offset) -> None:
-        """Replaces everything by a snapshot."""
+        """Replaces the current state with the image of a snapshot."""
         self.image = image
         self.end = end
         self.has_data = True
@@ -135,7 +138,7 @@ class CommittedImage:
         yield from self.flush()
 
     def _take_own(self, replayed: PendingBatch) -> Iterator[CommittedStep]:
-        """Takes the image of a batch that is replayed already."""
+        """Reuses the image of a batch that has already been replayed."""
         if self._transaction is None:
             yield from self.flush()
             self.image = replayed.image
@@ -192,7 +195,7 @@ class CommittedImage:
                 self._reached = (batch, last_offset)
 
     def flush(self) -> Iterator[CommittedStep]:
-        """Makes one image of the records that were replayed since the last one."""
+        """Applies the pending visible records to `image`, and yields the resulting step."""
         if self._reached is None:
             return
         delta = self._delta if self._delta is not None else MetadataDelta(self.image)

@@ -52,7 +52,7 @@ def _differ_only_in_last_byte(brokers: bytearray) -> bool:
 
 
 def _count_masked_bytes(values: bytes, mask: bytes) -> dict[int, int]:
-    """Counts the values at whose places the mask has 0xFF."""
+    """Counts the values at the positions where the mask has 0xFF."""
     mask_bits = int.from_bytes(mask)
     masked = (int.from_bytes(values) & mask_bits).to_bytes(len(values))
     selected_nonzero = masked.translate(None, delete=b"\0")

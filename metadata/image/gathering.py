@@ -1,4 +1,4 @@
-"""Copies any rows of a table to new pages, in the order in which a reader wants them (pure)."""
+"""Copies selected rows of the partition table to new pages, in the order that a reader requests (pure)."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate
@@ -11,7 +11,7 @@ GATHERED_AT_ONCE: Final = 2_048
 
 
 def gathered(table: Table, row_lists: Iterable[Sequence[int]]) -> Iterator[Page]:
-    """Yields pages with all these rows. It skips NO_ROW."""
+    """Yields new pages that contain the given rows, skipping NO_ROW."""
     spans: list[Span] = []
     room = GATHERED_AT_ONCE
     for size, span in _spans(table, _joined(row_lists)):

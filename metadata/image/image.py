@@ -57,7 +57,7 @@ class MetadataImage:
     tokens: TokensImage
     migration: MigrationState
     migration_order: MigrationOrderRecord | None
-    """The last order for the migration from ZooKeeper, if any."""
+    """The last command that was recorded for the ZooKeeper migration, if any."""
     migration_claims: frozenset[uuid.UUID]
     """The claims in ZooKeeper that this quorum treats as its own, besides the last order's attempt: earlier attempts,
     and claims that it was allowed to replace."""

@@ -17,7 +17,7 @@ from quorate.metadata.records import NO_LEADER
 
 
 def check_state(topics: TopicsImage) -> None:
-    """Checks that the table is well formed, and that all which is derived from the partitions equals a rebuild.
+    """Checks that the table is well formed, and that all derived data equals a rebuild from the partitions.
 
     Raises:
         InvariantViolated: its message names the first invariant that does not hold.
