@@ -119,7 +119,7 @@ class NeedsBroker(RequestRejected):
     """The request reached a Kafka controller, but only Kafka brokers serve it."""
 
     def __init__(self, address: Address, api_name: str) -> None:
-        text = f"{address} is a controller of Apache Kafka, and only brokers serve this {api_name} request"
+        text = f"{address} is a Kafka controller, and only brokers serve this {api_name} request"
         super().__init__(ErrorCode.unsupported_version, text)
         self.what, self.why = "This command needs a broker.", text
         self.remedy = (

@@ -201,7 +201,7 @@ async def negotiate(
         if is_tls_refusal(error):  # TLS 1.3 rejects a client's certificate late
             raise ConnectFailed(
                 FailureKind.AUTHENTICATION_FAILED,
-                f"{address} ended the connection",
+                f"{address} closed the connection",
                 why=explain_handshake(error),
                 remedy="Check ssl.keystore.location",
             ) from None
