@@ -186,17 +186,17 @@ class ClusterClient:
             CallFailed: authentication failed, on either side.
         """
         attempts = _Attempts(request, timeout_ms, self._rng)
-        unable: dict[Address, RequestRejected] = {}
+        rejections: dict[Address, RequestRejected] = {}
         while True:
-            node = self._controller or await self._look_for_controller(attempts, unable)
-            if node is None and unable:
-                raise next(iter(unable.values()))
+            node = self._controller or await self._look_for_controller(attempts, rejections)
+            if node is None and rejections:
+                raise next(iter(rejections.values()))
             if node is not None:
                 try:
                     response = await self._try_own(node.address, request, attempts)
                 except RequestRejected as rejection:
                     # A broker that forwards cannot forward requests that only controllers support.
-                    unable[node.address] = rejection
+                    rejections[node.address] = rejection
                     self._controller = None
                     continue
                 if response is not None and not reports_not_controller(request.api_key, response):
@@ -328,11 +328,11 @@ class ClusterClient:
             self._controller = None
 
     async def _look_for_controller(
-        self, attempts: "_Attempts", unable: Collection[Address] = ()
+        self, attempts: "_Attempts", excluded: Collection[Address] = ()
     ) -> Node | None:
         for address in self._candidates():
             view = await self._describe_at(address, attempts)
-            if view is not None and view.controller is not None and view.controller.address not in unable:
+            if view is not None and view.controller is not None and view.controller.address not in excluded:
                 self._controller, self._reporter = view.controller, address
                 return view.controller
             if view is not None:
@@ -358,15 +358,15 @@ class ClusterClient:
 
     def _admit(self, address: Address, view: ClusterView, attempts: "_Attempts") -> bool:
         """Notes the node's cluster, and returns whether the client may use the node."""
-        own = self._own
-        if own is None:
+        own_cluster = self._own
+        if own_cluster is None:
             return True
-        cluster_id = view.cluster_id or own.id
-        own.on_response(address, cluster_id, self._addresses(), trio.current_time())
-        if cluster_id == own.id:
+        cluster_id = view.cluster_id or own_cluster.id
+        own_cluster.on_response(address, cluster_id, self._addresses(), trio.current_time())
+        if cluster_id == own_cluster.id:
             self._identified[address] = self._connections[address]
             return True
-        attempts.note(address, f"belongs to the cluster {cluster_id}, and not to {own.id}")
+        attempts.note(address, f"belongs to the cluster {cluster_id}, and not to {own_cluster.id}")
         self._identified.pop(address, None)
         self.ask_last(address)
         return False
@@ -404,11 +404,11 @@ class ClusterClient:
             return None
         if connection.version_of(MetadataRequest.api_key) is None and _needs_broker(request):
             raise NeedsBroker(address, APIS[request.api_key].name)
-        reads = APIS[request.api_key].reads
+        is_read = APIS[request.api_key].reads
         try:
             return await connection.call(
                 request,
-                attempts.budget_ms(attempts.read_ms if reads else None),
+                attempts.budget_ms(attempts.read_ms if is_read else None),
                 longest_ms=attempts.longest_ms,
             )
         except CallFailed as error:
@@ -418,7 +418,7 @@ class ClusterClient:
             attempts.read_ms *= 2  # not for the search for the controller, which is short in any cluster
         if failure.kind is FailureKind.UNSUPPORTED_VERSION:
             raise RequestRejected(ErrorCode.unsupported_version, failure.text)
-        if failure.written and not reads:
+        if failure.written and not is_read:
             self.ask_last(address)
             raise attempts.outcome_unknown(address, failure)
         return None
@@ -512,8 +512,8 @@ class _Attempts:
 
     def budget_ms(self, limit_ms: int | None) -> int:
         """Returns the remaining time: at most `limit_ms`, and at least 1 ms."""
-        left = max(1, int((self.deadline - trio.current_time()) * 1000))
-        return left if limit_ms is None else min(left, limit_ms)
+        remaining_ms = max(1, int((self.deadline - trio.current_time()) * 1000))
+        return remaining_ms if limit_ms is None else min(remaining_ms, limit_ms)
 
     @property
     def longest_ms(self) -> int:

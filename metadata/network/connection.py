@@ -381,31 +381,31 @@ class Connection:
         if failure is not None:
             on_response(attrs.evolve(failure, written=False))
             return
-        number = self._next_id()
+        correlation_id = self._next_id()
         try:
-            version, data = self._encoded(request, number, codec)
+            version, data = self._encoded(request, correlation_id, codec)
         except UnencodableValue as error:
             advice = "The node has another role or an older release; use another node"
             text = f"{self.address} does not support this request: {error}. {advice}"
             on_response(Failure(kind=FailureKind.UNSUPPORTED_VERSION, written=False, text=text))
             return
-        self._last_id = number
+        self._last_id = correlation_id
         entry = _Request(request.api_key if codec is None else codec.api_key, version, on_response, codec)
-        self._in_flight[number] = entry
+        self._in_flight[correlation_id] = entry
         self._put(entry, data)
         now = self._used_at = entry.sent_at = trio.current_time()
         if timeout_ms is not None:
             entry.timeout_s, entry.latest = timeout_ms / 1000, now + longest_ms / 1000
             entry.on_arriving = on_arriving
-            self._set_deadline(number, now + entry.timeout_s)
+            self._set_deadline(correlation_id, now + entry.timeout_s)
 
     def _next_id(self) -> int:
         """Returns the next correlation id that is not in flight. The ids wrap around, as in Kafka."""
-        number = self._last_id + 1
-        while number > MAX_CORRELATION_ID or number in self._in_flight:
+        correlation_id = self._last_id + 1
+        while correlation_id > MAX_CORRELATION_ID or correlation_id in self._in_flight:
             self._ids_have_wrapped = True
-            number = 1 if number > MAX_CORRELATION_ID else number + 1
-        return number
+            correlation_id = 1 if correlation_id > MAX_CORRELATION_ID else correlation_id + 1
+        return correlation_id
 
     def _put(self, entry: "_Request", data: bytes) -> None:
         """Writes immediately if no other write is running; the writer task writes the rest."""
@@ -413,11 +413,11 @@ class Connection:
             self._held = [held for held in self._held if not held[0].given_up] + [(entry, data)]
             return
         if self._idle and not self._unwritten:
-            taken = self._direct.write(data)
-            entry.written = taken > 0
-            if taken == len(data):
+            written_bytes = self._direct.write(data)
+            entry.written = written_bytes > 0
+            if written_bytes == len(data):
                 return
-            data = data[taken:]
+            data = data[written_bytes:]
         self._unwritten.append((entry, data))
         self._to_write.unpark()
 
@@ -470,7 +470,7 @@ class Connection:
         text = f"{self.address} already has {MAX_IN_FLIGHT} requests in flight on this connection; try again later"
         return Failure(kind=FailureKind.TOO_MANY, written=False, text=text)
 
-    def _encoded(self, request: Any, number: int, codec: "ApiCodec | None") -> tuple[int, bytes]:
+    def _encoded(self, request: Any, correlation_id: int, codec: "ApiCodec | None") -> tuple[int, bytes]:
         api_key = request.api_key if codec is None else codec.api_key
         version = self._versions.get(api_key)
         if version is None:
@@ -478,12 +478,12 @@ class Connection:
                 f"it does not offer {APIS[api_key].name} in a version that this client supports"
             )
         if codec is not None:
-            return version, codec.write(request, version, number)
-        return version, encode_request(request, version, number, self._client_id)
+            return version, codec.write(request, version, correlation_id)
+        return version, encode_request(request, version, correlation_id, self._client_id)
 
-    def _set_deadline(self, number: int, deadline: float) -> None:
+    def _set_deadline(self, correlation_id: int, deadline: float) -> None:
         earliest = self._deadlines[0][0] if self._deadlines else None
-        heapq.heappush(self._deadlines, (deadline, number))
+        heapq.heappush(self._deadlines, (deadline, correlation_id))
         if earliest is None or deadline < earliest:
             self._earlier.unpark()
 
@@ -541,18 +541,18 @@ class Connection:
                 on_arriving(rate)
 
     def _take(self, frame: bytes) -> None:
-        number = correlation_id_of(frame)
-        entry = self._in_flight.get(number)
+        correlation_id = correlation_id_of(frame)
+        entry = self._in_flight.get(correlation_id)
         if entry is None:
-            if number > 0 and (number <= self._last_id or self._ids_have_wrapped):
+            if correlation_id > 0 and (correlation_id <= self._last_id or self._ids_have_wrapped):
                 return  # its request has timed out
-            raise RemoteProtocolError(f"it responded to request {number}, which was never sent")
+            raise RemoteProtocolError(f"it responded to request {correlation_id}, which was never sent")
         codec = entry.codec
         if codec is None:
             response = decode_response(entry.api_key, entry.version, frame)
         else:
             response = codec.read(entry.version, frame)
-        del self._in_flight[number]
+        del self._in_flight[correlation_id]
         if entry.api_key != API_VERSIONS:
             self._hint = ""  # it responds: the connection does not end for lack of authentication
         entry.on_response(response)
@@ -581,23 +581,23 @@ class Connection:
             if not self._deadlines:
                 await self._earlier.park()
                 continue
-            deadline, number = self._deadlines[0]
+            deadline, correlation_id = self._deadlines[0]
             if trio.current_time() >= deadline:
                 heapq.heappop(self._deadlines)
-                self._on_deadline(number)
+                self._on_deadline(correlation_id)
                 continue
             with trio.move_on_at(deadline):
                 await self._earlier.park()
 
-    def _on_deadline(self, number: int) -> None:
+    def _on_deadline(self, correlation_id: int) -> None:
         """Fails a request that has timed out, unless a transfer in progress extends its deadline."""
-        entry = self._in_flight[number]
+        entry = self._in_flight[correlation_id]
         moved_at = max(self._progress_at, self._progress.uploading_at)
         extended = min(moved_at + entry.timeout_s, entry.latest)
         if extended > trio.current_time():
-            heapq.heappush(self._deadlines, (extended, number))
+            heapq.heappush(self._deadlines, (extended, correlation_id))
             return
-        del self._in_flight[number]
+        del self._in_flight[correlation_id]
         entry.given_up = True
         self._on_late_arrival = entry.on_arriving or self._on_late_arrival
         # This comes before the callback, which may retry at once.

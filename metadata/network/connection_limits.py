@@ -303,9 +303,9 @@ class ConnectionLimiter:
             ]
         total = sum([candidate.unread_bytes for candidate in candidates])
         if total > limit:
-            worst = max(candidates, key=lambda candidate: candidate.unread_bytes)
-            worst.cut(
-                f"the client has {worst.unread_bytes} bytes of unread responses, the most of all clients; "
+            slowest = max(candidates, key=lambda candidate: candidate.unread_bytes)
+            slowest.cut(
+                f"the client has {slowest.unread_bytes} bytes of unread responses, the most of all clients; "
                 f"together they have {total}, and the limit is {limit}"
             )
 

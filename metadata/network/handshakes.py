@@ -36,8 +36,8 @@ def _is_end(cause: ssl.SSLError) -> bool:
     """Whether the error is the end of the connection. Python 3.11.2 reports that by another class, without a
     reason.
     """
-    ends = (ssl.SSLEOFError, ssl.SSLZeroReturnError, ssl.SSLSyscallError)
-    return isinstance(cause, ends) or cause.reason == _END
+    eof_errors = (ssl.SSLEOFError, ssl.SSLZeroReturnError, ssl.SSLSyscallError)
+    return isinstance(cause, eof_errors) or cause.reason == _END
 
 
 def is_wrong_host(error: BaseException | None) -> bool:

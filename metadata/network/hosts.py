@@ -88,18 +88,18 @@ async def dial(
     Raises:
         ConnectFailed: all addresses failed; with the reason that tells most.
     """
-    answer = await addresses_of(address, lookup_ms)
-    if not answer.found:
+    lookup = await addresses_of(address, lookup_ms)
+    if not lookup.found:
         raise ConnectFailed(
             FailureKind.UNREACHABLE,
             f"cannot connect to {address}",
-            why=f"the name does not resolve ({answer.problem})",
+            why=f"the name does not resolve ({lookup.problem})",
             remedy="Check the name, and the name servers in /etc/resolv.conf.",
         )
     race = _Race(address, timeout_ms, greet, discard)
     try:
         with trio.move_on_after(timeout_ms / 1000):
-            await race.run(_in_order(address, answer.found))
+            await race.run(_in_order(address, lookup.found))
     except BaseException:
         if race.won is not None:
             await discard(race.won[0])
@@ -107,9 +107,9 @@ async def dial(
     try:
         return race.result()
     except ConnectFailed as failed:
-        if answer.problem is None:
+        if lookup.problem is None:
             raise
-        raise failed.with_remark(f"Its last known address was used, because {answer.problem}") from failed
+        raise failed.with_remark(f"Its last known address was used, because {lookup.problem}") from failed
 
 
 def _in_order(address: Address, resolved: Sequence[Address]) -> list[str]:

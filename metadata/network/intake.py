@@ -86,10 +86,10 @@ class Intake:
         if count:
             self._received[sender] = count
         if self._received_bytes > self._max_received_bytes:
-            worst = max(self._received, key=self._received.__getitem__)
-            its_bytes = self._received.pop(worst)
-            self._received_bytes -= its_bytes
-            worst.cut(
-                f"the client has {its_bytes} bytes of incomplete or waiting requests, the most of all clients; "
+            largest_sender = max(self._received, key=self._received.__getitem__)
+            sender_bytes = self._received.pop(largest_sender)
+            self._received_bytes -= sender_bytes
+            largest_sender.cut(
+                f"the client has {sender_bytes} bytes of incomplete or waiting requests, the most of all clients; "
                 f"together they have more than {self._max_received_bytes}"
             )
