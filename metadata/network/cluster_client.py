@@ -41,9 +41,10 @@ from quorate.metadata.protocol.table import APIS, reports_not_controller
 CONNECT_MS: Final = 3_000
 """How long one node may take to accept a connection and respond to ApiVersions."""
 READ_MS: Final = 5_000
-"""The timeout of one node for a read, before another node is asked. It does not run while the response arrives.
+"""How long a read waits for one node before it tries another. The timeout is extended while the response arrives.
 
-It doubles each time that it passes in a call, because every node of a large cluster may need longer to list all topics.
+It doubles each time that it expires within a call, because every node of a large cluster may be slow to list all
+topics.
 """
 FIRST_PAUSE_MS: Final = 50
 LONGEST_PAUSE_MS: Final = 1_000
@@ -169,8 +170,8 @@ class ClusterClient:
         self._checked: Address | None = None
         self._preferred: Address | None = None  # the last address that responded
         self._reporter: Address | None = None  # the address that reported the controller
-        # Asked last, because the reported controller does not respond: a partitioned node reports a dead leader for
-        # ever.
+        # Addresses to try last, such as one that reported an unresponsive controller: a partitioned node keeps
+        # reporting a dead leader.
         self._asked_last: set[Address] = set()
         self._own: OwnCluster | None = None
         self._identified: dict[Address, Connection] = {}
@@ -272,8 +273,7 @@ class ClusterClient:
             await attempts.pause()
 
     async def read_where_led(self, request: Any, timeout_ms: int) -> tuple[Any, Address | None]:
-        """Sends a read like `call_any`, but prefers a node that knows an active controller. Others may be far
-        behind.
+        """Sends a read like `call_any`, but prefers a node that knows the active controller, as others may lag.
 
         Returns the response, and the responding node's address if it knows no controller. A node is not checked
         again until another one has responded.
@@ -301,7 +301,7 @@ class ClusterClient:
             self._identified.clear()
 
     async def return_to_left_cluster(self) -> bool:
-        """Goes back to the cluster that it has given up, if that has a controller again. Returns whether it did."""
+        """Switches back to the previous cluster if it has an active controller again. Returns whether it switched."""
         if self._own is None or self._own.left is None:
             return False
         cluster_id, addresses = self._own.left
@@ -314,7 +314,7 @@ class ClusterClient:
         return False
 
     def fall_back_on(self, addresses: Iterable[Address]) -> None:
-        """Asks these nodes too, after the others. A broker lists no controllers, and may be the only known node."""
+        """Sets further addresses to try last. A broker lists no controllers, and may be the only known node."""
         self._fallbacks = tuple(addresses)
 
     def forward_through(self, broker: Node) -> None:
@@ -322,7 +322,7 @@ class ClusterClient:
         self._controller, self._reporter = broker, None
 
     def ask_last(self, address: Address) -> None:
-        """Asks other nodes first from now on: a paused node would delay every call until its deadline."""
+        """Tries this address last from now on, because a paused node would delay every call until its deadline."""
         self._asked_last.add(address)
         if self._controller is not None and self._controller.address == address:
             self._controller = None
@@ -494,8 +494,11 @@ class _Attempts:
         self._disconnects: Counter[Address] = Counter()
 
     def is_final(self, address: Address, failure: Failure) -> bool:
-        """Whether a retry is pointless. A killed node may disconnect once, and its successor once more; a node that
-        always disconnects expects another security protocol."""
+        """Records a connection failure, and returns whether a retry is pointless.
+
+        A killed node may disconnect once, and its replacement once more. A node that always disconnects expects
+        another security protocol.
+        """
         if failure.kind is FailureKind.DISCONNECTED:
             self._disconnects[address] += 1
         return (

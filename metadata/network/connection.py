@@ -72,7 +72,7 @@ _RENEW_MS: Final = 10_000
 OnResponse = Callable[[Any], None]
 """Gets the response, or a `Failure`. May be called before `send` returns; must not raise."""
 OnArriving = Callable[[int], None]
-"""Gets the rate, in bytes a second, of a response that is not complete yet; must not raise."""
+"""Receives the rate, in bytes per second, of a response that is still arriving. It must not raise."""
 Check = Callable[["Connection"], ConnectFailed | None]
 """Checks that a connection reached the expected node. Returns the error if it did not, and otherwise None."""
 
@@ -279,7 +279,7 @@ class Connection:
         self._ids_have_wrapped = False
         self._in_flight: dict[int, _Request] = {}
         self._unwritten: deque[tuple[_Request, bytes]] = deque()
-        self._deadlines: list[tuple[float, int]] = []  # a heap; requests of finished requests are skipped
+        self._deadlines: list[tuple[float, int]] = []  # a heap; entries of finished requests are skipped
         self._to_write = trio.lowlevel.ParkingLot()
         self._earlier = trio.lowlevel.ParkingLot()  # wakes the timer for an earlier deadline
         self._life = trio.CancelScope()
@@ -302,7 +302,7 @@ class Connection:
 
     @property
     def is_open(self) -> bool:
-        """Whether new requests belong on this connection."""
+        """Whether the connection accepts new requests: it is neither closed nor retired."""
         return self._loss is None and not self._is_retired
 
     @property
@@ -319,7 +319,7 @@ class Connection:
         self._close_locally()
 
     async def discard(self) -> None:
-        """Closes a connection that does not run."""
+        """Closes a connection whose `run` was never started."""
         self._close_locally()
         await trio.aclose_forcefully(self._stream)
 
@@ -554,7 +554,9 @@ class Connection:
             response = codec.read(entry.version, frame)
         del self._in_flight[correlation_id]
         if entry.api_key != API_VERSIONS:
-            self._hint = ""  # it responds: the connection does not end for lack of authentication
+            self._hint = (
+                ""  # the peer responds, so a later disconnect is not caused by missing authentication
+            )
         entry.on_response(response)
         self._close_if_drained()
 

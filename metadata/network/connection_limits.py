@@ -1,12 +1,13 @@
-"""Limits the connections of a node's clients, and the responses that they have not read (pure).
+"""Limits a node's client connections and their unread responses (pure).
 
-All listeners of a node share one `ConnectionLimiter`. `Limits` has the limits of one connection and of all together. A
-client that exceeds one is disconnected or must wait; the node's memory stays bounded.
+All listeners of a node share one `ConnectionLimiter`. `Limits` has the per-connection and node-wide limits. A
+client that exceeds one is disconnected or must wait, so the node's memory stays bounded.
 
-Clients and peers share a listener, and only a request tells them apart. So a full node accepts some spare connections,
-and decides at the first request after ApiVersions and authentication. A peer takes the place of the least important
-connection. A client takes only the place of a connection that has been silent since it was opened; otherwise it is
-refused. The limit of one address works alike, among the connections of that address; but no peer displaces a peer.
+Clients and peers (brokers and controllers) share a listener, and only their requests tell them apart. A node at its
+limit therefore accepts a few spare connections, and decides at the first request after ApiVersions and
+authentication. A peer evicts the least important connection. A client can evict only a connection that has never
+sent such a request, and is otherwise refused. The per-address limit works in the same way among the connections
+from that address, except that a peer never evicts another peer.
 """
 
 import enum
@@ -26,7 +27,7 @@ UNREAD_BYTES_OF_PEERS: Final = 64 * _MEBIBYTE
 One Fetch response may exceed the lowest limit for clients, and its replica would then never catch up.
 """
 _FIRST_REQUEST_MS: Final = 3_000
-"""After this time a connection without a request loses its place on a full node."""
+"""After this time, a node at its connection limit may evict a connection that has sent no request."""
 _FULL_PAUSE_MS: Final = 2
 """The pause between two accepts while all spare connections are taken, so that each can send its first request."""
 TOO_MANY: Final = "too many connections; new ones are closed"
@@ -51,10 +52,12 @@ class Limits:
     connections_per_second: int = 2**31 - 1
     """The connection rate above which the listener delays accepting (max.connection.creation.rate)."""
     pipelined: int = 256
-    """Requests of one connection without a response; above it nothing more is read."""
+    """The maximum number of pending requests on one connection. At this limit the listener stops reading from it."""
     share: int = 32
-    """Requests of one connection that are handled in one turn of the event loop; then other connections follow. Also
-    the limit of one connection's requests in progress when all connections together pipeline more than `pipelined`."""
+    """How many requests of one connection are handled per event loop iteration.
+
+    It also limits each connection's requests in progress when all connections together reach `pipelined`.
+    """
     unread_bytes: int = 32 * _MEBIBYTE
     """Responses that the client of one connection has not read; above it nothing more is read from it."""
     unread_bytes_of_all: int = 512 * _MEBIBYTE
@@ -131,7 +134,7 @@ class ConnectionLimiter:
         return len(self._connections)
 
     def wait_ms(self, now_ms: int) -> int:
-        """The delay before the next connection is accepted; connections for one second may be accepted at once."""
+        """Returns the delay before the next accept. The rate limit allows a burst of one second's connections."""
         rate = self.limits.connections_per_second
         earned = max(0, now_ms - self._credit_ms) * rate / 1000
         self._credit, self._credit_ms = min(float(rate), self._credit + earned), now_ms
@@ -140,7 +143,7 @@ class ConnectionLimiter:
         return _FULL_PAUSE_MS if 0 < self.limits.spare_connections <= len(self._spare) else 0
 
     def refusal(self, address: str) -> Refusal | None:
-        """Why no other connection from this address is accepted; None if it is."""
+        """Counts a new connection against the rate limit. Returns why it is refused, or None if it is accepted."""
         self._credit -= 1
         if self.limits.spare_connections and self._limit_of(address) > 0:
             return None  # its first request decides
@@ -205,7 +208,7 @@ class ConnectionLimiter:
     def _displaced_by(
         self, connection: LimitedConnection, kind: ConnectionKind, now_ms: int
     ) -> LimitedConnection | None:
-        """The admitted connection whose place a spare one may take."""
+        """Returns the admitted connection that a spare connection may evict, if any."""
         admitted, address = self._admitted, self._connections[connection]
         candidates: Iterable[LimitedConnection] = admitted if kind is ConnectionKind.PEER else self._silent
         if self._is_address_full(address):
@@ -228,7 +231,7 @@ class ConnectionLimiter:
         return oldest if oldest is not None and now_ms - self._silent[oldest] >= _FIRST_REQUEST_MS else None
 
     def _reached_limit(self, connection: LimitedConnection) -> tuple[str, int]:
-        """Why a spare connection has no place: the warning and the limit."""
+        """Returns the warning and the limit that keep a spare connection from being admitted."""
         if self._is_address_full(self._connections[connection]):
             return TOO_MANY_FROM_ADDRESS, self._limit_of(self._connections[connection])
         return TOO_MANY, self.limits.connections

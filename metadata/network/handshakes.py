@@ -8,9 +8,7 @@ WRONG_HOST: Final = 62
 _UNKNOWN_ISSUER: Final = (2, 18, 19, 20, 21)
 """OpenSSL's codes for a chain that reaches no trusted certificate."""
 _PASSING_ALERTS: Final = ("TLSV1_ALERT_INTERNAL_ERROR", "TLSV1_ALERT_USER_CANCELLED")
-"""Transient alerts: their sender lacks resources or is stopping, through no fault of this side (RFC 8446, section
-6).
-"""
+"""The transient TLS alerts, whose sender lacks resources or is stopping (RFC 8446, section 6)."""
 
 
 def closed_without_alert(error: BaseException) -> bool:
@@ -33,9 +31,7 @@ def _tls_cause(error: BaseException) -> ssl.SSLError | None:
 
 
 def _is_end(cause: ssl.SSLError) -> bool:
-    """Whether the error is the end of the connection. Python 3.11.2 reports that by another class, without a
-    reason.
-    """
+    """Whether the error is an EOF. Python 3.11.2 reports one with a different class, and without a reason."""
     eof_errors = (ssl.SSLEOFError, ssl.SSLZeroReturnError, ssl.SSLSyscallError)
     return isinstance(cause, eof_errors) or cause.reason == _END
 

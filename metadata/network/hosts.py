@@ -22,7 +22,7 @@ MAX_HOSTS: Final = 64
 HEAD_START_S: Final = 0.25
 """The longest head start of an address before the next one is tried."""
 LOOK_AGAIN_S: Final = 10.0
-"""A name with one address is looked up again when its node has been of no use for this long."""
+"""A name with one address is resolved again once its node has been unable to serve the caller for this long."""
 _REMEMBERED: Final = 1024
 _TELLS_MOST_FIRST: Final = (
     FailureKind.AUTHENTICATION_FAILED,
@@ -55,9 +55,7 @@ class Route:
         return trio.current_time() - self._opened
 
     def pass_over(self) -> bool:
-        """Records that this node could not serve the caller. Returns whether a new connection may reach another
-        node.
-        """
+        """Records that this node could not serve the caller. Returns whether reconnecting may reach another node."""
         now = trio.current_time()
         if now - self._useless_last > LOOK_AGAIN_S:
             self._useless_since = now

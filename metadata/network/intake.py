@@ -1,10 +1,10 @@
-"""Shares the event loop and the memory for requests among the connections of one listener (shell).
+"""Shares event loop time and request memory among the connections of one listener (shell).
 
-    a small request     is decoded at once
-    a larger one        too, unless this turn has decoded enough; then its connection waits for a turn of its own
-    a large one         waits for the memory budget of large requests, and is decoded in a worker thread
+A small request is decoded immediately. So is a medium one, unless this event loop iteration (a turn) has already
+decoded `TURN_BYTES`; its connection then waits for a later turn. A large request waits for the memory budget, and
+is decoded in a worker thread.
 
-Bytes that wait for this, or for the rest of their frame, have a limit too.
+The received bytes that await decoding, or the rest of their frame, are limited too.
 """
 
 from typing import Final, Protocol
@@ -27,8 +27,10 @@ MAX_CHARGE_BYTES: Final = BUDGET_BYTES // 4
 A frame of this size may already reach the limit on elements, so a larger one takes little more memory.
 """
 _HUGE_BYTES: Final = 256 * 1024
-"""Full garbage collections wait while a larger request is in progress. Its objects make one due as soon as it is
-decoded, and visiting a million of them stops the event loop for a fifth of a second."""
+"""Full garbage collections are deferred while a request above this size is in progress.
+
+Decoding it would trigger one, and visiting a million objects blocks the event loop for a fifth of a second.
+"""
 
 
 class Sender(Protocol):
