@@ -34,6 +34,6 @@ async def check_caller(
         if answer is not None and answer.problem is not None:
             why += f" (reverse lookup of the address: {answer.problem})"
         raise RemoteProtocolError(
-            f"TLS failed: a peer calls from {address}, and {why}. Add that address to the certificate, or set "
+            f"TLS failed: a peer connects from {address}, and {why}. Add that address to the certificate, or set "
             "ssl.quorum.clientHostnameVerification=false"
         )

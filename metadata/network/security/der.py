@@ -55,6 +55,6 @@ def elements(data: bytes) -> Iterator[Element]:
             length = int.from_bytes(data[position + 2 : begin])
         end = begin + length
         if end > len(data):
-            raise ValueError("an element is cut off")
+            raise ValueError("an element is truncated")
         yield Element(tag, data[begin:end], data[position:end])
         position = end
