@@ -224,7 +224,7 @@ class _Connection:
 
     def __init__(
         self,
-        number: int,
+        connection_id: int,
         stream: trio.abc.Stream,
         listener_name: str,
         service: Service,
@@ -235,7 +235,7 @@ class _Connection:
         self.client_host = host_of(stream)
         self._clock = trio.lowlevel.current_clock().current_time
         self.active_ms = self._now_ms()
-        self._number = number
+        self._number = connection_id
         self._stream = stream
         self._principal = ANONYMOUS
         self._by_token = False
@@ -350,8 +350,8 @@ class _Connection:
             self._limiter.add_unread(self, len(data))
             return
         if len(self._pending) == 1 and self._idle and not self._bursting and len(data) <= _WRITE_BYTES:
-            taken = self._direct.write(data)
-            if taken == len(data):
+            written_bytes = self._direct.write(data)
+            if written_bytes == len(data):
                 self._pending.popleft()
                 if self._held_up:
                     self._held_up = False
@@ -360,7 +360,7 @@ class _Connection:
                 if self._finishing:
                     self._ready.unpark()
                 return
-            data = data[taken:]
+            data = data[written_bytes:]
         call.data = data
         self._limiter.add_unread(self, len(data))
         self._ready.unpark()
@@ -418,11 +418,11 @@ class _Connection:
     def _take_frames(self) -> None:
         """Handles complete frames until the client must wait, or has had its share of the turn."""
         self.active_ms = self._now_ms()
-        taken = 0
+        handled = 0
         frame, self._held_back = self._held_back or self._buffer.next_frame(), None
         while self._fault is None and frame is not None:
-            had_its_share = taken > 0 and (
-                taken == self._limits.share or self._now_ms() - self.active_ms > _SHARE_MS
+            had_its_share = handled > 0 and (
+                handled == self._limits.share or self._now_ms() - self.active_ms > _SHARE_MS
             )
             is_busy = self._pending or self.unread_bytes
             waits = had_its_share or self._muted_until_ms or (is_busy and self._is_backlogged)
@@ -430,7 +430,7 @@ class _Connection:
                 self._held_back = frame
                 return
             self._take(frame, self._decode)
-            taken += 1
+            handled += 1
             frame = self._buffer.next_frame() if self._buffer.size else None
         self._bursting = False
 
@@ -464,9 +464,9 @@ class _Connection:
             self._large.add(call)
             self._awaited = None if call.api_key == EnvelopeRequest.api_key else call
 
-    def _mute(self, quiet_ms: int) -> None:
-        if quiet_ms > 0:
-            self._muted_until_ms = max(self._muted_until_ms, self._now_ms() + quiet_ms)
+    def _mute(self, throttle_ms: int) -> None:
+        if throttle_ms > 0:
+            self._muted_until_ms = max(self._muted_until_ms, self._now_ms() + throttle_ms)
 
     async def _stay_muted(self) -> None:
         while (rest_ms := self._muted_until_ms - self._now_ms()) > 0:  # noqa: ASYNC110  responses extend it

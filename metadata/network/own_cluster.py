@@ -36,7 +36,7 @@ class OwnCluster:
             self._tried.add(address)
 
     def on_response(
-        self, address: Address, cluster_id: str, known: Collection[Address], now_s: float
+        self, address: Address, cluster_id: str, known_addresses: Collection[Address], now_s: float
     ) -> None:
         """Records a node's cluster id. Afterwards `id` equals it, unless the client must skip this node."""
         if cluster_id != self.id:
@@ -44,11 +44,11 @@ class OwnCluster:
             self._tried.add(address)
             if self._doubted_since_s is None:
                 self._doubted_since_s = now_s
-            silent = [server for server in self._bootstrap if server not in self._strangers]
-            wait_s = SILENT_WAIT_S if silent else REPLACED_WAIT_S
-            if now_s - self._doubted_since_s < wait_s or not self._tried.issuperset(known):
+            unresponsive = [server for server in self._bootstrap if server not in self._strangers]
+            wait_s = SILENT_WAIT_S if unresponsive else REPLACED_WAIT_S
+            if now_s - self._doubted_since_s < wait_s or not self._tried.issuperset(known_addresses):
                 return
-            self.left = (self.id, silent)
+            self.left = (self.id, unresponsive)
             self.id = cluster_id
         self._doubted_since_s = None
         self._strangers.clear()

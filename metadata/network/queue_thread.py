@@ -61,12 +61,12 @@ class QueueThread:
         return future.result()
 
     async def _wait_while_progressing(self, done: trio.Event) -> None:
-        idle_looks = 0
-        while idle_looks < _LOOKS and not done.is_set():
+        stalled_checks = 0
+        while stalled_checks < _LOOKS and not done.is_set():
             finished = self._finished
             with trio.move_on_after(self._stall_s / _LOOKS):
                 await done.wait()
-            idle_looks = idle_looks + 1 if self._finished == finished else 0
+            stalled_checks = stalled_checks + 1 if self._finished == finished else 0
 
     def _enqueue(self, step: Callable[[], None]) -> None:
         with self._lock:

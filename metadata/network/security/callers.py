@@ -28,11 +28,11 @@ async def check_caller(
     if caller_mismatch(certificate, address, None) is None:
         await trio.lowlevel.checkpoint()
         return
-    answer = await name_of(address, _LOOKUP_MS) if reverse_dns else None
-    name = answer.found[0] if answer is not None and answer.found else None
+    lookup = await name_of(address, _LOOKUP_MS) if reverse_dns else None
+    name = lookup.found[0] if lookup is not None and lookup.found else None
     if (why := caller_mismatch(certificate, address, name)) is not None:
-        if answer is not None and answer.problem is not None:
-            why += f" (reverse lookup of the address: {answer.problem})"
+        if lookup is not None and lookup.problem is not None:
+            why += f" (reverse lookup of the address: {lookup.problem})"
         raise RemoteProtocolError(
             f"TLS failed: a peer connects from {address}, and {why}. Add that address to the certificate, or set "
             "ssl.quorum.clientHostnameVerification=false"

@@ -109,12 +109,12 @@ class ClientLogin:
         account = self._account
         if account is None:
             return SecuredStream(stream)
-        number = 0
+        correlation_id = 0
 
         async def ask(request: Any) -> Any:
-            nonlocal number
-            number += 1
-            return await _ask(stream, buffer, request, number)
+            nonlocal correlation_id
+            correlation_id += 1
+            return await _ask(stream, buffer, request, correlation_id)
 
         try:
             lifetime_ms = await _log_in(account, ask, address)
@@ -160,19 +160,19 @@ def _broken(error: BaseException, address: Address, advice: AuthenticationAdvice
     return Disconnected(summary, why=why, remedy=advice.closed)
 
 
-async def _log_in(account: Account, ask: _Ask, address: Address) -> int:
+async def _log_in(account: Account, send_request: _Ask, address: Address) -> int:
     """Runs the SASL exchange, and returns the session's lifetime in ms, or 0 if it does not expire."""
-    welcome = await ask(SaslHandshakeRequest(mechanism=account.mechanism))
-    if welcome.error_code is not ErrorCode.none:
+    handshake = await send_request(SaslHandshakeRequest(mechanism=account.mechanism))
+    if handshake.error_code is not ErrorCode.none:
         raise AuthenticationFailed(
-            f"{address} does not support {account.mechanism}; it supports {', '.join(welcome.mechanisms) or 'none'}",
+            f"{address} does not support {account.mechanism}; it supports {', '.join(handshake.mechanisms) or 'none'}",
             remedy=account.advice.unsupported,
         )
     mechanism = await account.begin(address)
     token: bytes | None = mechanism.first()
     lifetime_ms = 0
     while token is not None:
-        response = await ask(SaslAuthenticateRequest(auth_bytes=token))
+        response = await send_request(SaslAuthenticateRequest(auth_bytes=token))
         if response.error_code is not ErrorCode.none:
             if account.on_rejected is not None:
                 account.on_rejected()
@@ -210,20 +210,20 @@ def password_account(sasl: SaslClientSettings, advice: AuthenticationAdvice = _C
                 f"{address} cannot be sent these credentials", why=str(error)
             ) from None
 
-    shown = redacted_id(user) if jaas_entry.by_token else user
-    return Account(mechanism=sasl.mechanism, user=shown, begin=begin, advice=advice)
+    display_name = redacted_id(user) if jaas_entry.by_token else user
+    return Account(mechanism=sasl.mechanism, user=display_name, begin=begin, advice=advice)
 
 
-async def _ask(stream: trio.abc.Stream, buffer: FrameBuffer, request: Any, number: int) -> Any:
+async def _ask(stream: trio.abc.Stream, buffer: FrameBuffer, request: Any, correlation_id: int) -> Any:
     version = _HANDSHAKE_VERSION if isinstance(request, SaslHandshakeRequest) else _AUTHENTICATE_VERSION
-    await stream.send_all(encode_request(request, version, number, CLIENT_ID))
+    await stream.send_all(encode_request(request, version, correlation_id, CLIENT_ID))
     while (frame := buffer.next_frame()) is None:
         data = await stream.receive_some(_READ_BYTES)
         if not data:
             raise trio.BrokenResourceError("end of stream")
         buffer.feed(data)
-    if correlation_id_of(frame) != number:
+    if correlation_id_of(frame) != correlation_id:
         raise RemoteProtocolError(
-            f"the response has the correlation id {correlation_id_of(frame)}, not {number}"
+            f"the response has the correlation id {correlation_id_of(frame)}, not {correlation_id}"
         )
     return decode_response(request.api_key, version, frame)
