@@ -21,7 +21,9 @@ _IDLE_S: Final = 60.0
 _LONG_ATTEMPT_MS: Final = 30_000
 """Kafka's default `socket.connection.setup.timeout.max.ms`."""
 _REJECTIONS: Final = (FailureKind.AUTHENTICATION_FAILED, FailureKind.WRONG_REPLICA)
-"""The failures of a long attempt that senders are told. Others may be out of date, such as a reset after an outage."""
+"""The failures of a long attempt that are reported to senders. Others may be stale, such as a reset after an
+outage.
+"""
 
 D = TypeVar("D")
 R = TypeVar("R")
@@ -56,10 +58,10 @@ class LinkPool(Generic[D, R]):
         *,
         timeout_ms: int,
     ) -> None:
-        """Creates the pool. `put` writes a request to an open connection; `fail` gets the request if `connect`
-        raises.
+        """Creates the pool.
 
-        `connect` gets the timeout of its attempt, which is `timeout_ms` for a short one.
+        `connect` receives the timeout of its attempt, which is `timeout_ms` for a short one. `put` writes a request
+        to an open connection. `fail` receives the request if `connect` raises.
         """
         self._timeout_ms = timeout_ms
         self._connect = connect

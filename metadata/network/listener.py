@@ -209,7 +209,7 @@ class Listener:
             self._limiter.expire_spare(now_ms())
 
     async def _sweep(self) -> None:
-        """Closes idle connections. One task for all: timers would cost time at every read."""
+        """Closes idle connections. One task checks them all, because resetting a timer would slow down every read."""
         while True:
             idle_ms = self._limiter.limits.idle_ms
             await trio.sleep(idle_ms / 10_000)
@@ -253,12 +253,12 @@ class _Connection:
         self.in_progress = 0
         """Requests without a response; the limiter counts them."""
         self._intake = intake
-        self._received_bytes = 0  # as the intake knows them
-        self._large: set[Call] = set()  # without a response; each holds budget of the intake
-        self._awaited: Call | None = None  # the one of them that stops reading
+        self._received_bytes = 0  # as last reported to the intake
+        self._large: set[Call] = set()  # large requests without a response; each holds memory budget
+        self._awaited: Call | None = None  # the large request that blocks further reads
         self._pending: deque[Call | _Written] = deque()  # in request order, including those with a response
-        self._ready = trio.lowlevel.ParkingLot()  # the writer, while the first of them has no response
-        self._reader_waits = trio.lowlevel.ParkingLot()  # the reader, while there are too many
+        self._ready = trio.lowlevel.ParkingLot()  # parks the writer until the oldest request has a response
+        self._reader_waits = trio.lowlevel.ParkingLot()  # parks the reader while the connection is backlogged
         self._life = trio.CancelScope()
         self._over = False
         self._reading = trio.CancelScope()
@@ -585,7 +585,7 @@ class _Connection:
             self.close()
 
     def _take_ready(self) -> bytes:
-        """The next responses in request order, joined; a large one alone."""
+        """Removes and joins the responses that are ready, in request order. A large response is returned alone."""
         ready: list[bytes] = []
         size = 0
         while self._pending and (data := self._pending[0].data) is not None:

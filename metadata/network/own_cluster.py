@@ -1,7 +1,8 @@
-"""Decides when a long-running client leaves its cluster for another one that has taken its addresses (pure).
+"""Decides when a long-running client switches to another cluster that has taken over its addresses (pure).
 
-Any response from its own cluster keeps it there, even from a node that knows no leader. An unresponsive address may
-belong to a restarting node. So it gets time, and the client returns if its cluster serves there later.
+Any response from its own cluster prevents the switch, even from a node that knows no leader. An unresponsive
+address may belong to a restarting node, so the client waits longer for it, and switches back if its original
+cluster later responds there.
 """
 
 from collections.abc import Collection
@@ -20,7 +21,9 @@ class OwnCluster:
     def __init__(self, cluster_id: str, bootstrap: Collection[Address]) -> None:
         self.id = cluster_id
         self.left: tuple[str, list[Address]] | None = None
-        """The id of the cluster that was given up, and the bootstrap addresses that were silent then."""
+        """The id of the previous cluster, and the bootstrap addresses that were unresponsive when the client left
+        it.
+        """
         self._bootstrap: Final = bootstrap
         self._strangers: Final[set[Address]] = set()
         self._tried: Final[set[Address]] = set()

@@ -42,8 +42,7 @@ class Poller:
 
     @trio.lowlevel.enable_ki_protection
     async def feed(self, descriptor: int, take: Callable[[bytes], bool]) -> bool:
-        """Passes a socket's data to `take`. Returns True when `take` returns False, and False at the end of the
-        stream.
+        """Passes a socket's data to `take`. Returns True when `take` returns False, and False at EOF.
 
         `take` runs with the caller's context variables. Its exceptions are raised here. Do not close the socket before
         this ends: the wait would never end.

@@ -49,7 +49,7 @@ class FaultKind(enum.Enum):
 
 @attrs.frozen
 class Fault:
-    """One reason for which connections would fail. Two faults are equal if they have one kind and one cause."""
+    """A certificate problem that would make connections fail. Equality compares only `kind` and `cause`."""
 
     kind: FaultKind
     why: str = attrs.field(eq=False)

@@ -1,7 +1,8 @@
 """Derives a principal from a certificate as release 0.1.0 did (pure).
 
-It differed from Java in some attribute names, in escaping, and in the dialect of mapping rules. DENY ACLs in that
-spelling still match, and with a setting all else does too, so this module must keep its results.
+That release differed from Java in some attribute names, in escaping, and in the regex syntax of mapping rules. DENY
+ACLs with the old spelling still match, and `quorate.former.principal.spelling.enable` makes it grant access too, so
+the results of this module must not change.
 """
 
 import re
