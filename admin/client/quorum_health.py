@@ -85,7 +85,7 @@ class Replica:
     """Whether the node reports an overdue flush. `QuorumView.remarks` says for how long."""
     error: str | None = None
     not_asked: str | None = None
-    """Why it could not be asked, although it is probably running."""
+    """Why this client could not query the node, although it is probably running."""
     leaderless: bool = False
     """Whether the node's lag is unknown because there is no leader to report it."""
     no_vote: str | None = None

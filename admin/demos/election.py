@@ -73,14 +73,14 @@ class _Worker(QuorateProcess[_WorkerFiles]):
         hosts = ",".join(member.files.address for member in self.files.members)
         return [sys.executable, "-P", election_worker.__file__, hosts, self.name]
 
-    def events(self, word: str, since: float = 0.0) -> list[_Event]:
+    def events(self, kind: str, since: float = 0.0) -> list[_Event]:
         if self.ended_by_itself:
             raise Refused(f"{self.name} has exited.", why=self.last_output())
         matches = filter(None, map(_EVENT.fullmatch, self.lines()))
         return [
             _Event(float(match[1]), match[3])
             for match in matches
-            if match[2] == word and float(match[1]) >= since
+            if match[2] == kind and float(match[1]) >= since
         ]
 
 

@@ -91,7 +91,7 @@ class Writer:
         pause_s: float = 0,
         reads_topics: bool = False,
     ) -> AsyncIterator[Self]:
-        """Yields a writer, which runs from `start` until `stop`.
+        """Yields a writer, which runs from `go` until `stop`.
 
         It waits `pause_s` after each change and before it retries a rejected one. With `reads_topics`, it also
         lists the topics after each change.
@@ -129,9 +129,9 @@ class Writer:
         """The longest time from sending a change to its acknowledgement, including retries."""
         return max((change.at - change.sent for change in self.acknowledged), default=0.0)
 
-    def longest_wait_since(self, moment: float, known: int) -> float:
+    def longest_wait_since(self, moment: float, earlier_count: int) -> float:
         """Returns the longest gap between acknowledgements after `moment`. Skips the first `earlier_count` changes."""
-        times = [moment, *(change.at for change in self.acknowledged[known:])]
+        times = [moment, *(change.at for change in self.acknowledged[earlier_count:])]
         return max(later - earlier for earlier, later in itertools.pairwise(times))
 
     def latencies_ms(self) -> tuple[float, float]:
