@@ -3,8 +3,8 @@
 The servers, the client and the tools of the rollback are Kafka's own. The steps are those of docs/mixed-quorum.md.
 
     broker-N/       Kafka brokers, which never restart
-    controller-N/   Kafka's controllers
-    quorate-N/      Quorate's controllers, with the same ids and addresses
+    controller-N/   Kafka controllers
+    quorate-N/      Quorate controllers, with the same ids and addresses
 """
 
 import pathlib
@@ -141,17 +141,17 @@ class _Demo:
 
     async def _swap_and_roll_back(self) -> None:
         controllers = self._cluster.controllers
-        chapter("2. Replace its controllers by Quorate's, one at a time")
+        chapter("2. Replace its controllers with Quorate controllers, one at a time")
         for controller in controllers:
             self._shows_commands = controller == controllers[0]
             await self._replace(controller)
-            await self._report_writes(f"Voter {controller.id} is Quorate's.")
+            await self._report_writes(f"Voter {controller.id} runs Quorate.")
             await self._quorate(f"quorum watch --until-healthy --bootstrap {self._bootstrap}")
         chapter("3. Roll back, with Kafka's tools")
         for controller in controllers:
             self._shows_commands = controller == controllers[0]
             await self._roll_back(controller)
-            await self._report_writes(f"Voter {controller.id} is Kafka's again.")
+            await self._report_writes(f"Voter {controller.id} runs Kafka again.")
 
     def _replacement(self, kafka: ServerFiles) -> ServerFiles:
         return attrs.evolve(kafka, config=self._cluster.directory / f"quorate-{kafka.id}/quorate.properties")
@@ -164,7 +164,7 @@ class _Demo:
             f"quorum check-controller {config} --write-from {self._relative(kafka.config)} "
             f"--metadata-log-dir {self._relative(quorate.data)}"
         )
-        self._show(f"Kafka's controller {kafka.id} stops.")
+        self._show(f"Kafka controller {kafka.id} stops.")
         await self._cluster.stop([kafka])
         await self._quorate(
             f"storage format {config} --cluster-id {self._cluster_id} --no-initial-controllers"
@@ -178,7 +178,7 @@ class _Demo:
 
     async def _roll_back(self, kafka: ServerFiles) -> None:
         quorate = self._replacement(kafka)
-        self._show(f"Quorate's controller {quorate.id} stops, and Kafka's old directory is moved aside.")
+        self._show(f"Quorate controller {quorate.id} stops, and Kafka's old directory is moved aside.")
         await self._cluster.stop([quorate])
         kafka.data.rename(kafka.data.with_name("data-before-the-swap"))
         await self._format_kafka(kafka, "--no-initial-controllers")
