@@ -238,11 +238,13 @@ async def start_quorum(deployment: Deployment, name: str = "controllers") -> Non
 async def create_metadata(deployment: Deployment) -> None:
     """Creates some metadata of each kind with ordinary requests to the brokers."""
     async with open_client(deployment.addresses) as client:
-        wanted = tuple(
+        new_topics = tuple(
             topics.CreatableTopic(name=name, num_partitions=count, replication_factor=2)
             for name, count in TOPICS.items()
         )
-        await _write_all(client, topics.CreateTopicsRequest(topics=wanted), lambda response: response.topics)
+        await _write_all(
+            client, topics.CreateTopicsRequest(topics=new_topics), lambda response: response.topics
+        )
         await _write_all(
             client,
             config_request("payments", "cleanup.policy", "compact"),

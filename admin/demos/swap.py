@@ -130,14 +130,14 @@ class _Demo:
         typer.echo(f"  Three controllers and two brokers run in {cluster.directory}.")
 
     def _configure(self, server: ServerFiles, role: str, listener: str, more: dict[str, str]) -> None:
-        own = {
+        node_settings = {
             "process.roles": role,
             "node.id": str(server.id),
             "listeners": f"{listener}://{server.address}",
             "log.dirs": str(server.data),
             "controller.quorum.bootstrap.servers": self._bootstrap,
         }
-        server.write({**own, **_EVERY_NODE, **more})
+        server.write({**node_settings, **_EVERY_NODE, **more})
 
     async def _swap_and_roll_back(self) -> None:
         controllers = self._cluster.controllers

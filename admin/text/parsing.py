@@ -120,9 +120,9 @@ def principal(option: str, text: str) -> tuple[str, str]:
     return kind, name
 
 
-def unknown(option: str, kind: str, text: str, known: Iterable[str]) -> WrongUsage:
+def unknown(option: str, kind: str, text: str, valid_values: Iterable[str]) -> WrongUsage:
     """The error for an invalid word in an option."""
-    choices = list(known)
+    choices = list(valid_values)
     close = closest(text, choices)
     return WrongUsage(
         f"Invalid {option}.",

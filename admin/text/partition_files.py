@@ -236,21 +236,21 @@ def _topic(path: pathlib.Path, member: str, item: dict[str, Any]) -> str:
 def _number(path: pathlib.Path, what: str, value: Any) -> int:
     if type(value) is int and 0 <= value <= _HIGHEST_NUMBER:
         return value
-    wanted = (
+    expected = (
         "a number, without quotation marks"
         if isinstance(value, str)
         else f"a whole number from 0 to {_HIGHEST_NUMBER}"
     )
-    raise _unusable(path, f"{what} is {_shown(value)}; it must be {wanted}")
+    raise _unusable(path, f"{what} is {_shown(value)}; it must be {expected}")
 
 
-def _found(holder: Any, member: str) -> str:
+def _found(parent: Any, member: str) -> str:
     """The end of a message: what the file has in place of a member."""
-    if not isinstance(holder, dict):
-        return f"; the file must be an object with this member, not {_shown(holder)}"
-    if member in holder:
-        return f"; it is {_shown(holder[member])}"
-    close = closest(member, (name for name in itertools.islice(holder, _SHOWN) if len(name) <= _SHOWN))
+    if not isinstance(parent, dict):
+        return f"; the file must be an object with this member, not {_shown(parent)}"
+    if member in parent:
+        return f"; it is {_shown(parent[member])}"
+    close = closest(member, (name for name in itertools.islice(parent, _SHOWN) if len(name) <= _SHOWN))
     return "" if close is None else f"; it has {_shown(close)}"
 
 

@@ -84,11 +84,14 @@ def record_line(offset: int, record: AnyRecord, *, reveal: bool = False) -> str:
     """One line for a record: offset, type, version, fields. The ops of a multi or a block have a line each."""
     if not isinstance(record, OpaqueRecord):
         return f"  {offset:>8}  {type_name(record)} v{record.version}  {_fields(_data(record))}".rstrip()
-    own = operations(record.data, reveal=reveal)
-    kind, ops = own.pop("kind"), [(op.pop("op"), op) for op in own.pop("ops")]
+    fields = operations(record.data, reveal=reveal)
+    kind, ops = fields.pop("kind"), [(op.pop("op"), op) for op in fields.pop("ops")]
     if [name for name, _ in ops] == [kind]:
-        own = ops.pop()[1] | own
-    lines = [f"  {offset:>8}  {kind}  {_fields(own)}", *(f"{'':14}{name}  {_fields(op)}" for name, op in ops)]
+        fields = ops.pop()[1] | fields
+    lines = [
+        f"  {offset:>8}  {kind}  {_fields(fields)}",
+        *(f"{'':14}{name}  {_fields(op)}" for name, op in ops),
+    ]
     return "\n".join(line.rstrip() for line in lines)
 
 
