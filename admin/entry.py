@@ -129,6 +129,7 @@ def _import_structlog_without_rich() -> None:
 
 
 def _end_with(error: BaseException, *, debug: bool, is_node: bool = False) -> int:
+    """Prints the error that ended the command, and returns the exit code."""
     if isinstance(error, BrokenPipeError):
         # The reader closed the pipe (`| head`). Prevents Python's second message at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

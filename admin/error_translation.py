@@ -1,6 +1,4 @@
-"""Converts Python's exceptions to `ExplainedError`. Quorate's own pass through, and unknown ones are reported as
-bugs.
-"""
+"""Converts any exception to an `ExplainedError`. Unknown exceptions are reported as bugs."""
 
 import errno
 import sys
@@ -15,7 +13,7 @@ from quorate.metadata.explained import ExplainedError
 
 
 def as_explained(error: BaseException) -> ExplainedError:
-    """Returns the error with its kind and its parts. A group stands for its first cause."""
+    """Returns the error as an `ExplainedError`. An exception group is represented by its first cause."""
     match error:
         case BaseExceptionGroup():
             return as_explained(first_cause(error))
@@ -53,7 +51,7 @@ def first_cause(group: BaseExceptionGroup[BaseException]) -> BaseException:
 
 
 def _system(error: OSError) -> ExplainedError:
-    """An operating system error of a file, a socket or a process."""
+    """Explains an operating system error from a file, a socket or a process."""
     where = " -> ".join(str(name) for name in (error.filename, error.filename2) if name is not None)
     return Refused(
         "Operating system error.",

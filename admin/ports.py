@@ -1,4 +1,4 @@
-"""Free ports on loopback, reserved for their nodes while they are down.
+"""Finds free loopback ports, and keeps them reserved while their nodes are down.
 
 A port found by "bind to 0, look, close" may be gone before the node binds it, and a killed node's port may be
 taken by an outgoing connection before the node restarts. So a launcher reserves a port with a socket that is bound
@@ -37,7 +37,7 @@ class HeldPorts:
         self.close()
 
     def reserve(self, rng: random.Random) -> int:
-        """A free port that no other launcher can take.
+        """Reserves a random free port against other launchers, and returns it.
 
         Raises:
             Refused: there is none.
@@ -62,7 +62,7 @@ class HeldPorts:
         )
 
     def hold(self, port: int, owner: str) -> None:
-        """Reserves the port in a node's configuration, from an earlier start.
+        """Reserves a specific port, which a node's configuration has from an earlier start.
 
         Raises:
             Refused: another process listens there.

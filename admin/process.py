@@ -1,6 +1,6 @@
-"""Prepares a process that runs until it is stopped: its output, its signals, its limit of open files (shell).
+"""Sets up the output, signal handling and open file limit of a long-running process (shell).
 
-`entry` calls it before the slow imports, so it also holds while a node starts.
+`entry` calls it before the slow imports, so the setup is already in effect while a node starts.
 """
 
 import atexit
@@ -51,7 +51,7 @@ class _Signals:
             signal.signal(number, signal.SIG_IGN if number in _DISCARDED else self._receive)
 
     def _receive(self, number: int, _frame: FrameType | None) -> None:
-        if number in _STOP:  # the event loop has its own handlers, so it does not run
+        if number in _STOP:  # a running event loop installs its own handlers, so none is running now
             signal.signal(number, signal.SIG_DFL)
         if number in _STOP or self._received.qsize() < _MAX_WAITING_SIGNALS:
             self._received.put(number)
@@ -102,12 +102,12 @@ def prepare(*, is_node: bool) -> None:
 
 
 def report_signals_to(report: Callable[..., object]) -> None:
-    """Replaces stderr by a method of the node's logger."""
+    """Reports signals through a method of the node's logger from now on, instead of stderr."""
     _SIGNALS.report = report
 
 
 def stop_signals() -> tuple[signal.Signals, ...]:
-    """The signals that stop a command that belongs to a terminal. Under nohup, SIGHUP is not among them."""
+    """Returns the signals that stop an interactive command. Under nohup, SIGHUP is not among them."""
     under_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
     return (*_STOP, *(() if under_nohup else (signal.SIGHUP,)))
 

@@ -83,7 +83,7 @@ class Deployment:
             return await read_tree(zookeeper)
 
     async def controller_znode(self) -> tuple[int, int] | None:
-        """(id, quorum epoch) of the holder of /controller; epoch -1: a broker in ZooKeeper mode."""
+        """Returns the id and quorum epoch of the holder of /controller. A broker in ZooKeeper mode has epoch -1."""
         async with connected(ConnectSettings(hosts=self.zookeeper)) as zookeeper:
             try:
                 holder = decode_controller((await zookeeper.get(paths.CONTROLLER)).data)
@@ -98,7 +98,9 @@ class Deployment:
             return await ClusterSource(session).image(last)
 
     async def compare_metadata(self) -> Verification:
-        """Compares as `quorate migrate verify` does. Repeated if something was written while both were read."""
+        """Compares as `quorate migrate verify` does. It retries after a mismatch, which a concurrent write can
+        cause.
+        """
         assert self.controllers is not None
         facts = Facts(cluster_id=self.controllers.files.cluster_id, brokers_registered=False)
         options = VerifyOptions(phase=Phase.DUAL_WRITE, facts=facts)
@@ -126,7 +128,7 @@ class Deployment:
         return status
 
     async def until(self, *states: str, within_s: float = 20.0) -> dict[str, Any]:
-        """The driver's status once it is in one of these states."""
+        """Waits until the migration driver is in one of these states, and returns its status."""
         status: dict[str, Any] = {}
         with trio.move_on_after(within_s):
             while True:
@@ -145,7 +147,7 @@ class Deployment:
 async def running_deployment(
     directory: pathlib.Path, ports: HeldPorts, members: int = 1
 ) -> AsyncIterator[Deployment]:
-    """ZooKeeper and three brokers in ZooKeeper mode, started and ready. All are stopped at the end."""
+    """Runs ZooKeeper and three brokers in ZooKeeper mode, and stops them when the block ends."""
     settings = {**_AUTHORIZER, **_SUPER_USERS}
     files = lay_out_on_zookeeper(
         directory, ports, random.SystemRandom(), brokers=len(BROKERS), members=members, settings=settings
@@ -163,7 +165,7 @@ async def running_deployment(
 
 
 def zookeeper_mode(deployment: Deployment, node: NodeFiles, *, controllers: str | None) -> dict[str, str]:
-    """The configuration of a broker in ZooKeeper mode; `controllers`: the new quorum's addresses, for the migration."""
+    """Returns the configuration of a broker in ZooKeeper mode. The addresses in `controllers` enable the migration."""
     values = {
         "broker.id": str(node.id),
         "listeners": f"PLAINTEXT://{node.address}",

@@ -1,4 +1,4 @@
-"""What all demos share: how they end, fail, and print a chapter."""
+"""Signal handling, timeouts, errors and headings that all demos share."""
 
 from collections.abc import Awaitable, Callable
 

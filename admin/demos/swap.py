@@ -1,4 +1,4 @@
-"""`quorate demo --kafka RELEASE`: replaces the controllers of a running Kafka cluster by Quorate's, and rolls back.
+"""`quorate demo --kafka RELEASE`: moves a running Kafka cluster to Quorate controllers, and rolls back.
 
 The servers, the client and the tools of the rollback are Kafka's own. The steps are those of docs/mixed-quorum.md.
 
@@ -83,7 +83,7 @@ def swap_demo(version: str) -> None:
 
 
 class _Demo:
-    """The demo, step by step. It shows the commands for the first voter, and the results for all."""
+    """Runs the steps of the demo. It prints the commands for the first voter, and the results for all."""
 
     def __init__(self, cluster: MigratingKafkaCluster, release: Release, rng: random.Random) -> None:
         self._cluster = cluster

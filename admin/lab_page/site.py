@@ -55,7 +55,7 @@ def lab_site(lessons: Sequence[Lesson]) -> Site:
 
 
 def exported_pages(lessons: Sequence[Lesson]) -> Iterator[tuple[str, str]]:
-    """File names and contents: a page for each lesson, and the first again as the index."""
+    """Yields the file name and HTML of each lesson's page. The first lesson also serves as the index."""
     menu = [outline(lesson) for lesson in lessons]
     for lesson in lessons:
         runs = [replay(lessons, State(lesson.name, index + 1)) for index in range(len(lesson.steps))]

@@ -17,7 +17,7 @@ _PROPERTIES_ESCAPED_IN_VALUE: Final = re.compile(r"\\|[^ -~]|^ ")
 
 
 def toml_text(settings: Mapping[str, str], comments: Iterable[str] = ()) -> str:
-    """One quoted key and value per line, in ASCII.
+    """Formats settings as TOML in ASCII, with one quoted key and value per line.
 
     Raises:
         Refused: a key or value is not Unicode text.
@@ -29,7 +29,7 @@ def toml_text(settings: Mapping[str, str], comments: Iterable[str] = ()) -> str:
 
 
 def properties_text(settings: Mapping[str, str], comments: Iterable[str] = ()) -> str:
-    """One key and value per line, in ASCII: Java reads these files as Latin-1.
+    """Formats settings as a properties file. The text is ASCII, because Java reads these files as Latin-1.
 
     Raises:
         Refused: a key or value is not Unicode text.

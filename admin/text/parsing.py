@@ -121,7 +121,7 @@ def principal(option: str, text: str) -> tuple[str, str]:
 
 
 def unknown(option: str, kind: str, text: str, valid_values: Iterable[str]) -> WrongUsage:
-    """The error for an invalid word in an option."""
+    """Returns the error for an unknown option value, with the closest valid value as a suggestion."""
     choices = list(valid_values)
     close = closest(text, choices)
     return WrongUsage(
@@ -172,13 +172,13 @@ def _split(text: str, *, brackets: bool) -> Iterator[str]:
 
 
 def _begins(text: str, start: int, position: int) -> bool:
-    """Whether a name or a value begins there."""
+    """Tells whether a name or a value begins at `position`."""
     before = text[start:position].strip()
     return not before or (before.endswith("=") and before.count("=") == 1)
 
 
 def _enclosed(text: str, *, brackets: bool) -> str:
-    """A name or value without enclosing quotation marks."""
+    """Removes the quotation marks around text with a comma or, if `brackets` is set, the enclosing brackets."""
     if brackets and text.startswith("[") and text.endswith("]") and _is_one_bracket_pair(text):
         return text[1:-1]
     quoted = _QUOTED.fullmatch(text)

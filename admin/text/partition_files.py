@@ -1,4 +1,4 @@
-"""The JSON files of kafka-reassign-partitions and kafka-leader-election, read and written.
+"""Reads and writes the JSON files of kafka-reassign-partitions and kafka-leader-election.
 
 Assignments: `{"version": 1, "partitions": [{"topic": …, "partition": …, "replicas": […], "log_dirs": […]}]}`; topics to
 move: `{"version": 1, "topics": [{"topic": …}]}`; elections: `{"partitions": [{"topic": …, "partition": …}]}`.
@@ -94,7 +94,7 @@ def read_plan(path: pathlib.Path) -> PlanFile:
 
 
 def read_topics(path: pathlib.Path) -> list[str]:
-    """The topics to move, each once.
+    """Reads a topics-to-move file, and returns its distinct topics.
 
     Raises:
         WrongUsage: see `read_plan`.
@@ -106,7 +106,7 @@ def read_topics(path: pathlib.Path) -> list[str]:
 
 
 def read_partitions_file(path: pathlib.Path) -> list[TopicPartition]:
-    """The partitions to elect leaders for, each once.
+    """Reads a leader election file, and returns its distinct partitions.
 
     Raises:
         WrongUsage: see `read_plan`.
@@ -187,7 +187,7 @@ def _printed_plan(path: pathlib.Path, text: str, decoder: json.JSONDecoder) -> A
 
 
 def _syntax_hint(error: Exception) -> str:
-    """The end of a message: the usual cause of an error at this place."""
+    """Returns a suffix for the error message that names the usual cause of this syntax error."""
     if not isinstance(error, json.JSONDecodeError):
         return ""
     if not error.doc.strip():
@@ -245,7 +245,7 @@ def _number(path: pathlib.Path, what: str, value: Any) -> int:
 
 
 def _found(parent: Any, member: str) -> str:
-    """The end of a message: what the file has in place of a member."""
+    """Returns a suffix for the error message that says what the file has instead of the expected member."""
     if not isinstance(parent, dict):
         return f"; the file must be an object with this member, not {_shown(parent)}"
     if member in parent:

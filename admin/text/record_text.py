@@ -56,7 +56,7 @@ def record_document(record: AnyRecord, *, reveal: bool = False) -> dict[str, Any
 def placed_record_document(
     batch: RecordBatch, offset: int, record: AnyRecord, *, reveal: bool = False
 ) -> dict[str, Any]:
-    """A record with its place in the log."""
+    """Returns a record as JSON, with its offset and the details of its batch."""
     return {
         "offset": offset,
         "base_offset": batch.base_offset,
@@ -68,7 +68,7 @@ def placed_record_document(
 
 
 def batch_document(batch: RecordBatch) -> dict[str, Any]:
-    """A batch header."""
+    """Returns a batch header as JSON."""
     return {
         "base_offset": batch.base_offset,
         "last_offset": batch.end_offset - 1,
@@ -81,7 +81,7 @@ def batch_document(batch: RecordBatch) -> dict[str, Any]:
 
 
 def record_line(offset: int, record: AnyRecord, *, reveal: bool = False) -> str:
-    """One line for a record: offset, type, version, fields. The ops of a multi or a block have a line each."""
+    """Formats a record's offset, type, version and fields as a line. Each op of a multi or a block adds a line."""
     if not isinstance(record, OpaqueRecord):
         return f"  {offset:>8}  {type_name(record)} v{record.version}  {_fields(_data(record))}".rstrip()
     fields = operations(record.data, reveal=reveal)
@@ -108,7 +108,7 @@ def batch_line(batch: RecordBatch) -> str:
 
 
 def time_text(ms: int) -> str:
-    """A wall-clock time, UTC."""
+    """Formats a timestamp as ISO 8601 in UTC."""
     return datetime.datetime.fromtimestamp(ms / 1000, datetime.UTC).isoformat(timespec="milliseconds")
 
 

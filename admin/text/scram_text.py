@@ -1,4 +1,4 @@
-"""How SCRAM credentials are written in options: `SCRAM-SHA-256=[iterations=8192,password=secret]` (pure).
+"""Parses SCRAM credentials in options, such as `SCRAM-SHA-256=[iterations=8192,password=secret]` (pure).
 
 Kafka has two such formats. For kafka-configs (`user_credentials`) all that follows `password=` is the password. For
 kafka-storage (`scram_text`) values come in any order, and enclosing quotation marks are removed.
@@ -33,7 +33,7 @@ _NEXT_MECHANISM: Final = re.compile(r"(?<=\])\s*,\s*(?=[\w-]+\s*=\s*\[)")
 
 @attrs.frozen(kw_only=True)
 class ScramText:
-    """A parsed credential. `salt` None: to be generated. Exactly one of the two passwords is set."""
+    """A parsed credential. Exactly one of the two passwords is set. If `salt` is None, one is generated later."""
 
     mechanism: int
     name: str | None = None

@@ -20,7 +20,7 @@ class Table:
         return [[_NOTHING if cell is None else str(cell) for cell in row] for row in self.rows]
 
     def lines(self) -> Iterator[str]:
-        """Plain text, never truncated: for pipes, files and `grep`."""
+        """Yields the table as plain text for pipes and files. Cells are never truncated."""
         cells = [list(self.titles), *self.cells()]
         widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
         for row in cells:
