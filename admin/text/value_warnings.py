@@ -117,7 +117,7 @@ def for_broker_config(key: str) -> Iterable[str]:
     """Warns about a listener's dynamic TLS config, which only Kafka brokers apply."""
     if key != base_name(key) and base_name(key).startswith("ssl."):
         yield (
-            f"{key} takes effect on Apache Kafka's nodes only. For a Quorate node, set it in the node's file and "
+            f"{key} takes effect on Apache Kafka nodes only. For a Quorate node, set it in its configuration and "
             "restart the node; a keystore or truststore that is replaced in place needs no restart"
         )
 
