@@ -81,9 +81,11 @@ def for_resource(resource: Resource, name: str, pattern: int) -> Iterable[str]:
 
 def for_operation(resource: Resource, operation: Operation) -> Iterable[str]:
     """Warns about an operation that does not apply to the resource, such as Read on the cluster."""
-    known = SUPPORTED_OPERATIONS.get(resource, ())
-    if known and operation not in (*known, Operation.ALL):
-        names = ", ".join("".join(part.capitalize() for part in member.name.split("_")) for member in known)
+    supported = SUPPORTED_OPERATIONS.get(resource, ())
+    if supported and operation not in (*supported, Operation.ALL):
+        names = ", ".join(
+            "".join(part.capitalize() for part in member.name.split("_")) for member in supported
+        )
         yield f"{operation.name} does not apply to a {resource.name.lower()}. Its operations are {names}, All"
 
 

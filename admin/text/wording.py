@@ -11,8 +11,8 @@ def plural(count: int, singular: str, many: str | None = None) -> str:
 
 def first_names(names: Sequence[str], limit: int = 10) -> str:
     """Lists the first names and counts the rest, as in `a, b and 3 more`."""
-    left = len(names) - limit
-    return ", ".join(names[:limit]) + (f" and {left:,} more" if left > 0 else "")
+    omitted = len(names) - limit
+    return ", ".join(names[:limit]) + (f" and {omitted:,} more" if omitted > 0 else "")
 
 
 def printable(text: str) -> str:

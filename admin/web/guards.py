@@ -51,8 +51,10 @@ class Guarded:
             return _reject(403, "The page is not served under this address.", remedy)
         if headers.get("origin") not in (None, f"http://{host}"):
             return _reject(403, "The request comes from another site.")
-        given = headers.get(TOKEN_HEADER, "").encode()
-        if scope["path"] not in self.public_paths and not hmac.compare_digest(given, self.token.encode()):
+        request_token = headers.get(TOKEN_HEADER, "").encode()
+        if scope["path"] not in self.public_paths and not hmac.compare_digest(
+            request_token, self.token.encode()
+        ):
             return _reject(401, "The token is missing or wrong.", "open the file that the command printed")
         return None
 
