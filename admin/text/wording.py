@@ -16,7 +16,7 @@ def first_names(names: Sequence[str], limit: int = 10) -> str:
 
 
 def printable(text: str) -> str:
-    """A user's text for one line of a terminal: control characters and line breaks are escaped."""
+    """Escapes control characters and line breaks, so that a user's text prints as one line."""
     if text.isprintable():
         return text
     return "".join(

@@ -1,1 +1,1 @@
-"""The base of local pages: a guarded server on loopback, templates, shared CSS and JavaScript."""
+"""The shared code of local web pages: an authenticated server on loopback, templates, CSS and JavaScript."""

@@ -1,4 +1,4 @@
-"""Keeps other sites and other users of the machine away from a local page."""
+"""Protects a local web page from other websites and from other users of the machine."""
 
 import hmac
 from collections.abc import Collection

@@ -20,7 +20,7 @@ def static_files(folder: pathlib.Path) -> dict[str, pathlib.Path]:
 
 
 def script_json(value: object) -> str:
-    """JSON for a script element. A raw `<` could end the element or begin a comment."""
+    """Returns JSON that is safe inside a script element, where a raw `<` could end the element or begin a comment."""
     return json.dumps(value, separators=(",", ":")).replace("<", "\\u003c")
 
 
@@ -34,9 +34,9 @@ def render(folder: pathlib.Path, template: str, **context: Any) -> str:
 
 
 def export(folder: pathlib.Path, template: str, data: object, **context: Any) -> str:
-    """The page as one file that needs no server. Its scripts get `data` from `embeddedData()`.
+    """Renders the page as one file that needs no server. Its scripts get `data` from `embeddedData()`.
 
-    A browser loads no modules from files, so an import map holds them.
+    Browsers do not load modules from local files, so an import map embeds them.
     """
     files = {name: _data_url(path) for name, path in static_files(folder).items()}
     imports = {name: url for name, url in files.items() if name.endswith(".js")}

@@ -34,7 +34,7 @@ class Served:
         return f"http://{self.host}:{self.port}/"
 
     def entry_url(self, fragment: str = "") -> str:
-        """The address with the token, never to be printed. The page keeps only `fragment`."""
+        """Returns the URL with the token, which must never be printed. The page keeps only `fragment`."""
         return f"{self.url}#token={self.token}&{fragment}"
 
 

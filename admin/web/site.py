@@ -1,4 +1,4 @@
-"""What a command serves: one page, its files, and functions that return JSON."""
+"""Defines a local site, with one page, its static files and JSON handlers, and builds its ASGI application."""
 
 import contextlib
 import json
