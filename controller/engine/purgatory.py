@@ -94,10 +94,10 @@ class Purgatory:
         """Times out responses that are still undecided at their deadline."""
         if not self._unresolved:
             return []
-        late = [parked for parked in self._unresolved if parked.pending.deadline_ms <= now_ms]
-        if late:
+        expired = [parked for parked in self._unresolved if parked.pending.deadline_ms <= now_ms]
+        if expired:
             self._unresolved = [p for p in self._unresolved if p.pending.deadline_ms > now_ms]
-        return [parked.pending.reject_for(Situation.OUTCOME_UNKNOWN) for parked in late]
+        return [parked.pending.reject_for(Situation.OUTCOME_UNKNOWN) for parked in expired]
 
     def next_deadline_ms(self) -> int | None:
         if not self._unresolved:

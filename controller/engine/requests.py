@@ -83,10 +83,10 @@ class PendingRequest:
     def respond(self, response: Any) -> OutboundResponse:
         return OutboundResponse(self.token, response)
 
-    def respond_unless_replaced(self, response: Any, who_leads: str) -> OutboundResponse:
+    def respond_unless_replaced(self, response: Any, leader_hint: str) -> OutboundResponse:
         """A response from this node's state, which is valid only while this node is the leader."""
         return OutboundResponse(
-            self.token, response, self.reject_for(Situation.NOT_ACTIVE, who_leads).response
+            self.token, response, self.reject_for(Situation.NOT_ACTIVE, leader_hint).response
         )
 
     def reject(self, why: RequestRejected) -> OutboundResponse:
@@ -95,15 +95,15 @@ class PendingRequest:
             return OutboundResponse(self.token, why)
         return OutboundResponse(self.token, error_response(self.request, why.code, why.message))
 
-    def reject_for(self, situation: Situation, more: str = "") -> OutboundResponse:
+    def reject_for(self, situation: Situation, detail: str = "") -> OutboundResponse:
         """An error response for a reason that is independent of the request's content."""
-        return self.reject(rejection(situation, more))
+        return self.reject(rejection(situation, detail))
 
     def __str__(self) -> str:
         if isinstance(self.request, OwnOperation):
             return self.request.name
-        who = f"{self.principal} at {self.client_host or 'this node'}, client {self.client_id!r}"
-        return f"{type(self.request).__name__} version {self.api_version} of {who}"
+        sender = f"{self.principal} at {self.client_host or 'this node'}, client {self.client_id!r}"
+        return f"{type(self.request).__name__} version {self.api_version} of {sender}"
 
 
 class RequestQueue:
@@ -148,16 +148,16 @@ class RequestQueue:
         if self.first is self._overtaken and not again:
             return False
         self._overtaken = self.first
-        waiting, passing = {self.first.connected}, []
+        blocked_connections, short_indexes = {self.first.connected}, []
         for index, pending in enumerate(islice(self._requests, 1, limit + 1), 1):
-            if pending.connected not in waiting and is_short(pending):
-                passing.append(index)
+            if pending.connected not in blocked_connections and is_short(pending):
+                short_indexes.append(index)
             else:
-                waiting.add(pending.connected)
-        for ahead, index in enumerate(passing):
+                blocked_connections.add(pending.connected)
+        for ahead, index in enumerate(short_indexes):
             _move(self._requests, index, ahead)
             _move(self._sizes, index, ahead)
-        return bool(passing)
+        return bool(short_indexes)
 
     def take_all(self) -> list[PendingRequest]:
         return [self.popleft() for _ in range(len(self))]

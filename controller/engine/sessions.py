@@ -199,8 +199,8 @@ class BrokerSessions:
         controller that is always late must still fence dead brokers.
         """
         for session in self._sessions.values():
-            left_ms = max(0, self._timeout_ms - session.extended_ms)
-            granted_ms = min(pause_ms, left_ms) if session.extended_ms else pause_ms
+            remaining_ms = max(0, self._timeout_ms - session.extended_ms)
+            granted_ms = min(pause_ms, remaining_ms) if session.extended_ms else pause_ms
             session.extended_ms += granted_ms
             session.last_contact_ms += granted_ms
 
@@ -277,10 +277,10 @@ class BrokerSessions:
         session = self._sessions.get(broker_id)
         if session is None or session.handed_over is None:
             return False
-        moved = session.handed_over
-        if now_ms >= moved.since_ms + self._timeout_ms:
+        handover = session.handed_over
+        if now_ms >= handover.since_ms + self._timeout_ms:
             return True
-        return all(self._sessions[other].metadata_offset >= moved.offset for other in self._active)
+        return all(self._sessions[other].metadata_offset >= handover.offset for other in self._active)
 
     def expired(self, now_ms: int) -> Iterator[int]:
         """The unfenced brokers whose session has expired, the oldest contact first."""

@@ -129,12 +129,12 @@ class UncommittedState:
         """Closes the open batch, if there is one."""
         if not self._open.groups:
             return
-        gathered, self._open = self._open, _OpenBatch()
-        groups = gathered.groups
+        open_batch, self._open = self._open, _OpenBatch()
+        groups = open_batch.groups
         batch = RecordBatch.seal_payload(
-            join_payload(gathered.count, [group.encoded for group in groups]),
-            record_count=gathered.count,
-            base_offset=Offset(self.next_offset - gathered.count),
+            join_payload(open_batch.count, [group.encoded for group in groups]),
+            record_count=open_batch.count,
+            base_offset=Offset(self.next_offset - open_batch.count),
             epoch=self._epoch,
             append_time_ms=wall_ms,
         )
@@ -142,7 +142,7 @@ class UncommittedState:
         transactional = True in [group.transactional for group in groups]
         self._chain.append(PendingBatch(batch, groups[-1].image, deltas, transactional))
         self._sealed.append(batch)
-        if gathered.count >= LARGE_BATCH_RECORDS and self._recent is not None:
+        if open_batch.count >= LARGE_BATCH_RECORDS and self._recent is not None:
             self._recent.add(batch, [part for group in groups for part in group.parts])
         elif self._recent is not None:
             self._recent.evict(wall_ms)

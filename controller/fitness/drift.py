@@ -34,7 +34,7 @@ def find_drift(
 ) -> Drift:
     """Applies the rule of docs/unfit-voters.md to the last known configuration of each other voter."""
     conflicting = [other for other in others.values() if conflicts(own, other)]
-    able = [other for other in others.values() if not (has_acls and _lacks_authorizer(other, own))]
+    capable_voters = [other for other in others.values() if not (has_acls and _lacks_authorizer(other, own))]
     voters = [own, *others.values()]
     agreeing = {
         voter.node_id for voter in voters if sum(_agree(voter, other) for other in voters) >= majority
@@ -43,7 +43,7 @@ def find_drift(
     def is_preferred(other: ComparedSettings) -> bool:
         if other.is_kafka:
             return True
-        if other not in able:
+        if other not in capable_voters:
             return False
         if agreeing:
             return other.node_id in agreeing and own.node_id not in agreeing
@@ -54,7 +54,7 @@ def find_drift(
         preferred_voters=frozenset(other.node_id for other in conflicting if is_preferred(other)),
         ignores_acls=has_acls and any(_lacks_authorizer(own, other) for other in conflicting),
         drifted_voters=frozenset(
-            other.node_id for other in able if not other.is_kafka and conflicts(other, own)
+            other.node_id for other in capable_voters if not other.is_kafka and conflicts(other, own)
         ),
     )
 

@@ -56,8 +56,8 @@ class OwnEntry:
             return ()
         withheld = self.withheld(logged, is_mixed=is_mixed)
         names = {endpoint.name for endpoint in self.advertised}
-        lost = [old for old in logged if old.name not in names and may_be_in_use(old.name)]
-        return (*(withheld.get(new, new) for new in self.advertised), *lost)
+        retained = [old for old in logged if old.name not in names and may_be_in_use(old.name)]
+        return (*(withheld.get(new, new) for new in self.advertised), *retained)
 
     def _may_replace(self, new: Endpoint, old: Endpoint, is_mixed: bool) -> bool:
         first = self.advertised[0]

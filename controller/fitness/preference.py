@@ -77,13 +77,13 @@ class LeaderPreference:
             return FitnessChanged(Fitness.YIELDING, others)
         preferred = others & self.drift.preferred_voters
         if self._mixed.obstacles_to_leading():
-            preferred |= others & {id for id, answer in peers.answers.items() if answer.is_kafka}
+            preferred |= others & {id for id, response in peers.answers.items() if response.is_kafka}
         return FitnessChanged(
             Fitness.YIELDING if preferred & self._willing_voters() else Fitness.FIT, preferred
         )
 
     def _willing_voters(self) -> set[NodeId]:
-        return {id for id, answer in self._mixed.peers.responding().items() if not answer.is_yielding}
+        return {id for id, response in self._mixed.peers.responding().items() if not response.is_yielding}
 
     def _conflicts(self) -> str:
         obstacles = self._mixed.obstacles_to_leading() if self._other_voters() else ()

@@ -49,7 +49,9 @@ async def probe_brokers(
         for broker_id, listener in targets[:_MAX_PROBED]:
             nursery.start_soon(probe, broker_id, listener)
     return {
-        broker_id: True in seen for broker_id, seen in results.items() if True in seen or None not in seen
+        broker_id: True in outcomes
+        for broker_id, outcomes in results.items()
+        if True in outcomes or None not in outcomes
     }
 
 
@@ -58,11 +60,16 @@ async def _probe_listener(listener: BrokerEndpoint, cluster_id: str, timeout_ms:
     reveals its cluster id.
     """
     expected = b""
-    greeting = _tls_hello(listener.host) if listener.security_protocol in TLS_PROTOCOLS else _api_versions()
+    first_message = (
+        _tls_hello(listener.host) if listener.security_protocol in TLS_PROTOCOLS else _api_versions()
+    )
     if listener.security_protocol == SecurityProtocol.PLAINTEXT:
-        greeting, expected = encode_request(DescribeClusterRequest(), 0, 0, CLIENT_ID), cluster_id.encode()
+        first_message, expected = (
+            encode_request(DescribeClusterRequest(), 0, 0, CLIENT_ID),
+            cluster_id.encode(),
+        )
     try:
-        response = await _exchange(Address(listener.host, listener.port), greeting, timeout_ms)
+        response = await _exchange(Address(listener.host, listener.port), first_message, timeout_ms)
     except ConnectFailed as error:
         return False if error.failure.kind is FailureKind.REFUSED else None
     return bool(response) and expected in response
