@@ -1,4 +1,5 @@
-"""The operations of a controller's turn: requests and tasks, each run on the image that the one before it left.
+"""Runs the operations of a controller's turn: requests and tasks. Each operation sees the image that the previous
+one produced.
 
 A KRaft controller and a controller in ZooKeeper mode share this. They differ in where the records go: into batches of
 the log, or into writes to znodes.
@@ -41,9 +42,9 @@ from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers
 MAX_COST_PER_TURN: Final = 3 * LONG
 
 _OWN_TASK: Final = PendingRequest(request=None, token=None, deadline_ms=0, api_version=NEWEST_API_VERSION)
-"""Stands for the request in the context of the controller's own tasks; it has all permissions."""
+"""The placeholder request of the controller's own tasks. It has all permissions."""
 _NO_QUOTA: Final = PartitionBudget()
-"""Its bucket is infinite, so all operations can share it."""
+"""An unlimited mutation budget, which all operations can share."""
 
 
 class Uncommitted(Protocol):
@@ -90,7 +91,7 @@ class Outcome:
 
 @attrs.frozen
 class Unfinished:
-    """An operation that has more steps. No other operation may run before its last one."""
+    """An incremental operation that has more steps. No other operation may run before its last step."""
 
     next_step: Step
     origin: PendingRequest | Task
@@ -159,6 +160,7 @@ class Operations(abc.ABC, Generic[U]):
         handle: Callable[[Context, Any], Handled],
         outcome: Outcome,
     ) -> OutboundResponse:
+        """Runs `handle` and returns the response. A rejection or a bug in the handler becomes an error response."""
         try:
             result, deltas = handle(context, pending.request)
         except RequestRejected as error:
@@ -209,6 +211,7 @@ class Operations(abc.ABC, Generic[U]):
                 return
 
     def run_task(self, task: Task, outcome: Outcome) -> None:
+        """Runs a task and adds its records. A bug is recorded, and pauses the tasks for a backoff."""
         try:
             result = task.run(self.context(outcome.now_ms, outcome.wall_ms))
             deltas = self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=outcome.wall_ms)
@@ -229,6 +232,7 @@ class Operations(abc.ABC, Generic[U]):
         outcome.faults.append(fault)
 
     def context(self, now_ms: int, wall_ms: int, pending: PendingRequest = _OWN_TASK) -> Context:
+        """Builds the handler context for a request or a task, on the newest image."""
         image = self.uncommitted.image
         strict_since = STRICT_SINCE.get(type(pending.request))
         if strict_since is None:

@@ -36,7 +36,9 @@ class OutboundResponse:
     """Identifies the receiver; opaque here."""
     response: Any
     unless_replaced: Any = None
-    """The response if this node proves not to be the leader any more: no commit confirms a response without records."""
+    """The response to send instead if this node turns out to have lost the leadership. It is set when no commit
+    confirms `response`.
+    """
 
 
 @attrs.frozen(kw_only=True)
@@ -61,7 +63,7 @@ class PendingRequest:
     request: Any
     """A value of `metadata.protocol`."""
     token: Any
-    """Is returned with the response."""
+    """An opaque value that is returned with the response."""
     deadline_ms: int
     """When it times out; monotonic."""
     api_version: int
@@ -90,7 +92,9 @@ class PendingRequest:
         )
 
     def reject(self, why: RequestRejected) -> OutboundResponse:
-        """The error response of the request's API. That of a large request is built by its call, in a thread."""
+        """Returns the error response of the request's API. For a large request, the `Call` builds it later, in a
+        thread.
+        """
         if isinstance(self.request, OwnOperation) or self.elements > MAX_ELEMENTS_OF_SMALL_API:
             return OutboundResponse(self.token, why)
         return OutboundResponse(self.token, error_response(self.request, why.code, why.message))

@@ -27,7 +27,9 @@ HEARTBEATS_OF_LIVE_PROCESS: Final = 2
 died; the next is sent only after a response to that one."""
 _GAPS_KEPT: Final = 3
 _LONG_GAPS_OF_RARE: Final = 2
-"""A single gap between heartbeats that outlasts the session is a pause or an outage; two of three are a habit."""
+"""How many of the recent heartbeat gaps must outlast the session to show a long heartbeat interval. A single gap
+may be a pause or an outage.
+"""
 
 
 @attrs.define
@@ -304,9 +306,10 @@ class BrokerSessions:
         )
 
     def rare_heartbeats(self, now_ms: int) -> dict[int, int]:
-        """The time between the heartbeats of each running broker that lets its session expire again and again.
+        """Returns the heartbeat interval of each running broker whose session repeatedly expires between
+        heartbeats.
 
-        It is measured, because a broker does not tell its interval.
+        The interval is measured, because a broker does not report it.
         """
         intervals_ms: dict[int, int] = {}
         for broker_id, session in self._sessions.items():

@@ -126,7 +126,7 @@ class _Job:
     settles: int | None = None
     """The broker whose partitions match its state when the job ends."""
     then: "_Job | None" = None
-    """Follows in the queue of failures."""
+    """The job to add to the failure queue when this one ends."""
     has_begun: bool = False
 
 

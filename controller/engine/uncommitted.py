@@ -167,7 +167,9 @@ class UncommittedState:
         return self._chain.popleft()
 
     def prepare(self, records: Sequence[AnyDataRecord], *, atomic: bool, wall_ms: int) -> list[RecordGroup]:
-        """The costly part of `add`, with its exceptions. It changes nothing, so it may run in another thread."""
+        """Replays and encodes records, and raises the errors of `add`. It changes nothing, so it may run in another
+        thread.
+        """
         if not records:
             return []
         image, end = self.image, self.next_offset
@@ -191,7 +193,7 @@ class UncommittedState:
         offset: int,
         wall_ms: int,
     ) -> RecordGroup:
-        """Records that have to fit one batch, replayed on the image that ends before `offset`."""
+        """Replays records that must fit one batch on the image that ends before `offset`."""
         count, size = len(records), kafka_size(records, len(encoded))
         if not fits_one_batch(count, len(encoded), size):
             reject(

@@ -1,4 +1,4 @@
-"""Decides which voters should lead instead of this one, and what its entry in the voter set may say.
+"""Decides when this voter declines the leadership, and which endpoints it publishes in the voter set.
 
 drift.py        compares its configuration with those of the other voters
 lockouts.py     notices brokers that cannot reach it, whatever the cause

@@ -1,7 +1,7 @@
-"""Decides whether a leader hands over instead of fencing brokers that have not reached it (pure).
+"""Decides whether a leader resigns instead of fencing brokers that have not reached it (pure).
 
-No comparison of settings shows a wrong password, a missing CA or a firewall rule. Such a mistake looks like a silent
-broker, and only another leader can tell the two apart. Denied requests count as silence.
+Comparing settings cannot reveal a wrong password, a missing CA or a firewall rule. Such a mistake looks like an
+unresponsive broker, and only another leader can tell the two apart. Denied requests do not count as contact.
 """
 
 from collections.abc import Collection, Mapping
@@ -51,7 +51,9 @@ class Lockouts:
         self._serving_voters.clear()
 
     def on_following(self, leader: LeaderAndEpoch | None, cluster: ClusterImage, now_ms: int) -> None:
-        """Records whom another leader serves. It grants each broker one session, so only a longer time shows that."""
+        """Records which brokers another leader serves. A new leader grants each broker one session, so this is
+        known only after that session has passed.
+        """
         self._has_followed |= leader is not None
         if leader != self._followed or leader is None or leader.leader_id is None:
             self._followed, self._role_began_ms = leader, now_ms

@@ -116,7 +116,9 @@ def _tls_hello(host: str) -> bytes:
 
 
 async def _exchange(address: Address, data: bytes, timeout_ms: int) -> bytes:
-    """Returns the start of the response, which is empty if the peer disconnects. Silence raises `ConnectFailed`."""
+    """Sends the data and returns the start of the response, which is empty if the peer disconnects. A timeout
+    raises `ConnectFailed`.
+    """
 
     async def greet(stream: trio.abc.Stream) -> bytes:
         try:
