@@ -207,7 +207,7 @@ def refusal(image: MetadataImage, broker_id: int, directories: Iterable[uuid.UUI
         return why_lost_disks_are_refused(broker_id)
     if holds_absent_brokers(image) and broker_id in image.absent_brokers:
         return (
-            f"Broker {broker_id} is held back, because the recovered metadata may be older than its disks. Repeat "
+            f"Broker {broker_id} is blocked, because the recovered metadata may be older than its disks. Repeat "
             "the recovery with its inventory (docs/recovery.md). Or stop it and run `quorate brokers unregister "
             f"--id {broker_id}`, which can lose the messages that only this broker has."
         )
