@@ -100,7 +100,7 @@ class SecondQuorumCheck:
 
 
 def has_lost_its_log(
-    founder: ReplicaKey, election: ElectionState, other: ReportedQuorum, other_began_ms: int
+    own_key: ReplicaKey, election: ElectionState, other: ReportedQuorum, other_began_ms: int
 ) -> bool:
     """Tells whether the other quorum has the log that this node had before its directory was formatted again.
 
@@ -110,7 +110,7 @@ def has_lost_its_log(
         return (
             False  # it joined this log, as after `replace-controller`, and a stale peer lists its former disk
         )
-    if not other.has_other_directory_of(founder):
+    if not other.has_other_directory_of(own_key):
         return False
     if other_began_ms == BEGAN_UNKNOWN:
         # Earlier releases report no age. Theirs counts if it has had a leader, and cannot be a second founder's.
@@ -118,12 +118,12 @@ def has_lost_its_log(
     return other_began_ms < election.log_began_ms
 
 
-async def is_own_address(address: Address, own: Collection[Address], patience_ms: int) -> bool:
+async def is_own_address(address: Address, own: Collection[Address], timeout_ms: int) -> bool:
     """Whether the address is an alias of one of this node's own. A name that also resolves to other nodes is not."""
     same_port = [local for local in own if local.port == address.port]
     if not same_port:
         return False
-    lookups = await addresses_of_all([address, *same_port], patience_ms)
+    lookups = await addresses_of_all([address, *same_port], timeout_ms)
     hosts = {resolved.host for resolved in lookups[address].found}
     own_hosts = {resolved.host for local in same_port for resolved in lookups[local].found}
     return bool(hosts) and hosts <= own_hosts | _LOCALHOST

@@ -55,9 +55,9 @@ class FitnessWatch:
         async with trio.open_nursery() as nursery:
             while True:
                 self._wake = trio.Event()
-                for question in self._mixed.peers.take_due_questions():
+                for query in self._mixed.peers.take_due_questions():
                     nursery.start_soon(
-                        self._mixed.peers.ask, question, login, self._node.config.cluster_id, self._update
+                        self._mixed.peers.ask, query, login, self._node.config.cluster_id, self._update
                     )
                 await self._check_lockouts()
                 self._update()

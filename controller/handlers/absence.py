@@ -66,15 +66,15 @@ def with_safe_isr(image: MetadataImage, partition: PartitionRegistration) -> Par
         if partition.leader == NO_LEADER and len(partition.isr) == 1:
             return partition
         return _with_isr(partition, partition.leader, (leader,))
-    gone = [
+    lost_ids = [
         broker.broker_id for broker in state.lost_brokers if image.cluster.broker(broker.broker_id) is None
     ]
     complete = complete_replicas(partition)
-    others = sorted(without(complete, leader, *gone), key=lambda replica: replica in absent)
+    others = sorted(without(complete, leader, *lost_ids), key=lambda replica: replica in absent)
     if leader in absent:
         return _with_isr(partition, NO_LEADER, (leader, *others))
     needs_absent = leader == NO_LEADER and bool(others) and others[0] in absent
-    if leader in gone or needs_absent:
+    if leader in lost_ids or needs_absent:
         return _with_isr(partition, NO_LEADER, tuple(others) or (leader,))
     return partition
 
@@ -223,9 +223,9 @@ def refusal_of_registration(
     would truncate theirs.
     """
     registered = image.cluster.broker(broker_id)
-    why = refusal(image, broker_id, directories)
-    if why is not None or registered is None or broker_id not in image.absent_brokers:
-        return why
+    reason = refusal(image, broker_id, directories)
+    if reason is not None or registered is None or broker_id not in image.absent_brokers:
+        return reason
     missing = [uuid_to_text(directory) for directory in registered.log_dirs if directory not in directories]
     if not missing:
         return None

@@ -44,7 +44,7 @@ _NETWORKS_SINCE: Final = 32
 def create_acls(context: Context, request: CreateAclsRequest) -> ControllerResult[CreateAclsResponse]:
     """Adds ACLs. A duplicate, also within the request, is a success without a record, whatever its host is."""
     created: dict[Acl, UUID] = {}
-    taken: set[UUID] = set()
+    used_ids: set[UUID] = set()
     results = []
     for creation in request.creations:
         acl = convert_acl(creation, Acl)
@@ -57,8 +57,8 @@ def create_acls(context: Context, request: CreateAclsRequest) -> ControllerResul
             results.append(AclCreationResult(error_code=rejection.code, error_message=rejection.message))
             continue
         if not exists:
-            created[acl] = _fresh_id(context, taken)
-            taken.add(created[acl])
+            created[acl] = _fresh_id(context, used_ids)
+            used_ids.add(created[acl])
         results.append(AclCreationResult())
     records = [acl_record(acl_id, acl) for acl, acl_id in created.items()]
     context.check_record_limit(records, 0, "this creation of ACLs")

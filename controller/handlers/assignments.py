@@ -129,16 +129,16 @@ class NewPartitions:
         cluster = self._context.image.cluster
         only_with_data = cluster.has_data
         candidates = []
-        left_out: dict[str, list[int]] = {}
+        excluded: dict[str, list[int]] = {}
         for broker in cluster.brokers.values():
             reason = _why_no_candidate(broker, only_with_data=only_with_data)
             if reason is None:
                 candidates.append(Candidate(id=broker.id, rack=broker.rack, fenced=broker.fenced))
             else:
-                left_out.setdefault(reason, []).append(broker.id)
+                excluded.setdefault(reason, []).append(broker.id)
         sentences = [
             f"Broker(s) {listed(sorted(ids))} are left out, because {reason}."
-            for reason, ids in left_out.items()
+            for reason, ids in excluded.items()
         ]
         return Placer(candidates, sorted(sentences))
 

@@ -257,15 +257,17 @@ class _Alteration:
         unchecked_part = _validate(self.context, type_, name, current, changes)
         if unchecked_part:
             self.unchecked_patterns[name] = unchecked_part
-        always = type_ == ResourceType.BROKER
+        writes_unchanged = type_ == ResourceType.BROKER
         if self.context.policies.alter_config is not None:
-            shown = {key: value for key, value in named.items() if always or current.get(key) != value}
+            policy_configs = {
+                key: value for key, value in named.items() if writes_unchanged or current.get(key) != value
+            }
             self.context.policies.check_configs(
-                ConfigsToAlter(resource_type=type_, resource_name=name, configs=shown)
+                ConfigsToAlter(resource_type=type_, resource_name=name, configs=policy_configs)
             )
         self.context.check_record_limit(self.records, len(changes), "this change of configs")
         for key, value in changes.items():
-            if always or current.get(key) != value:
+            if writes_unchanged or current.get(key) != value:
                 record = config_record(type_, name, key, value)
                 self.records += [record, *eligible_leaders.clear_records(self.context, record)]
 
@@ -298,15 +300,15 @@ _NEEDED: Final[Mapping[int, tuple[Resource, ErrorCode]]] = {
 
 
 def _check_permitted(context: Context, type_: int, name: str) -> None:
-    needed = _NEEDED.get(type_)
-    if needed is None:
+    requirement = _NEEDED.get(type_)
+    if requirement is None:
         reject(
             ErrorCode.invalid_request,
             f"Unexpected resource type {type_}: the controller changes configs of topics (2), brokers (4), client "
             "metrics (16) and groups (32). The log levels of a controller (8) need a separate request to "
             "that controller.",
         )
-    resource, code = needed
+    resource, code = requirement
     if not context.permits(
         Operation.ALTER_CONFIGS, resource, CLUSTER_NAME if resource is Resource.CLUSTER else name
     ):
@@ -346,20 +348,20 @@ def _validate(
     context: Context, type_: int, name: str, current: Mapping[str, str], changes: Changes
 ) -> str | None:
     """Validates the changes. Returns the part of a subscription's patterns that only a broker can validate."""
-    judged = _judged_keys(current, changes)
+    validated_keys = _judged_keys(current, changes)
     if type_ == ResourceType.BROKER:
-        _validate_broker(context, name, changes, judged)
+        _validate_broker(context, name, changes, validated_keys)
         cordoned = changes.get(_CORDONED)
-        if cordoned is not None and _CORDONED in judged:
+        if cordoned is not None and _CORDONED in validated_keys:
             _check_cordoned(context, cordoned, current.get(_CORDONED))
         return None
     merged = {key: value for key, value in {**current, **changes}.items() if value is not None}
     if type_ == ResourceType.TOPIC:
-        _validate_topic(context, merged, current, judged)
+        _validate_topic(context, merged, current, validated_keys)
     elif type_ == ResourceType.GROUP:
-        validate_group_configs(merged, static=context.config.static, changed=judged)
+        validate_group_configs(merged, static=context.config.static, changed=validated_keys)
     else:
-        return validate_client_metrics_configs(merged, changed=judged)
+        return validate_client_metrics_configs(merged, changed=validated_keys)
     return None
 
 
@@ -374,11 +376,11 @@ def _judged_keys(current: Mapping[str, str], changes: Changes) -> Container[str]
     return {key for key, value in changes.items() if current.get(key) != value}
 
 
-def _validate_broker(context: Context, name: str, changes: Changes, judged: Container[str]) -> None:
+def _validate_broker(context: Context, name: str, changes: Changes, validated_keys: Container[str]) -> None:
     """Validates broker configs. An unchanged value that is valid still constrains the keys that depend on it."""
     release = context.image.cluster.kafka_release
     values = {key: value for key, value in changes.items() if value is not None}
-    for key in [key for key in values if key not in judged]:
+    for key in [key for key in values if key not in validated_keys]:
         try:
             validate_broker_configs({key: values[key]}, per_broker=bool(name), release=release)
         except RequestRejected:

@@ -117,8 +117,8 @@ def _of_new_topic(topic: topics.CreatableTopic, image: MetadataImage, config: Co
     factor = topic.replication_factor if topic.replication_factor > 0 else config.default_replication_factor
     placement = len(image.cluster.brokers) // _VISITS_PER_UNIT
     has_unknown_key = any(key_for(ResourceType.TOPIC, entry.name) is None for entry in topic.configs)
-    of_configs = _PER_SUGGESTION if has_unknown_key else 0
-    return _PER_NEW_TOPIC + placement + of_configs + count * max(1, factor // _REPLICAS_PER_UNIT)
+    config_cost = _PER_SUGGESTION if has_unknown_key else 0
+    return _PER_NEW_TOPIC + placement + config_cost + count * max(1, factor // _REPLICAS_PER_UNIT)
 
 
 def _of_new_partitions(requested: topics.CreatePartitionsTopic, image: MetadataImage) -> int:

@@ -75,10 +75,10 @@ def _check(change: _Change) -> None:
     if isinstance(change, ScramCredentialDeletion):
         return
     if not MIN_ITERATIONS <= change.iterations <= MAX_ITERATIONS:
-        few = "few" if change.iterations < MIN_ITERATIONS else "many"
+        quantity = "few" if change.iterations < MIN_ITERATIONS else "many"
         reject(
             ErrorCode.unacceptable_credential,
-            f"Too {few} iterations, {change.iterations}: {MIN_ITERATIONS} to {MAX_ITERATIONS} are accepted.",
+            f"Too {quantity} iterations, {change.iterations}: {MIN_ITERATIONS} to {MAX_ITERATIONS} are accepted.",
         )
     if not change.salt or not change.salted_password:
         reject(ErrorCode.unacceptable_credential, f"{_named(change)} needs a salt and a salted password.")
