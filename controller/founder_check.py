@@ -1,11 +1,11 @@
 """Stops a controller that has bootstrapped a second quorum for an existing cluster (shell).
 
-Containers often format at every start, the first controller with --standalone. If that one loses its volume, it comes
-back as the only voter of an empty quorum with the cluster's id, and would acknowledge writes that nobody else sees. So
-an only voter asks its other bootstrap servers before it serves, and again for as long as it is alone.
+Containers often format at every start, the first controller with --standalone. If that controller loses its volume,
+it returns as the only voter of an empty quorum with the cluster's id, and would acknowledge writes that nobody else
+sees. So a sole voter queries its other bootstrap servers before it serves, and repeats that while it is alone.
 
-The real quorum may have no leader, and its log does not grow meanwhile. So the age of the two logs decides, wherever
-the other one has a former directory of this node.
+The real quorum may have no leader, and its log does not grow meanwhile. So if the other quorum lists a former
+directory of this node, the older log wins.
 """
 
 import contextlib
@@ -104,7 +104,8 @@ def has_lost_its_log(
 ) -> bool:
     """Tells whether the other quorum has the log that this node had before its directory was formatted again.
 
-    A younger log is the mistake itself, and one of the same age is this log with outdated voters.
+    The other log must be older. A younger log is itself the second bootstrap, and a log of the same age is this log
+    with outdated voters.
     """
     if election.origin is None:
         return (
@@ -113,7 +114,8 @@ def has_lost_its_log(
     if not other.has_other_directory_of(own_key):
         return False
     if other_began_ms == BEGAN_UNKNOWN:
-        # Earlier releases report no age. Theirs counts if it has had a leader, and cannot be a second founder's.
+        # Earlier releases report no age. Such a log counts if it has had a leader and has several voters, unlike a
+        # second standalone bootstrap.
         return other.epoch > 0 and len(other.voters) > 1
     return other_began_ms < election.log_began_ms
 

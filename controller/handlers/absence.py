@@ -121,7 +121,7 @@ def change_suspended(
 
 
 def returned(context: Context, broker_id: int, rows: Slice) -> Records:
-    """Leaves a broker that is back alone in the ISRs of its suspended partitions, so that it is elected."""
+    """Makes a returning broker the only ISR member of its suspended partitions, so that it is elected."""
     changes = []
     for partition, unchanged in _suspended(context, rows):
         if last_leader(partition) != broker_id:
@@ -132,7 +132,9 @@ def returned(context: Context, broker_id: int, rows: Slice) -> Records:
 
 
 def given_up(context: Context, broker_id: int, rows: Slice) -> Records:
-    """Hands the suspended partitions of a stopped broker to their former ISRs. The others go on waiting for it."""
+    """Hands the suspended partitions of a stopped broker to their former ISRs. Partitions without another ISR
+    member keep waiting for it.
+    """
     changes = []
     for partition, unchanged in _suspended(context, rows):
         if last_leader(partition) != broker_id:
@@ -162,7 +164,7 @@ def _giving_way(
 def _suspended(
     context: Context, rows: Slice
 ) -> Iterator[tuple[PartitionRegistration, PartitionChangeRecord]]:
-    """Yields each partition with a record that names it, and changes nothing yet."""
+    """Yields each suspended partition with an empty change record for it."""
     version = context.version_of(PartitionChangeRecord)
     for topic_id, index, partition in partitions_in(context.image, rows):
         if is_suspended(context.image, partition):
@@ -170,6 +172,7 @@ def _suspended(
 
 
 def no_longer_absent(image: MetadataImage, broker_id: int, *, is_given_up: bool) -> RecoveryStateRecord:
+    """Returns the recovery state record that removes the broker from the absent brokers."""
     state = image.recovery_state
     assert state is not None
     return attrs.evolve(

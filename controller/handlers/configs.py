@@ -108,6 +108,7 @@ def _warning(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str
 
 
 def _unchecked(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
+    """Returns the warning about accepted values that only a broker can validate, or None."""
     parts = []
     for record in records:
         if not isinstance(record, ConfigRecord):
@@ -216,7 +217,9 @@ class _Alteration:
     records: list[AnyDataRecord] = attrs.Factory(list)
     pattern_length: int = 0
     unchecked_patterns: dict[str, str] = attrs.Factory(dict)
-    """By subscription; kept from the validation, because patterns are slow to read."""
+    """The pattern parts that only a broker can validate, by subscription. They are cached because patterns are slow
+    to parse.
+    """
 
     @classmethod
     def of(cls, context: Context, resources: Sequence[_Resource]) -> "_Alteration":
@@ -368,8 +371,9 @@ def _validate(
 def _judged_keys(current: Mapping[str, str], changes: Changes) -> Container[str]:
     """Returns the keys that can make a request fail.
 
-    AlterConfigs must repeat each value that is to stay, and tools do so with both APIs. Such a value must not block the
-    others, even if it was stored under older rules. On its own it is judged, which tells an operator what is wrong.
+    AlterConfigs must repeat each value that is to stay, and tools do so with both APIs. An unchanged value must not
+    block the others, even if it was stored under older rules. It is validated only when it is sent alone, which
+    tells an operator what is wrong with it.
     """
     if len(changes) == 1:
         return changes

@@ -116,7 +116,7 @@ class Context:
     voters: VoterHistory = NO_VOTERS
     """The voter sets in the log, and the kraft.version."""
     observers: Callable[[], Collection[ReplicaKey]] = tuple
-    """The current observers: spare controllers and lightweight brokers, but not Apache Kafka's brokers."""
+    """The current observers: spare controllers and lightweight brokers, but not Kafka brokers."""
     fetchers: Callable[[], Fetchers] = lambda: NO_FETCHERS
     """Reports the record format in which each other voter fetches."""
     partitions_per_slice: int = PARTITIONS_PER_SLICE
@@ -156,14 +156,14 @@ class Context:
         return not self.sessions.has_started_without(broker_id, directory)
 
     def kafkas_voters(self) -> list[NodeId]:
-        """Returns the voters that are known to be Apache Kafka's, with those that are being added."""
+        """Returns the voters that are known to be Kafka controllers, including those that are being added."""
         return of_kafka(self._voter_kinds())
 
     def _voter_kinds(self) -> dict[NodeId, VoterKind]:
         return voter_kinds(self.config.node_id, self.voters.last, self.image.cluster, self.fetchers())
 
     def is_quorum_mixed(self) -> bool:
-        """Tells whether a controller of Apache Kafka may be the next leader."""
+        """Tells whether a Kafka controller may be the next leader."""
         return is_mixed(self._voter_kinds())
 
     def node_configs(self) -> NodeConfigs:

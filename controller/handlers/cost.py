@@ -27,7 +27,7 @@ _REPLICAS_PER_UNIT: Final = 3
 _PER_SUGGESTION: Final = 200
 """The error for the first unknown key of a resource suggests a similar key."""
 _PER_NEW_TOPIC: Final = 5
-"""Its response has some forty configs."""
+"""The base cost of a new topic, whose response has about forty configs."""
 _OF_CONFIGS: Final = (configs.IncrementalAlterConfigsRequest, configs.AlterConfigsRequest)
 _OF_SESSIONS: Final = (
     brokers.BrokerHeartbeatRequest,
@@ -36,7 +36,9 @@ _OF_SESSIONS: Final = (
     brokers.ControllerRegistrationRequest,
     brokers.UnregisterControllerRequest,
 )
-"""Their handlers read state that the event loop changes, and limit their own work."""
+"""Requests that never run in a worker thread. Their handlers read state that the event loop changes, and limit
+their own work.
+"""
 
 
 def cost_of(request: Any, size_bytes: int, image: MetadataImage, config: ControllerConfig) -> int:
