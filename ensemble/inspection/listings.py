@@ -12,7 +12,7 @@ from quorate.ensemble.inspection.status import Status
 
 MAX_LINES: Final = 10_000
 MAX_CHARACTERS: Final = 256 * 1024
-CUT: Final = "(the list is truncated here)\n"
+CUT: Final = "(the list is cut here)\n"
 
 
 def dump(status: Status) -> str:
