@@ -17,10 +17,10 @@ from quorate.metadata.zookeeper.messages import Auth
 from quorate.metadata.zookeeper.znodes import ErrorCode
 
 _MANY_IDENTITIES: Final = "a connection was closed, because it has too many or too long identities"
-_AUTH_FAILED: Final = "a connection was closed after a failed login"
-_AUTH_IGNORED: Final = "a client goes on without an identity after a failed login"
+_AUTH_FAILED: Final = "a connection was closed after failed authentication"
+_AUTH_IGNORED: Final = "a client continues without an identity after failed authentication"
 _OTHER_ENSEMBLE: Final = "a connection was closed, because its client expects another ensemble"
-_NO_SASL: Final = "a client tried to log in by SASL, but this member has no users for it"
+_NO_SASL: Final = "a client tried to authenticate with SASL, but this member has no users for it"
 _NONCE_BYTES: Final = 24
 
 
@@ -106,7 +106,7 @@ class Authenticator:
         connection.login = None  # A challenge is good for one attempt.
         try:
             if _has_scheme(connection, ["sasl"]):
-                raise LoginFailed("it has logged in already")
+                raise LoginFailed("it has already authenticated")
             reply = exchange.respond(token)
         except (LoginFailed, KerberosError) as error:
             if self._settings.allows_failed_sasl and "sasl" not in self._settings.required_schemes:
