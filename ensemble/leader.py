@@ -272,13 +272,13 @@ class Leader:
     def _run_jobs(self) -> None:
         self._turn_number += 1
         self._work_left = self._limits.turn_requests
-        may_keep_house = True
+        may_run_housekeeping = True
         while self._has_room_in_turn():
             if self._job is None and self._may_propose():
                 # Housekeeping has only the first job of a turn, so a check of many containers delays no client.
-                if may_keep_house:
+                if may_run_housekeeping:
                     self._job = self._housekeeping_job()
-                    may_keep_house = False
+                    may_run_housekeeping = False
                 if self._job is None:
                     self._job = self._next_job()
             if self._job is None:
@@ -335,9 +335,9 @@ class Leader:
         Safety rule: only this record tells a client that its session has expired. A member that lags may not know a
         young session, and its client would give up locks that it still holds.
         """
-        refusal = self._refusal(handshake)
-        if refusal is not None:
-            yield from self._propose(_NO_SESSION, origin=handshake.ticket, error=refusal)
+        error_code = self._refusal(handshake)
+        if error_code is not None:
+            yield from self._propose(_NO_SESSION, origin=handshake.ticket, error=error_code)
             return
         change: Change
         if handshake.session:
@@ -368,12 +368,12 @@ class Leader:
         session = self._sessions.close(session_id)
         pending = self._pending_write(session_id)
         ephemerals = [*self._state.tree.owned.get(session_id, ()), *session.new_ephemerals()]
-        for done, path in enumerate(ephemerals, 1):
+        for count, path in enumerate(ephemerals, 1):
             # An uncommitted record may have deleted the znode, and another session may have created it anew.
             node = pending.find(path)
             if node is not None and node.owner == session_id:
                 pending.remove(path)
-            if is_step_end(done):
+            if is_step_end(count):
                 yield
         yield from self._propose(
             session_id, [SessionClosed(session_id)], pending, origin=origin, number=number
@@ -467,12 +467,12 @@ class Leader:
             return
         record = yield from write_entry(Entry(Transaction(0, 0, 0, tuple(changes))))
         largest_bytes = len(record)
-        for done, change in enumerate(changes, 1):
+        for count, change in enumerate(changes, 1):
             # In a snapshot, new data shares its row with the znode's ACL, which the record does not have.
             if isinstance(change, DataSet) and (node := pending.find(change.path)) is not None:
                 row_bytes = path_bytes(change.path) + node.data_bytes + acl_bytes(node.acl)
                 largest_bytes = max(largest_bytes, row_bytes)
-            if is_step_end(done):
+            if is_step_end(count):
                 yield
         if largest_bytes > FORMAT_1_BYTES:
             self._host.note(

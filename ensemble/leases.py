@@ -277,12 +277,12 @@ class Leases:
             self._send_touches(self._leader, now_ms)
 
     def _set_timer(self, connection: Connection, now_ms: int) -> None:
-        rings_ms = closes_ms(connection)
+        fires_ms = closes_ms(connection)
         if connection.is_full:
             # The extra millisecond keeps a very short timeout from ringing again in the same `poll`.
             next_watch_ms = now_ms + _touch_delay_ms(connection.timeout_ms) + 1
-            rings_ms = min(rings_ms, next_watch_ms)
-        self._timers.set(connection.ticket, rings_ms)
+            fires_ms = min(fires_ms, next_watch_ms)
+        self._timers.set(connection.ticket, fires_ms)
 
     def _watch_socket(self, connection: Connection, now_ms: int) -> None:
         """Looks for a heartbeat in the socket of a full connection."""
@@ -307,38 +307,40 @@ class Leases:
         for connection in connections:
             del self._unreported[connection]
         self._touch_due_ms = now_ms if self._unreported else None
-        signs = [_Heartbeat(connection, connection.lease.heard_ms) for connection in _newest(connections)]
-        self._in_flight = signs
+        heartbeats = [
+            _Heartbeat(connection, connection.lease.heard_ms) for connection in _newest(connections)
+        ]
+        self._in_flight = heartbeats
         self._sent_ms = now_ms
         # A touch has an age instead of a time, because the leader has another clock.
         touches = [
-            Touch(connection.session, connection.attachment, age_ms=now_ms - sign_ms)
-            for connection, sign_ms in signs
+            Touch(connection.session, connection.attachment, age_ms=now_ms - heartbeat_ms)
+            for connection, heartbeat_ms in heartbeats
         ]
-        self._send(leader, Forward(leader.epoch, touches=touches), partial(self._on_result, signs))
+        self._send(leader, Forward(leader.epoch, touches=touches), partial(self._on_result, heartbeats))
 
-    def _report_again(self, signs: list[_Heartbeat], due_ms: int) -> None:
+    def _report_again(self, heartbeats: list[_Heartbeat], due_ms: int) -> None:
         self._in_flight = None
         self._touch_due_ms = due_ms
-        for sign in signs:
-            self._unreported[sign.connection] = None
+        for heartbeat in heartbeats:
+            self._unreported[heartbeat.connection] = None
 
-    def _on_result(self, signs: list[_Heartbeat], result: Result) -> None:
-        if signs is not self._in_flight:
+    def _on_result(self, heartbeats: list[_Heartbeat], result: Result) -> None:
+        if heartbeats is not self._in_flight:
             return  # They went to a former leader, and have been reported again.
         now_ms = self._now_ms()
         if not isinstance(result, Taken):
-            self._report_again(signs, now_ms + RETRY_MS)
+            self._report_again(heartbeats, now_ms + RETRY_MS)
             return
         self._in_flight = None
         self._committed_zxid = result.zxid
         self._restart_queued_waits(now_ms)
         refused_sessions = set(result.refused)
         renewed = []
-        for connection, sign_ms in signs:
+        for connection, heartbeat_ms in heartbeats:
             if connection.is_closed or connection.session in refused_sessions:
                 continue
-            self._confirm(connection, sign_ms, now_ms)
+            self._confirm(connection, heartbeat_ms, now_ms)
             self._vouch_if_unable_to_answer(connection, now_ms)
             renewed.append(connection)
         # A connection that waits for records already keeps its zxid. With a new one each time, it might never catch up.
@@ -360,15 +362,15 @@ class Leases:
             if since_ms is not None and since_ms >= self._sent_ms and not connection.is_gone:
                 connection.lease.awaits_leader_since_ms = now_ms
 
-    def _confirm(self, connection: Connection, sign_ms: int, now_ms: int) -> None:
+    def _confirm(self, connection: Connection, heartbeat_ms: int, now_ms: int) -> None:
         """Renews the lease from a heartbeat that the leader has confirmed.
 
         Safety rule: the lease counts from when the client was heard, as the session does at the leader. If it counted
         from the leader's answer, a slow answer would let it outlast the session.
         """
         lease = connection.lease
-        lease.confirmed_ms = sign_ms
-        lease.ends_ms = sign_ms + lease_duration_ms(connection.timeout_ms)
+        lease.confirmed_ms = heartbeat_ms
+        lease.ends_ms = heartbeat_ms + lease_duration_ms(connection.timeout_ms)
         if connection.is_gone:
             pass  # Its wait goes on, which limits the time for its last writes.
         elif connection in self._unreported:
@@ -395,13 +397,13 @@ class Leases:
         self._applied_zxid = zxid
         while self._awaited_records and self._awaited_records[0].zxid <= zxid:
             confirmed_again = []
-            for connection, sign_ms in self._awaited_records.popleft().signs:
+            for connection, heartbeat_ms in self._awaited_records.popleft().signs:
                 if connection.is_closed:
                     continue
-                connection.lease.caught_up_ms = sign_ms
+                connection.lease.caught_up_ms = heartbeat_ms
                 connection.lease.awaits_records_since_ms = None
                 self._on_renewed(connection)
-                if connection.lease.confirmed_ms > sign_ms:
+                if connection.lease.confirmed_ms > heartbeat_ms:
                     confirmed_again.append(connection)
             self._await_records(confirmed_again, self._now_ms())
 
@@ -413,8 +415,8 @@ class Leases:
             return
         if not connections:
             return
-        signs = [_Heartbeat(connection, connection.lease.confirmed_ms) for connection in connections]
-        self._awaited_records.append(_AwaitedRecords(self._committed_zxid, signs))
+        heartbeats = [_Heartbeat(connection, connection.lease.confirmed_ms) for connection in connections]
+        self._awaited_records.append(_AwaitedRecords(self._committed_zxid, heartbeats))
         for connection in connections:
             connection.lease.awaits_records_since_ms = now_ms
             self._set_timer(connection, now_ms)
