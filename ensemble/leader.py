@@ -227,7 +227,7 @@ class Leader:
         if self.intake.is_empty:
             return False
         if self._host.disk_low and self._host.is_draining:
-            return False  # A voter with room is to catch up and take over. The next pulse looks again.
+            return False  # A voter with free disk space should catch up and take over. The next tick checks again.
         if self.overlay.changes >= self._limits.uncommitted_changes:
             return False
         return self.overlay.size_bytes <= self._limits.uncommitted_bytes
@@ -260,7 +260,7 @@ class Leader:
         return (batch,)
 
     def _note_stall(self, now_ms: int) -> None:
-        """Tells the expiry for how long this process was paused, or its commits have been late."""
+        """Reports to the session expiry how long this process was paused, or its commits have been late."""
         paused_ms = now_ms - self._pulse_ms if self._sessions else 0
         self._drop_committed_batches()
         uncommitted_ms = now_ms - self._appended[0].since_ms if self._appended else 0
@@ -350,6 +350,7 @@ class Leader:
         yield from self._propose(session_id, [change], origin=handshake.ticket)
 
     def _refusal(self, handshake: Handshake) -> ErrorCode | None:
+        """Returns the error with which to reject the handshake, or None to accept it."""
         if handshake.last_zxid > self._issued_zxid:
             return (
                 ErrorCode.CONNECTION_LOSS
@@ -382,7 +383,8 @@ class Leader:
     # ---- writes --------------------------------------------------------------------------------------
 
     def _write_queued(self) -> Steps[None]:
-        """Takes writes until another job may be due. No session expires within a turn, whose time stands still.
+        """Processes queued writes until another job may be due. No session expires meanwhile: a turn uses one fixed
+        time.
 
         A job for each write would make a pipelined write 8% slower.
         """
@@ -396,7 +398,7 @@ class Leader:
                 return
 
     def _write(self, queued: Queued) -> Steps[int]:
-        """Makes the record of a client's write, or of its refusal. Returns its work."""
+        """Proposes the record of a client's write, or of its rejection. Returns the write's cost."""
         session_id = queued.writes.session
         attachment = queued.writes.attachment
         work = queued.work
@@ -484,6 +486,7 @@ class Leader:
     # ---- housekeeping --------------------------------------------------------------------------------
 
     def _delete_outlived(self, paths: Sequence[str]) -> Steps[None]:
+        """Deletes the emptied containers and expired TTL nodes among these paths."""
         wall_ms = self._host.wall_ms()
         for path in paths:
             node = self._state.tree.nodes.get(path)

@@ -180,13 +180,13 @@ class Leases:
         self._awaited_records: deque[_AwaitedRecords] = deque()
         """The pending waits, oldest first. A connection is in at most one of them."""
         self._timers: Final = ExpiryQueue()
-        """Each open connection has a timer under its ticket, which rings no later than `closes_ms`."""
+        """One timer per open connection, keyed by its ticket. It fires no later than `closes_ms`."""
         self._by_ticket: Final[dict[int, Connection]] = {}
 
     # ---- the life of a connection --------------------------------------------------------------------
 
     def add(self, connection: Connection) -> None:
-        """Takes a connection whose handshake has arrived. The handshake is its first heartbeat."""
+        """Registers a connection whose handshake has arrived. The handshake is its first heartbeat."""
         self._by_ticket[connection.ticket] = connection
         connection.lease.heard_ms = connection.opened_ms
         self.await_leader(connection, connection.opened_ms)
@@ -200,7 +200,7 @@ class Leases:
             self.on_heard(connection, now_ms)
 
     def on_heard(self, connection: Connection, now_ms: int) -> None:
-        """Notes a heartbeat, and plans its touch."""
+        """Records a heartbeat, and schedules the touch that reports it to the leader."""
         connection.lease.heard_ms = now_ms
         if connection in self._unreported or connection.is_gone:
             return
@@ -263,7 +263,7 @@ class Leases:
         return self._timers.ends_ms(connection.ticket)
 
     def poll(self, now_ms: int) -> None:
-        """Closes the connections whose time is over, and sends the touches that are due."""
+        """Closes the connections whose deadline has passed, and sends the touches that are due."""
         while (ticket := self._timers.pop_ended(now_ms)) is not None:
             connection = self._by_ticket[ticket]
             if closes_ms(connection) <= now_ms:
@@ -279,7 +279,7 @@ class Leases:
     def _set_timer(self, connection: Connection, now_ms: int) -> None:
         fires_ms = closes_ms(connection)
         if connection.is_full:
-            # The extra millisecond keeps a very short timeout from ringing again in the same `poll`.
+            # The extra millisecond keeps a very short timeout from firing again in the same `poll`.
             next_watch_ms = now_ms + _touch_delay_ms(connection.timeout_ms) + 1
             fires_ms = min(fires_ms, next_watch_ms)
         self._timers.set(connection.ticket, fires_ms)
@@ -381,7 +381,7 @@ class Leases:
         self._set_timer(connection, now_ms)
 
     def _vouch_if_unable_to_answer(self, connection: Connection, now_ms: int) -> None:
-        """Counts a client as heard if the slow leader has left it no way to show that it lives.
+        """Records a heartbeat on a client's behalf if a slow leader has left it no way to show that it is alive.
 
         The client of a full connection shows that by taking responses, and those need a lease. If the lease is over
         when its confirmation arrives, a live client would lose its session. Vouching for a dead client only delays its
@@ -393,7 +393,7 @@ class Leases:
     # ---- catching up with committed records ----------------------------------------------------------
 
     def on_applied(self, zxid: int) -> None:
-        """Lets the reads go on that have waited for the records up to this zxid."""
+        """Unblocks the reads that have waited for the records up to this zxid."""
         self._applied_zxid = zxid
         while self._awaited_records and self._awaited_records[0].zxid <= zxid:
             confirmed_again = []

@@ -21,6 +21,8 @@ Its record has up to 17 MiB, with sequence numbers and 4 MiB of expanded ACLs. T
 
 @attrs.frozen(kw_only=True)
 class ServerLimits:
+    """The resource limits of one member."""
+
     request_bytes: int = JUTE_MAXBUFFER
     """A client of this member may send requests up to this size (jute.maxbuffer). A leader takes what others admit."""
     tree_bytes: int = 2048 * _MIB

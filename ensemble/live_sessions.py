@@ -78,7 +78,7 @@ class LiveSessions:
     # ---- handshakes ----------------------------------------------------------------------------------
 
     def may_resume(self, handshake: Handshake) -> bool:
-        """Tells whether the handshake names a session that lives, and has its password."""
+        """Tells whether the handshake names a live session, and has its password."""
         session = self._by_id.get(handshake.session)
         if session is None or not session.password:
             return False
