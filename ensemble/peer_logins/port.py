@@ -30,9 +30,7 @@ _HEAD_BYTES: Final = _LENGTH_BYTES + len(_HANDSHAKE_KEY)
 """A request begins with its length and its API key."""
 _MAX_TOKEN_BYTES: Final = 128 * 1024
 """The largest tickets are those of Active Directory, with 64 KiB."""
-_NO_SASL_ADVICE: Final = (
-    f"Give a member {ENABLE}=true and {LEARNER_REQUIRES}=true, and a command its login in --command-config"
-)
+_NO_SASL_ADVICE: Final = f"Give a member {ENABLE}=true and {LEARNER_REQUIRES}=true, and a command its credentials in --command-config"
 
 
 class QuorumPortSecurity:
@@ -70,10 +68,12 @@ class QuorumPortSecurity:
         try:
             authenticated = await self._sasl.authenticate(secured.stream, buffer, service)
         except NotLoggedIn as error:
-            self._warnings.warn("a peer has not logged in", client=client, why=f"{error}. {_NO_SASL_ADVICE}")
+            self._warnings.warn(
+                "a peer has not authenticated", client=client, why=f"{error}. {_NO_SASL_ADVICE}"
+            )
         except RemoteProtocolError as error:
             why = f"{error}. {self._logins.admission.advice}"
-            self._warnings.warn("a peer's login has failed", client=client, why=why)
+            self._warnings.warn("a peer failed to authenticate", client=client, why=why)
         else:
             # Without renewals, the port stops advertising SASL. A peer that still sees it knows that it must
             # authenticate.

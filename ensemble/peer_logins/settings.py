@@ -46,7 +46,7 @@ class Sections:
     def password_advice(self) -> str:
         return (
             f"The username and the password in a member's JAAS section {self.learner} must be those of a "
-            f"user_NAME in the section {self.server} of every member. Restart a member after changing its file"
+            f"user_NAME in the section {self.server} of every member. Restart a member after changing that file"
         )
 
     @property
