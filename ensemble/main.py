@@ -410,8 +410,8 @@ async def _with_own_name(
 
     A voter asks its peers only once, and falls back on its last name in the log. Any other member waits for a name.
     """
-    in_log = _voters(directory).endpoint(config.member_id)
-    if in_log is None or in_log == NO_ENDPOINT or is_wildcard(in_log.host):
+    logged_endpoint = _voters(directory).endpoint(config.member_id)
+    if logged_endpoint is None or logged_endpoint == NO_ENDPOINT or is_wildcard(logged_endpoint.host):
         sources = await _bind_for_peers(stack, config)
         notify_started()
         config, _plan = await wait_for_peers(
@@ -421,7 +421,7 @@ async def _with_own_name(
     answers = await ask_peers(config, security.login)
     config = with_reported_host(config, answers)
     if config.has_wildcard_host:
-        return config.with_own_host(in_log.host)
+        return config.with_own_host(logged_endpoint.host)
     return config
 
 
@@ -544,14 +544,14 @@ async def _serve_peers(
     findings = running.findings
     listener = security.listener(PeerService(config, node, running.member, findings), config)
     await nursery.start(listener.serve, sources)
-    asking = partial(
+    poll = partial(
         findings.keep_asking,
         security.login,
         lambda: node.voters.last,
         running.member.allow_clients,
         running.member.formats,
     )
-    supervise(nursery, "comparing the members' configurations", asking)
+    supervise(nursery, "comparing the members' configurations", poll)
     return [listener]
 
 

@@ -321,13 +321,13 @@ class Member(StateMachine):
 
         self._confirm(on_confirmed)
 
-    def _confirm(self, done: Callable[[bool], None]) -> None:
+    def _confirm(self, on_confirmed: Callable[[bool], None]) -> None:
         """Asks a majority whether this member still leads.
 
         Safety rule: no lease is renewed without that. A deposed leader does not know that it is one, and its successor
         may be about to expire the session.
         """
-        self._host.confirm_read(done, needs_state=False)
+        self._host.confirm_read(on_confirmed, needs_state=False)
 
     # ---- calls of the replica ------------------------------------------------------------------------
 
@@ -386,7 +386,7 @@ class Member(StateMachine):
         if batch.is_control:
             return
         try:
-            for done, data in enumerate(_records_of(batch), 1):
+            for count, data in enumerate(_records_of(batch), 1):
                 entry = None if self.leader is None else self.leader.overlay.entry_of(data)
                 if entry is None:
                     entry = yield from read_entry(data)
@@ -396,7 +396,7 @@ class Member(StateMachine):
                         yield from self.leader.overlay.remove_applied(entry.transaction.zxid)
                 else:
                     yield from self._apply(entry)
-                if done % _RECORDS_PER_STEP == 0:
+                if count % _RECORDS_PER_STEP == 0:
                     yield
         except (MalformedRecord, RemoteProtocolError, KeyError) as error:
             raise InvariantViolated(

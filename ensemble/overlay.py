@@ -64,11 +64,11 @@ class Overlay:
             proposal = self._proposals.popleft()
             self.size_bytes -= proposal.size_bytes
             self.changes -= proposal.changes
-            for done, (path, node) in enumerate(proposal.nodes.items(), 1):
+            for count, (path, node) in enumerate(proposal.nodes.items(), 1):
                 # If a later record changes the znode again, later writes must still see that state.
                 if self.nodes.get(path) is node:
                     del self.nodes[path]
-                if is_step_end(done):
+                if is_step_end(count):
                     yield
 
 

@@ -209,12 +209,12 @@ class PeerService:
 
         It is no problem, because adding or removing a member passes through this state.
         """
-        listed = self._config.settings.voters
-        missing = sorted(listed - set(self._node.voters.last.ids))
+        participants = self._config.settings.voters
+        missing = sorted(participants - set(self._node.voters.last.ids))
         if not missing or not self._node.leads:
             return []
         text = (
-            f"The voters include only {len(listed) - len(missing)} of the {len(listed)} listed participants, so writes "
+            f"The voters include only {len(participants) - len(missing)} of the {len(participants)} listed participants, so writes "
             f"reach fewer disks than the server lines say. Without a vote: member {', '.join(map(str, missing))}."
         )
         return [text]

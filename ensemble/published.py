@@ -36,11 +36,13 @@ def lines_to_publish(settings: MemberSettings, voters: VoterSet, published: byte
     return "\n".join(lines[member_id] for member_id in sorted(lines)).encode()
 
 
-def _voter_line(member_id: NodeId, endpoint: Endpoint, listed: Server | None, published: list[str]) -> str:
-    if listed is not None and not is_outdated(listed, endpoint):
-        return attrs.evolve(listed, is_observer=False).line(member_id)
+def _voter_line(
+    member_id: NodeId, endpoint: Endpoint, listed_server: Server | None, published: list[str]
+) -> str:
+    if listed_server is not None and not is_outdated(listed_server, endpoint):
+        return attrs.evolve(listed_server, is_observer=False).line(member_id)
     # Apache's parser, which Curator uses, rejects the whole znode if a line has the same port twice.
-    election_port = _USUAL_ELECTION_PORT if listed is None else listed.election_port
+    election_port = _USUAL_ELECTION_PORT if listed_server is None else listed_server.election_port
     if election_port == endpoint.port:
         election_port -= 1
     server = Server(host=endpoint.host, port=endpoint.port, election_port=election_port)
@@ -52,19 +54,19 @@ def _voter_line(member_id: NodeId, endpoint: Endpoint, listed: Server | None, pu
             and not line.startswith(f"{start}{server.port}:")
         ):
             return line  # An earlier leader may have had the corrected file.
-    if listed is not None and listed.port == endpoint.port:
-        server = attrs.evolve(server, client_address=_client_address_at(server, listed))
+    if listed_server is not None and listed_server.port == endpoint.port:
+        server = attrs.evolve(server, client_address=_client_address_at(server, listed_server))
     return server.line(member_id)
 
 
-def _client_address_at(server: Server, listed: Server) -> str | None:
+def _client_address_at(server: Server, listed_server: Server) -> str | None:
     """Returns the listed address for clients, for a voter that has only another host or name in the log.
 
     Curator drops a member without such an address. Where machines have two names, it would be left with the leader.
     """
-    host, _, port = (listed.client_address or "").rpartition(":")
+    host, _, port = (listed_server.client_address or "").rpartition(":")
     if host in ("0.0.0.0", "[::]"):
-        return listed.client_address
-    if host.strip("[]").lower() != listed.host.lower():
+        return listed_server.client_address
+    if host.strip("[]").lower() != listed_server.host.lower():
         return None
     return attrs.evolve(server, port=int(port)).address

@@ -36,19 +36,19 @@ _NO_SASL_ADVICE: Final = f"Give a member {ENABLE}=true and {LEARNER_REQUIRES}=tr
 class QuorumPortSecurity:
     """The `Security` of a member with SASL."""
 
-    def __init__(self, transport: Security, logins: PeerSaslSettings, hosts: Set[str]) -> None:
+    def __init__(self, transport: Security, settings: PeerSaslSettings, hosts: Set[str]) -> None:
         """`transport` is TLS or plaintext. `hosts` are those of the server lines, in lower case."""
         self._transport = transport
-        self._logins = logins
+        self._logins = settings
         self._warnings = RateLimitedWarnings(LISTENER)
         sasl = SaslServerSettings(mechanisms=(), max_token_bytes=_MAX_TOKEN_BYTES)
         self._sasl = ListenerSecurity(
             ListenerSettings(name=LISTENER, sasl=sasl),
             NO_USERS,
             wall_ms=wall_ms,
-            more_mechanisms={logins.admission.mechanism: partial(logins.admission.begin, hosts)},
+            more_mechanisms={settings.admission.mechanism: partial(settings.admission.begin, hosts)},
             # Kerberos reads the keytab, and locks the replay cache.
-            checks_in_thread=logins.admission.mechanism == GSSAPI,
+            checks_in_thread=settings.admission.mechanism == GSSAPI,
         )
 
     async def authenticate(

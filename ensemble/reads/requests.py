@@ -53,8 +53,8 @@ class Reads:
 
     def answer(self, connection: Connection, request: Request | InvalidRequest) -> Steps[None]:
         """Answers a request that is not forwarded to the leader. One whose client is gone is dropped."""
-        is_login = isinstance(request, Request) and request.kind in LOGINS
-        if not is_login and not self.logins.admits(connection):
+        is_authentication = isinstance(request, Request) and request.kind in LOGINS
+        if not is_authentication and not self.logins.admits(connection):
             self._output.warn(_NOT_AUTHENTICATED, connection)
             refusal = messages.write_error(request.xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_SASL)
             self._output.close(connection, refusal)
@@ -66,7 +66,7 @@ class Reads:
                 connection, messages.write_error(request.xid, self._state.last_zxid, request.code)
             )
         elif (
-            is_login or not connection.is_gone
+            is_authentication or not connection.is_gone
         ):  # The last writes of a client that is gone may need its login.
             yield from self._answer(connection, request)
 
@@ -168,10 +168,10 @@ class Reads:
         paths = []
         if prefix.strip(_JAVA_SPACES) in ("", ROOT):
             prefix = ""
-        for done, path in enumerate(self._state.tree.owned.get(connection.session, ()), 1):
+        for count, path in enumerate(self._state.tree.owned.get(connection.session, ()), 1):
             if path.startswith(prefix):
                 paths.append(path)
-            if is_step_end(done):
+            if is_step_end(count):
                 yield
         return paths
 
