@@ -102,20 +102,20 @@ class Member(StateMachine):
         self._warn = warn
         self._rng = rng
         self._append_time_ms = 0
-        """The last applied batch was appended at this time."""
+        """The append time of the last applied batch."""
         self._leader_lost_ms = 0
         self._begun: RecordBatch | None = None
-        """`prepare` is applying this batch, or has applied it. It is None between batches."""
+        """The batch that `prepare` is applying or has applied. It is None between batches."""
         self._is_loading = False
         self._allows_clients = True
         self._announced_deadline_ms: int | None = None
-        """The replica knows that it must take a turn by this time."""
+        """The deadline for the next turn that the replica was last given."""
         self._is_busy = False
-        """The member is serving clients. A call that arrives meanwhile leaves its work to that one."""
+        """Whether the member is serving clients. A reentrant call leaves its work to the outer call."""
         self._has_proposals = False
-        """The leader has been given handshakes or writes since the last turn."""
+        """Whether the leader has received handshakes or writes since the last turn."""
         self._has_backlog = False
-        """Clients have asked for more than one call could serve."""
+        """Whether clients have sent more requests than one call could serve."""
 
     def run_on(self, host: Host) -> None:
         self._host = host
@@ -181,7 +181,7 @@ class Member(StateMachine):
             self._settle()
 
     def connect(self, connection: Connection, request: Connect) -> None:
-        """Takes the first message of a connection."""
+        """Handles a connect request, or closes the connection if the member cannot serve it."""
         if self.is_serving and not self._host.is_left_behind:
             self.connections.connect(connection, request)
         else:
@@ -189,7 +189,7 @@ class Member(StateMachine):
         self._settle()
 
     def receive(self, connection: Connection, frames: Sequence[bytes]) -> None:
-        """Takes later messages, without their lengths. The connection may become full.
+        """Handles a client's requests, without their length prefixes. The connection may become full.
 
         A part of a message is a heartbeat too, so `frames` may be empty.
         """
@@ -234,7 +234,7 @@ class Member(StateMachine):
     def _settle(self) -> None:
         """Serves what it can after a call from outside a turn, and requests a turn for the rest.
 
-        That may run at once.
+        The requested turn may run before this method returns.
         """
         if self._is_busy:
             return
@@ -265,7 +265,7 @@ class Member(StateMachine):
     # ---- between members -----------------------------------------------------------------------------
 
     def _send(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
-        """Brings a Forward to the leader, which may be this member."""
+        """Sends a Forward to the leader, which may be this member."""
         if leader.leader_id == self._host.id:
             self._take(forward, on_result)
             return
@@ -288,7 +288,7 @@ class Member(StateMachine):
         self._settle()
 
     def on_channels_checked(self, why_broken: str | None, *, writes_hang: bool) -> None:
-        """Takes the state of the connections to the leader. While one is broken, no new client is accepted.
+        """Records the health of the connections to the leader. While one is broken, no new client is accepted.
 
         A client whose write hangs is disconnected. Its pings are answered, so it would never try another member.
         """
@@ -300,7 +300,7 @@ class Member(StateMachine):
             self._settle()
 
     def serve_forward(self, forward: Forward, respond: OnResult) -> None:
-        """Takes another member's Forward."""
+        """Handles another member's Forward."""
         self._take(forward, respond)
         self._settle()
 

@@ -29,6 +29,8 @@ class _Proposal:
 
 
 class Overlay:
+    """The leader's unapplied records, and the znode states that they produce."""
+
     def __init__(self) -> None:
         self.nodes: Final[dict[str, PendingNode]] = {}
         """The state of each changed znode after the newest record, by path."""

@@ -35,8 +35,9 @@ class Listings:
     def __init__(self) -> None:
         self._names: Final = Memo(_encoded, _name_bytes)
         self._lists: Final[dict[str, tuple[int, bytes]]] = {}
-        """Each path has its list, and the pzxid of that time. A new or deleted child raises a znode's pzxid, and so
-        does creating the znode anew."""
+        """The pzxid and the encoded child list of each path. Creating or deleting a child raises a znode's pzxid,
+        and so does recreating the znode.
+        """
         self.list_bytes = 0
 
     def cached(self, path: str, parent: Node) -> bytes | None:
@@ -48,7 +49,9 @@ class Listings:
         return listing if pzxid == parent.pzxid else None
 
     def encode(self, path: str, parent: Node) -> Steps[bytes | None]:
-        """Returns the count and the names of the children, and keeps them. None: the list is too long for that."""
+        """Encodes and caches the count and the names of the children. Returns None if the list is too long to
+        cache.
+        """
         listing = self.cached(path, parent)
         if listing is not None:
             return listing

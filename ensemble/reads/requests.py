@@ -41,6 +41,8 @@ _NO_ZXID: Final = -1
 
 
 class Reads:
+    """Answers reads, watch requests and authentication requests from the member's own state."""
+
     def __init__(
         self, state: ServerState[Connection], settings: MemberSettings, output: Output, rng: random.Random
     ) -> None:
@@ -67,7 +69,7 @@ class Reads:
             )
         elif (
             is_authentication or not connection.is_gone
-        ):  # The last writes of a client that is gone may need its login.
+        ):  # A disconnected client's last writes may need its identity.
             yield from self._answer(connection, request)
 
     def _answer(self, connection: Connection, request: Request) -> Steps[None]:
