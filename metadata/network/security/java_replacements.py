@@ -51,5 +51,5 @@ def _parts(text: str, compiled: re.Pattern[str], pattern: str) -> Iterator[str |
             raise ValueError(f"The replacement uses {match[0]}, and {pattern!r} has no such group")
         else:
             raise ValueError(
-                rf"The replacement has a {match[0]} without a meaning; write \{match[0]} for that sign"
+                rf"The replacement has a {match[0]} without a meaning; write \{match[0]} for that character"
             )

@@ -84,7 +84,7 @@ def _unpadded(data: bytes, block_bytes: int) -> bytes:
 def _rc2_cbc(key: bytes, iv: bytes, encrypted: bytes) -> bytes:
     """Decrypts RC2 in CBC mode (RFC 2268, section 4). All bits of the key are effective."""
     if len(encrypted) % _RC2_BLOCK.size:
-        raise ValueError("its last block is cut off")
+        raise ValueError("its last block is truncated")
     keys, plain = _rc2_keys(key), bytearray()
     for block in _RC2_BLOCK.iter_unpack(encrypted):
         words = list(block)

@@ -182,7 +182,7 @@ class _ClientContext(_Context):
 
     def step(self, token: bytes) -> bytes:
         gssapi = _gssapi()
-        with _explained(f"Kerberos gives no login at {_name_text(self._server)}"):
+        with _explained(f"cannot authenticate with Kerberos to {_name_text(self._server)}"):
             result = gssapi.init_sec_context(
                 self._server,
                 self._credentials,
@@ -231,7 +231,7 @@ class ServerKey:
         if not self._has_warned:
             self._has_warned = True
             self._warn(
-                f"the keytab {self._keytab} is damaged. Replace it; its former keys do not outlast a restart"
+                f"the keytab {self._keytab} is damaged. Replace it; its previous keys work only until a restart"
             )
         with system.memory_file(self._content) as copy:
             if not os.path.isfile(copy):  # It is a pipe, and the library opens a keytab several times.

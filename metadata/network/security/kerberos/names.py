@@ -168,6 +168,6 @@ def _as_in_java(pattern: JavaPattern, text: str) -> re.Pattern[str]:
     """Returns the compiled pattern, or raises ValueError: a guess could give a client the identity of another one."""
     if not pattern.decides(text):
         raise ValueError(
-            f"a rule of auth_to_local may treat the characters of {text!r:.200} otherwise in Java"
+            f"a rule of auth_to_local may treat the characters of {text!r:.200} differently in Java"
         )
     return pattern.compiled

@@ -94,7 +94,9 @@ def kerberos_account(
             return await run_blocking(get_ticket, limiter=limiter, abandon_on_cancel=True)
         except sasl.KerberosError as error:
             remedy = _CHECK_KDC if isinstance(error, sasl.KdcUnreachable) else advice.rejected
-            raise AuthenticationFailed(f"cannot log in to {address}", why=str(error), remedy=remedy) from None
+            raise AuthenticationFailed(
+                f"cannot authenticate to {address}", why=str(error), remedy=remedy
+            ) from None
 
     user = key.principal or "of the ticket cache"
     return Account(

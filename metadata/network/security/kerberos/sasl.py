@@ -116,12 +116,14 @@ class ClientLogin:
             KerberosError: the server has not proved who it is.
         """
         if not challenge:
-            raise KerberosError("the server offers no login by Kerberos, or has not accepted the ticket")
+            raise KerberosError(
+                "the server does not offer Kerberos authentication, or has not accepted the ticket"
+            )
         if self._context.client_principal is None:
             return self._context.step(challenge)
         offer = self._context.unwrap(challenge)
         if len(offer) != len(_WITHOUT_LAYER) or not offer[0] & _NO_LAYER:
-            raise KerberosError("the server requires a security layer of SASL, which is not offered")
+            raise KerberosError("the server requires a SASL security layer, which is not offered")
         self.has_chosen = True
         return self._context.wrap(_WITHOUT_LAYER)
 
