@@ -176,10 +176,10 @@ class ListenerSecurity:
 
     def _lifetime_ms(self, settings: SaslServerSettings, mechanism: str, identity: Identity) -> int:
         """The shorter of the listener's limit and the token's remaining lifetime; 0: no expiry."""
-        ends = [settings.max_session_ms.get(mechanism, 0)]
+        limits_ms = [settings.max_session_ms.get(mechanism, 0)]
         if identity.expires_ms is not None:
-            ends.append(max(1, identity.expires_ms - self._wall_ms()))
-        return min((end for end in ends if end > 0), default=0)
+            limits_ms.append(max(1, identity.expires_ms - self._wall_ms()))
+        return min((limit_ms for limit_ms in limits_ms if limit_ms > 0), default=0)
 
     async def _check(self, step: Callable[[], _Response]) -> _Response:
         """Runs one SASL step, in the thread if there is one. That step is abandoned if authentication times out."""

@@ -291,7 +291,7 @@ class _ProcessTickets:
         with self._lock:
             if names not in self._tickets:
                 self._tickets = {
-                    known: ticket for known, ticket in self._tickets.items() if not ticket.is_obsolete
+                    cache_key: ticket for cache_key, ticket in self._tickets.items() if not ticket.is_obsolete
                 }
                 fetch = partial(_fetch_ticket, keytab, key.principal, server)
                 self._tickets[names] = RenewedTicket(server_text, fetch)

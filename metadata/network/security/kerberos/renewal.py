@@ -164,12 +164,12 @@ class RenewedTicket:
 
     def _note_failure(self, failure: KerberosError) -> None:
         with self._changed:
-            is_news = self._ticket is not None and str(failure) != str(self._failure)
+            is_new_failure = self._ticket is not None and str(failure) != str(self._failure)
             user = next(iter(self._users), None)
             self._failure = failure
             ticket = self._valid_ticket()
             self._end_request(_MAX_RETRY_S if ticket is None else min(_MAX_RETRY_S, ticket.remaining_s / 4))
-        if is_news and user is not None:
+        if is_new_failure and user is not None:
             effect = "fail" if ticket is None else f"work for another {ticket.remaining_s:.0f} s"
             user.warn(
                 f"the Kerberos ticket for {self._server} cannot be renewed, so new connections {effect}: "
