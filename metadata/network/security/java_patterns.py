@@ -1,10 +1,11 @@
-"""Translates Java's regular expressions for Python's `re` (pure; java.util.regex.Pattern).
+"""Translates Java regular expressions (java.util.regex.Pattern) for Python's `re` (pure).
 
-The two differ in syntax: named groups, properties, quoting, nested and intersected classes, flags in the middle of a
-pattern. They also differ in meaning: in Java the shorthand classes and `(?i)` know only ASCII unless a flag says
-otherwise. Each character or class is translated under the flags in force, so the result needs no flags of its own.
+The two differ in syntax: named groups, properties, quoting, nested and intersected classes, and flags in the middle
+of a pattern. They also differ in meaning: in Java, the shorthand classes and `(?i)` cover only ASCII by default.
+Each character or class is translated under the flags in force, so the result needs no flags of its own.
 
-The reference is JDK 17. Where Python's tables of Unicode cannot tell Java's result, a pattern does not decide a text.
+The reference is JDK 17. `JavaPattern` reports the inputs for which Python's Unicode tables cannot reproduce Java's
+result.
 """
 
 import itertools
@@ -103,7 +104,7 @@ class JavaPattern:
     """The groups in which Java keeps the text of a failed attempt."""
 
     def decides(self, text: str) -> bool:
-        """Whether `compiled` gives Java's result for this text."""
+        """Whether `compiled` is known to give the same result as Java for this text."""
         return text.isascii() or not any(any(map(is_unsure, text)) for is_unsure in self.unsure_characters)
 
 

@@ -69,7 +69,8 @@ class ListenerSecurity:
     ) -> None:
         """Uses the node's contexts in `tls`, if given, and offers `more_mechanisms` beside the configured ones.
 
-        `checks_in_thread` is for a mechanism that may wait for a disk. Reauthentication does not follow it.
+        `checks_in_thread` runs the SASL steps in a thread, for a mechanism that may wait for a disk. It does not apply
+        to reauthentication.
 
         Raises:
             TlsConfigError: its certificates are unusable.

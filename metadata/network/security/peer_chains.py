@@ -82,7 +82,7 @@ class _Fields:
 
 
 def chain_refusal(presented: Sequence[bytes], verified: Sequence[bytes]) -> str | None:
-    """Why Java refuses a peer that OpenSSL has verified; None: it does not.
+    """Returns why Java would reject a peer that OpenSSL has verified, or None if Java would accept it.
 
     `presented`: what the peer sent, in DER. `verified`: its own certificate first, the trust anchor last.
     """

@@ -273,7 +273,9 @@ def _fetch_ticket(keytab: str, principal: str | None, server: Any) -> Ticket:
 
 
 class _ProcessTickets:
-    """The tickets from all keytabs. Sessions share them, so a new one also begins while the KDC is down."""
+    """The process-wide cache of tickets from keytabs. Sessions share it, so a new one can start while the KDC is
+    down.
+    """
 
     def __init__(self) -> None:
         self._reset()

@@ -1,4 +1,4 @@
-"""The `sasl` identity of a Kerberos principal, as ZooKeeper's KerberosName and its callback handler make it (pure).
+"""Maps a Kerberos principal to its `sasl` identity, as ZooKeeper's KerberosName and callback handler do (pure).
 
 A principal is `NAME@REALM` or `NAME/HOST@REALM`. The first rule of `auth_to_local` that applies gives its short name:
 
@@ -56,6 +56,8 @@ class _Substitution:
 
 @attrs.frozen
 class _WrittenRule:
+    """An `auth_to_local` rule of the form `RULE:[n:template](filter)s/pattern/replacement/`."""
+
     components: int
     template: str
     """`$0` stands for the realm, `$1` for the name, and `$2` for the host."""

@@ -34,10 +34,10 @@ _CLIENT_ADVICE: Final = AuthenticationAdvice(
 
 
 class KerberosServer:
-    """The `ServerMechanism` of a member. As in ZooKeeper, it admits every principal of a member's host."""
+    """An ensemble member's `ServerMechanism`. As in ZooKeeper, it accepts any principal whose host is a member's."""
 
     def __init__(self, context: sasl.SecurityContext, hosts: Set[str]) -> None:
-        """`hosts` are those of the server lines, in lower case."""
+        """`hosts` are the hosts of the `server.N` settings, in lower case."""
         self.identity: Identity | None = None
         self._login = sasl.ServerLogin(context, _WHOLE_NAMES)
         self._hosts = hosts

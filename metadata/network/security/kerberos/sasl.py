@@ -129,7 +129,7 @@ class ClientLogin:
 
 
 def log_in(context: SecurityContext, exchange: Callable[[bytes], bytes | None]) -> None:
-    """Plays the client's side. `exchange` sends a token to the server, and returns that of its response.
+    """Authenticates as the client. `exchange` sends a token to the server, and returns the server's token.
 
     Raises:
         KerberosError: there is no ticket, or the server has not proved who it is.
