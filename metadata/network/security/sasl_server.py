@@ -114,7 +114,7 @@ class SaslServer:
 
     def _respond(self, token: bytes) -> bytes:
         if self._mechanism is None or self._state not in (_State.TOKENS, _State.BARE_TOKENS):
-            raise InvariantViolated("a token outside of a login")
+            raise InvariantViolated("a token outside of a SASL exchange")
         try:
             response = self._mechanism.respond(token)
             if self._mechanism.identity is not None:

@@ -95,7 +95,7 @@ def _open(content: bytes, source: StoreSource) -> tuple[pkcs12.PKCS12KeyAndCerti
     key = source.keys.store_password
     if len(content) < _declared_length(content):
         raise UnusableStore(
-            f"this PKCS12 store is cut off: it has {len(content)} of {_declared_length(content)} bytes",
+            f"this PKCS12 store is truncated: it has {len(content)} of {_declared_length(content)} bytes",
             "copy it again in full",
         )
     if not source.store_password:

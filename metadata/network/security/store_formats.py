@@ -153,7 +153,7 @@ def _bodies(text: str) -> Iterator[tuple[str, str]]:
         label, end = " ".join(begin[2].split()), next(markers, None)
         if end is None or end[1] != "END":
             raise UnusableStore(
-                f"it is cut off: -----BEGIN {label}----- has no -----END {label}-----",
+                f"it is truncated: -----BEGIN {label}----- has no -----END {label}-----",
                 "copy it again in full; in a properties file, end each line of the value but the last with \\",
             )
         yield label, text[begin.end() : end.start()].strip("-")
