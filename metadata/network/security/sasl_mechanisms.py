@@ -123,10 +123,10 @@ class PlainServer:
 
     def respond(self, token: bytes) -> bytes:
         try:
-            authorize, user, password = token.decode().split("\0")
+            authorization_id, user, password = token.decode().split("\0")
         except ValueError:
             raise SaslAuthenticationError("Authentication failed: the PLAIN message is malformed") from None
-        if not user or not password or authorize not in ("", user):
+        if not user or not password or authorization_id not in ("", user):
             raise SaslAuthenticationError("Authentication failed: Invalid username or password")
         expected = self._credentials.password_of(user)
         # Unknown names are compared too, so that the response time does not reveal which names exist.

@@ -529,10 +529,10 @@ def _max_session(config: SecurityValues, mechanism: str) -> int:
 
 
 def _plain_users(config: SecurityValues) -> Mapping[str, str]:
-    within = config.within("plain.")
-    entry = _login(within, PLAIN_MODULE)
+    mechanism_config = config.within("plain.")
+    entry = _login(mechanism_config, PLAIN_MODULE)
     if entry is not None and not entry.users:
-        within.problem(
+        mechanism_config.problem(
             "sasl.jaas.config",
             'PLAIN is enabled, but no user is defined; add user_NAME="PASSWORD" to this value.',
         )
@@ -540,12 +540,12 @@ def _plain_users(config: SecurityValues) -> Mapping[str, str]:
 
 
 def _sasl_client(config: SecurityValues, mechanism: str) -> SaslClientSettings | None:
-    within = config.within(f"{mechanism.lower()}.")
-    entry = _login(within, PLAIN_MODULE if mechanism == PLAIN else SCRAM_MODULE)
+    mechanism_config = config.within(f"{mechanism.lower()}.")
+    entry = _login(mechanism_config, PLAIN_MODULE if mechanism == PLAIN else SCRAM_MODULE)
     if entry is None:
         return None
     if not entry.username or entry.password is None:
-        within.problem("sasl.jaas.config", 'It must contain username="..." and password="...".')
+        mechanism_config.problem("sasl.jaas.config", 'It must contain username="..." and password="...".')
         return None
     return SaslClientSettings(mechanism=mechanism, login=entry)
 

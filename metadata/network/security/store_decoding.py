@@ -37,7 +37,7 @@ def keystore_as_pem(content: bytes, source: StoreSource) -> bytes:
         raise UnusableStore(
             "this PKCS12 store has no certificate for its key", "import it with keytool -importcert"
         )
-    own = _pem([store.cert])
+    leaf_pem = _pem([store.cert])
     others = [
         certificate
         for certificate in parse_certificates(_pem(store.additional_certs))
@@ -46,10 +46,12 @@ def keystore_as_pem(content: bytes, source: StoreSource) -> bytes:
     others.sort(
         key=lambda certificate: -certificate.not_after_s
     )  # of two issuers with one key, the renewed one
-    leaf = [certificate for certificate in parse_certificates(own) if certificate is not None]
+    leaf = [certificate for certificate in parse_certificates(leaf_pem) if certificate is not None]
     issuers = "".join(certificate.pem for certificate in certification_path(leaf, others, math.inf)[1:])
     encryption = serialization.NoEncryption()
-    return own + issuers.encode() + store.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption)
+    return (
+        leaf_pem + issuers.encode() + store.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encryption)
+    )
 
 
 def truststore_as_pem(content: bytes, source: StoreSource) -> bytes:

@@ -71,12 +71,12 @@ class Inspection:
         expires last: bundles have authorities that nobody uses.
         """
         path = self.path(now_s)
-        own = [cert for cert in path if cert is path[0] or cert not in self.authorities]
+        keystore_certs = [cert for cert in path if cert is path[0] or cert not in self.authorities]
         trusted = [cert for cert in path if cert in self.authorities]
         trusted = trusted or sorted(self.authorities, key=lambda cert: cert.not_after_s)[-1:]
         return {
             store: min(certificates, key=lambda cert: cert.not_after_s)
-            for store, certificates in (("keystore", own), ("truststore", trusted))
+            for store, certificates in (("keystore", keystore_certs), ("truststore", trusted))
             if certificates
         }
 
@@ -120,9 +120,9 @@ def new_faults(
     Raises:
         TlsConfigError: the renewal cannot be loaded.
     """
-    present = faults_of(in_use, settings, use, now_s)
-    faults = [fault for fault in faults_of(renewal, settings, use, now_s) if fault not in present]
-    if fatal_faults(present):
+    existing_faults = faults_of(in_use, settings, use, now_s)
+    faults = [fault for fault in faults_of(renewal, settings, use, now_s) if fault not in existing_faults]
+    if fatal_faults(existing_faults):
         return fatal_faults(faults)
     last = renewal.path(now_s)[-1:]
     if last and any(cert.issued(last[0]) and not cert.issued(cert) for cert in in_use.chain):
@@ -139,8 +139,8 @@ def with_peers(
     in_use: ssl.SSLContext,
 ) -> list[Fault]:
     """The faults of a client's renewal, after a handshake with each of the servers that it connects to."""
-    guesses = [] if use.serves else [fault for fault in faults if fault.kind in _KNOWN_TO_PEERS]
-    if len(guesses) < len(faults):
+    suspected = [] if use.serves else [fault for fault in faults if fault.kind in _KNOWN_TO_PEERS]
+    if len(suspected) < len(faults):
         return list(faults)
     accepted = False
     for peer in peers:
