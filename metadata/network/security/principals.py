@@ -1,7 +1,7 @@
-"""Principals of clients with a certificate: `ssl.principal.mapping.rules` on its subject (pure; KIP-371).
+"""Maps a client certificate's subject to a principal, by `ssl.principal.mapping.rules` (pure; KIP-371).
 
-Subjects and rules mean what they mean in Kafka. Where release 0.1.0 made another principal of the same certificate,
-the result carries that spelling too (`acls/spellings.py`).
+Subjects and rules are interpreted as in Kafka. If release 0.1.0 derived a different principal from the same
+certificate, the result carries that spelling too (`acls/spellings.py`).
 """
 
 import re
@@ -75,7 +75,7 @@ class PrincipalRules:
         return _first((rule, rule.formerly(name.former)) for rule in self.rules)
 
     def in_kafka(self, name: ClientName) -> str | None:
-        """The principal without regard to the former spelling."""
+        """Returns the principal that Kafka would derive, or None if no rule matches or Java's result is unknown."""
         try:
             return _first((rule, rule.in_java(name.text)) for rule in self.rules)
         except _Undecided:
@@ -83,7 +83,7 @@ class PrincipalRules:
 
 
 class _Undecided(Exception):
-    """Java's result for a name is not known. A later rule must not give the name another user."""
+    """Raised if Java's result for a name is unknown. A later rule must not then map the name to another user."""
 
 
 def _first(results: Iterable[tuple[_Rule, str | None]]) -> str | None:

@@ -60,9 +60,7 @@ class SaslServer:
         self.session: SaslSession | None = None
         """Set when authentication has succeeded."""
         self.failure: str | None = None
-        """The reason why authentication failed, for the log. Once it is set, nothing more may be read from the
-        client.
-        """
+        """Why authentication failed, for the log. Once it is set, nothing more may be read from the client."""
 
     @property
     def takes_bare_tokens(self) -> bool:

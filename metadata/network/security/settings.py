@@ -88,7 +88,7 @@ class TlsSettings:
 
 @attrs.frozen(kw_only=True)
 class TlsUse:
-    """What a process does with one keystore and truststore. It decides what they are checked for."""
+    """How a process uses one keystore and truststore. This determines which checks apply to them."""
 
     name: str
     """The listener's name."""
@@ -99,7 +99,7 @@ class TlsUse:
     """The advertised host."""
     rules: PrincipalRules = attrs.field(factory=PrincipalRules)
     super_users: frozenset[str] = frozenset()
-    """The principals that its certificate may give; empty: any."""
+    """The principals to which the certificate may map. If it is empty, any principal is accepted."""
 
 
 @attrs.frozen(kw_only=True)
@@ -200,7 +200,7 @@ REFUSED: Final[Mapping[str, str]] = {
     "sasl.login.callback.handler.class": "Java classes cannot be loaded. Remove this key.",
     "sasl.login.class": "Java classes cannot be loaded. Remove this key.",
 }
-"""Kafka's keys that would allow unintended clients if they were ignored."""
+"""The unsupported Kafka keys that are rejected, because ignoring them could admit unintended clients."""
 
 
 def uses(protocol: SecurityProtocol, key: str) -> bool:
@@ -254,9 +254,7 @@ class SecurityValues:
             return None
 
     def value(self, key: str) -> ConfigValue:
-        """Parses the key's value with Kafka's type and default. Reports a problem and returns None if it is
-        invalid.
-        """
+        """Parses the key's value with Kafka's type and default. An invalid value is reported, and gives None."""
         effective_key = self.key_of(key)
         definition = BROKER_KEYS.by_name[key]
         try:
@@ -444,7 +442,7 @@ def _source(
 
 
 def _check_store(config: SecurityValues, store: str, *inline_names: str) -> None:
-    """Reports the keys of a store that contradict each other. Kafka starts with none of these pairs."""
+    """Reports contradictory keys of a store. Kafka would not start with any of these combinations."""
     location, password, type_key = (f"{store}.{name}" for name in ("location", "password", "type"))
     inline = [config.key_of(key) for name in inline_names if config.text(key := f"{store}.{name}")]
     kind = (config.text(type_key) or "").upper()

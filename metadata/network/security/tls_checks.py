@@ -35,7 +35,7 @@ _NO_CHECK_TIME: Final = 0x200000
 _HANDSHAKE_ROUNDS: Final = 4
 _PEER_TIMEOUT_S: Final = 2.0
 _FATAL: Final = frozenset({FaultKind.DATES, FaultKind.SERVER_USAGE, FaultKind.HANDSHAKE})
-"""Faults with which no connection succeeds. Any renewal without one of them is better."""
+"""The problems that make every connection fail. Renewed stores without them are always an improvement."""
 _KNOWN_TO_PEERS: Final = frozenset({FaultKind.CLIENT_USAGE, FaultKind.KEY_USAGE, FaultKind.TRUST})
 """Problems of a client certificate that are only suspected, because they depend on the servers' settings."""
 
@@ -138,7 +138,7 @@ def with_peers(
     renewal: ssl.SSLContext,
     in_use: ssl.SSLContext,
 ) -> list[Fault]:
-    """The faults of a client's renewal, after a handshake with each of the servers that it connects to."""
+    """Confirms or dismisses the problems of a client's renewed stores, by a handshake with each of its servers."""
     suspected = [] if use.serves else [fault for fault in faults if fault.kind in _KNOWN_TO_PEERS]
     if len(suspected) < len(faults):
         return list(faults)
