@@ -60,7 +60,7 @@ class ClientChanges:
                 self.written[value] += 1
                 self.written_at[value] = offset
                 once = self.written[value] == 1
-                check(once, f"what a client asked for once was carried out twice: value {value}")
+                check(once, f"one client request was applied twice: value {value}")
             case _:
                 pass
 

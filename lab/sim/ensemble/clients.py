@@ -316,4 +316,6 @@ class Client:
             is_right = (op.kind is Kind.EXISTS or body.buffer() == node[0]) and body.stat().mzxid == node[1][
                 0
             ]
-        check(is_right, f"{self._name} reads another {op.path} than the tree had at zxid {zxid:#x}")
+        check(
+            is_right, f"{self._name} reads a state of {op.path} that the tree did not have at zxid {zxid:#x}"
+        )

@@ -86,7 +86,9 @@ class Ensemble:
         for client in self.clients if self._options.drift <= MAX_DRIFT else ():
             if client.session == session and not client.is_stopped:
                 believes = client.is_connected and client.is_sure_to_notice
-                check(not believes, f"the session of c{client.id} expires while that client believes in it")
+                check(
+                    not believes, f"the session of c{client.id} expires while that client considers it valid"
+                )
                 self.timeliness.on_expiry(f"c{client.id}")
 
     def check_liveness(self, run_while: Callable[[Callable[[], bool], int, str], object]) -> None:

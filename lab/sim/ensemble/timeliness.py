@@ -33,7 +33,7 @@ class Timeliness:
 
     def on_expiry(self, client: str) -> None:
         """Fails a fault-free run, because the session that a live client has or tries to resume has expired."""
-        check(not self._applies, f"the session of {client} expires, although it lives and its link works")
+        check(not self._applies, f"the session of {client} expires, although it is alive and its link works")
 
     def awaits_leader(self, connection: Connection) -> bool:
         """Whether its last message came so late in the timeout that the leader could not confirm it in time."""
