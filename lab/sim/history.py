@@ -104,8 +104,8 @@ class Operation:
 
     @property
     def changes(self) -> bool:
-        looks = self.kind in (Kind.READ, Kind.PROBE)
-        return not looks and self.ending in (Ending.DONE, Ending.UNKNOWN)
+        is_read_only = self.kind in (Kind.READ, Kind.PROBE)
+        return not is_read_only and self.ending in (Ending.DONE, Ending.UNKNOWN)
 
 
 def allows(operation: Operation, state: TopicState) -> bool:
@@ -208,14 +208,14 @@ class _Search:
 
     def problem(self) -> str | None:
         """Searches depth first, with an explicit stack because histories exceed the recursion limit."""
-        seen: set[tuple[int, int, int]] = set()
+        visited: set[tuple[int, int, int]] = set()
         stack = [_Point(0, 0, 0, None)]
         while stack:
             point = self._take_observations(stack.pop())
             key = (point.position, point.taken, point.open_taken)
-            if key in seen:
+            if key in visited:
                 continue
-            seen.add(key)
+            visited.add(key)
             if self._furthest_yet(point):
                 self._furthest = point
             if self._complete(point):
@@ -292,11 +292,11 @@ class _Search:
                 operation.value if operation.kind in VALUED else "",
             )
             if equivalence_key not in successors or successors[equivalence_key][0] > operation.ended:
-                after_it = _Point(
+                successor = _Point(
                     end, point.taken | bit, point.open_taken | open_bit, after(operation, point.state)
                 )
-                successors[equivalence_key] = (operation.ended, after_it)
-        return [after_it for _, after_it in successors.values()]
+                successors[equivalence_key] = (operation.ended, successor)
+        return [successor for _, successor in successors.values()]
 
     def _evidence(self) -> str:
         """Describes where the longest valid linearization stops."""

@@ -109,30 +109,35 @@ class ImageInvariants:
             for number, partition in partitions.items():
                 self._marks["an ISR is empty"] += not partition.isr
                 _check_leader(f"partition {number} of {topic_id} at {batch.end_offset - 1}", partition)
-        at = Provenance(offset=batch.end_offset - 1, epoch=batch.epoch, append_time_ms=batch.append_time_ms)
-        self.image = self._at[batch.end_offset] = delta.apply(at)
+        provenance = Provenance(
+            offset=batch.end_offset - 1, epoch=batch.epoch, append_time_ms=batch.append_time_ms
+        )
+        self.image = self._at[batch.end_offset] = delta.apply(provenance)
 
-    def on_image(self, who: str, image: MetadataImage, end: Offset) -> None:
+    def on_image(self, node_name: str, image: MetadataImage, end: Offset) -> None:
         """Checks the image of a node that has applied all records below `end`."""
         expected = self._at.get(end)  # None: no committed batch ends there
-        check(image == expected, f"{who}: the image at offset {end} is not what the log says")
-        if self._checked.get(who) is not image.topics:
-            self._checked[who] = image.topics
+        check(image == expected, f"{node_name}: the image at offset {end} is not what the log says")
+        if self._checked.get(node_name) is not image.topics:
+            self._checked[node_name] = image.topics
             try:
                 check_state(image.topics)
             except InvariantViolated as violation:
-                check(False, f"{who}: the table at offset {end} breaks an invariant: {violation}")
+                check(False, f"{node_name}: the table at offset {end} breaks an invariant: {violation}")
 
-    def on_published(self, who: str, incarnation: int, publication: Publication) -> None:
+    def on_published(self, node_name: str, incarnation: int, publication: Publication) -> None:
         """Checks an image that a broker publishes."""
-        watcher = self._watchers.setdefault((who, incarnation), _Watcher())
+        watcher = self._watchers.setdefault((node_name, incarnation), _Watcher())
         image = publication.image
         check(
             image.offset > watcher.offset,
-            f"{who} publishes the image of {image.offset} after that of {watcher.offset}",
+            f"{node_name} publishes the image of {image.offset} after that of {watcher.offset}",
         )
-        check(publication.before is watcher.image, f"{who}: a publication does not follow the one before it")
-        self.on_image(who, image, Offset(image.offset + 1))
+        check(
+            publication.before is watcher.image,
+            f"{node_name}: a publication does not follow the one before it",
+        )
+        self.on_image(node_name, image, Offset(image.offset + 1))
         for topic_id in publication.changes.deleted_topics:
             watcher.topics.pop(str(topic_id), None)
         for topic_id, name in publication.changes.created_topics.items():
@@ -140,31 +145,31 @@ class ImageInvariants:
         watcher.offset, watcher.image = image.offset, image
         self._marks[f"image published: {publication.cause.value}"] += 1
         if len(watcher.topics) != image.topics.topic_count:
-            raise_mismatch(who, watcher, image)
+            raise_mismatch(node_name, watcher, image)
 
-    def on_acknowledged(self, who: str, image: MetadataImage, request: Any) -> None:
+    def on_acknowledged(self, node_name: str, image: MetadataImage, request: Any) -> None:
         """Checks read-your-writes: a broker's image must contain the change that it acknowledges."""
         for value in _values_of(request):
-            at = self.changes.written_at.get(value)
+            written_offset = self.changes.written_at.get(value)
             check(
-                at is None or image.offset >= at,
-                f"{who} tells a client that {value} is written, at offset {at}, and shows the log up to {image.offset}",
+                written_offset is None or image.offset >= written_offset,
+                f"{node_name} tells a client that {value} is written, at offset {written_offset}, and shows the log up to {image.offset}",
             )
 
     def check_watchers(self) -> None:
         """Checks that each watcher has exactly the topics of its last image."""
-        for (who, _), watcher in self._watchers.items():
+        for (node_name, _), watcher in self._watchers.items():
             shown = {str(topic.id): name for name, topic in _topics(watcher.image).items()}
             if shown != watcher.topics:
-                raise_mismatch(who, watcher, watcher.image)
+                raise_mismatch(node_name, watcher, watcher.image)
 
 
-def _check_leader(which: str, partition: PartitionRegistration) -> None:
+def _check_leader(description: str, partition: PartitionRegistration) -> None:
     """Checks that the leader is in the ISR and that the ISR and ELR are disjoint (KIP-966)."""
     leader, isr, eligible = partition.leader, set(partition.isr), set(partition.eligible_leader_replicas)
     check(
         (leader in isr or leader == NO_LEADER) and not isr & eligible,
-        f"{which} is led by {leader}, with {sorted(isr)} in sync and {sorted(eligible)} eligible",
+        f"{description} is led by {leader}, with {sorted(isr)} in sync and {sorted(eligible)} eligible",
     )
 
 
@@ -183,10 +188,10 @@ def _values_of(request: Any) -> list[str]:
             return []
 
 
-def raise_mismatch(who: str, watcher: _Watcher, image: MetadataImage) -> None:
+def raise_mismatch(node_name: str, watcher: _Watcher, image: MetadataImage) -> None:
     check(
         False,
-        f"{who}: a watcher knows {sorted(watcher.topics.values())} from deltas, the image at "
+        f"{node_name}: a watcher knows {sorted(watcher.topics.values())} from deltas, the image at "
         f"{image.offset} has {sorted(_topics(image))}",
     )
 

@@ -50,7 +50,7 @@ class Client:
         client_id: NodeId,
         workload: Workload,
         nodes: Sequence[SimNode],
-        laws: EnsembleInvariants,
+        invariants: EnsembleInvariants,
         timeliness: Timeliness,
         rng: random.Random,
     ) -> None:
@@ -65,7 +65,7 @@ class Client:
         self._workload, self._nodes, self._invariants, self._timeliness, self._rng = (
             workload,
             nodes,
-            laws,
+            invariants,
             timeliness,
             rng,
         )
@@ -111,9 +111,9 @@ class Client:
         self._write(pipe, request.buffer(self._password).done())
         self._watch_clock(pipe)
 
-    def _disconnect(self, why: str, *, closes: bool = True) -> None:
-        self._trace.line(self._name, why)
-        self._marks[f"client {why}"] += self.is_connected
+    def _disconnect(self, reason: str, *, closes: bool = True) -> None:
+        self._trace.line(self._name, reason)
+        self._marks[f"client {reason}"] += self.is_connected
         if self.pipe is not None and closes:
             self.pipe.write(None)
         self.pipe, self.is_connected = None, False
@@ -128,21 +128,21 @@ class Client:
         if pipe is not self.pipe:
             return
         now_ms, third_ms = self._schedule.now_ms, self._timeout_ms // 3
-        pace_ms = int(self._workload.pace * self._timeout_ms)
-        patience_ms = third_ms + (pace_ms if self.is_connected else third_ms)
-        if now_ms >= self._heard_ms + patience_ms:
+        ping_interval_ms = int(self._workload.pace * self._timeout_ms)
+        read_timeout_ms = third_ms + (ping_interval_ms if self.is_connected else third_ms)
+        if now_ms >= self._heard_ms + read_timeout_ms:
             # Its own requests may have kept its ping from being read, or from being sent in time.
             has_pinged_late = bool(self._pending) and now_ms - (self._pinged_ms or now_ms) < LATE_MS
             if not (pipe.connection.is_full or has_pinged_late):
                 self._timeliness.on_disconnect(self._name, was_connected=self.is_connected)
             self._disconnect("hears nothing")
             return
-        if now_ms >= self._sent_ms + pace_ms:
+        if now_ms >= self._sent_ms + ping_interval_ms:
             self._sent_ms = now_ms
             if self.is_connected:
                 self._pinged_ms = self._pinged_ms or now_ms
                 pipe.write(_PING)
-        due_ms = min(self._heard_ms + patience_ms, self._sent_ms + pace_ms)
+        due_ms = min(self._heard_ms + read_timeout_ms, self._sent_ms + ping_interval_ms)
         self._schedule.at(due_ms, partial(self._watch_clock, pipe))
 
     def _write(self, pipe: Pipe, frame: bytes) -> None:
@@ -263,14 +263,14 @@ class Client:
         )
 
     def _on_response(self, pipe: Pipe, pending: _Pending, zxid: int, error: ErrorCode, body: Reader) -> None:
-        laws, op = self._invariants, pending.op
+        invariants, op = self._invariants, pending.op
         if op.kind not in THROUGH_LOG:
-            laws.on_read(self._name, pipe.connection.attachment, pending.number, zxid)
+            invariants.on_read(self._name, pipe.connection.attachment, pending.number, zxid)
         check(zxid >= self._last_zxid, f"{self._name} sees zxid {zxid:#x} after {self._last_zxid:#x}")
         if op.kind is Kind.SYNC:
             check(zxid >= pending.seen_zxid, f"{self._name} reads stale data after a sync")
         elif op.kind in THROUGH_LOG:
-            entry = laws.entries[zxid]
+            entry = invariants.entries[zxid]
             is_own = (entry.origin, entry.number) == (pipe.connection.attachment, pending.number)
             check(
                 is_own and error in (entry.error, ErrorCode.OK),
@@ -287,14 +287,14 @@ class Client:
             self._check_read(op, zxid, error, body)
         for (kind, path), since in self._watches.items():
             check(
-                not laws.has_changed(kind, path, since, zxid),
+                not invariants.has_changed(kind, path, since, zxid),
                 f"{self._name} sees a change of {path} before its event",
             )
         if op.watch and self.session and (error is ErrorCode.OK or op.kind is Kind.EXISTS):
             self._watches[WatchKind.CHILDREN if op.kind is Kind.GET_CHILDREN else WatchKind.DATA, op.path] = (
                 zxid
             )
-        self._last_zxid, laws.seen_zxid = zxid, max(zxid, laws.seen_zxid)
+        self._last_zxid, invariants.seen_zxid = zxid, max(zxid, invariants.seen_zxid)
 
     def _on_watches_restored(self, zxid: int) -> None:
         """Moves watches on absent znodes up to `zxid`.

@@ -85,9 +85,10 @@ class Ensemble:
     def _check_expiry(self, session: int) -> None:
         for client in self.clients if self._options.drift <= MAX_DRIFT else ():
             if client.session == session and not client.is_stopped:
-                believes = client.is_connected and client.is_sure_to_notice
+                considers_valid = client.is_connected and client.is_sure_to_notice
                 check(
-                    not believes, f"the session of c{client.id} expires while that client considers it valid"
+                    not considers_valid,
+                    f"the session of c{client.id} expires while that client considers it valid",
                 )
                 self.timeliness.on_expiry(f"c{client.id}")
 

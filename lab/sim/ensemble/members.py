@@ -53,12 +53,12 @@ class SimMember(Member):
         self,
         node: SimNode,
         settings: MemberSettings,
-        laws: EnsembleInvariants,
+        ensemble_invariants: EnsembleInvariants,
         wires: RpcConnections,
         rng: random.Random,
     ) -> None:
         super().__init__(settings, send=self._ask_leader, warn=lambda event, **_: node.note(event), rng=rng)
-        self._node, self._invariants, self._wires = node, laws, wires
+        self._node, self._invariants, self._wires = node, ensemble_invariants, wires
         self._paid_steps = 0
 
     @property

@@ -101,15 +101,15 @@ class Pipe:
         self._is_reading, member, connection = False, self.node.machine, self.connection
         if connection.is_full or not isinstance(member, Member):
             return
-        taken, self._unread = self._unread, []
-        frames = [frame for frame in taken if frame is not None]
+        unread, self._unread = self._unread, []
+        frames = [frame for frame in unread if frame is not None]
         self.node.trace.act(self.node.name, f"{len(frames)} messages of c{self._client_id}")
         if frames and not self._has_connected:
             self._has_connected = True
             member.connect(connection, read_connect(frames.pop(0)))
         if frames:
             member.receive(connection, frames)
-        if None in taken:
+        if None in unread:
             member.on_gone(connection)
 
     # ---- to the client -------------------------------------------------------------------------------

@@ -19,12 +19,12 @@ CONFIRMATION_MS: Final = 1500
 
 class Timeliness:
     def __init__(
-        self, laws: EnsembleInvariants, schedule: Schedule, marks: Counter[str], *, applies: bool
+        self, invariants: EnsembleInvariants, schedule: Schedule, marks: Counter[str], *, applies: bool
     ) -> None:
-        self._invariants, self._schedule, self._marks, self._applies = laws, schedule, marks, applies
+        self._invariants, self._schedule, self._marks, self._applies = invariants, schedule, marks, applies
         self._committed_ms: dict[int, int] = {}
         """When the first member applied each zxid."""
-        laws.on_apply = self._on_apply
+        invariants.on_apply = self._on_apply
 
     def _on_apply(self, member: str, zxid: int) -> None:
         if self._applies:
