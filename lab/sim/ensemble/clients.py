@@ -59,7 +59,7 @@ class Client:
         self.pipe: Pipe | None = None
         self.is_connected = False
         self.is_erratic = True
-        """Whether it leaves connections and sessions of its own accord."""
+        """Whether it randomly abandons connections and sessions."""
         self.acknowledged: Final[list[int]] = []
         """The zxids of its writes."""
         self._workload, self._nodes, self._invariants, self._timeliness, self._rng = (
@@ -125,6 +125,7 @@ class Client:
         self._watches.clear()
 
     def _watch_clock(self, pipe: Pipe) -> None:
+        """Sends a ping when one is due, and disconnects if the member has not responded in time."""
         if pipe is not self.pipe:
             return
         now_ms, third_ms = self._schedule.now_ms, self._timeout_ms // 3

@@ -30,7 +30,7 @@ _SMALL_LIMITS: Final = ServerLimits(
 _LOADED_LIMITS: Final = ServerLimits(
     forward_requests=32, turn_requests=16, client_requests=100, uncommitted_changes=48
 )
-"""A change takes a hundred times as long as on a real member, so these stand for the defaults."""
+"""The limits of an overloaded member, scaled down because a simulated change takes about 100 times as long."""
 
 
 class Ensemble:

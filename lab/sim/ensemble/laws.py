@@ -20,7 +20,7 @@ from quorate.metadata.zookeeper.watches import WatchKind
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
 View: TypeAlias = dict[str, tuple[bytes | None, tuple[int, ...], tuple[str, ...]]]
-"""path -> data, the numbers of its stat, children"""
+"""Maps each path to the znode's data, stat fields and children."""
 
 
 def view_of(state: ServerState[Any]) -> View:
@@ -51,6 +51,8 @@ def _sessions_of(state: ServerState[Any]) -> dict[int, tuple[int, int, int]]:
 
 
 class EnsembleInvariants:
+    """Keeps the reference tree, and checks the members' entries, states and reads against it."""
+
     def __init__(self, marks: Counter[str]) -> None:
         self.reference: Final[ServerState[Any]] = ServerState()
         self.entries: Final[dict[int, Entry]] = {}
@@ -59,7 +61,7 @@ class EnsembleInvariants:
         self.seen_zxid = 0
         """The highest zxid that any client has seen in a response."""
         self.writes: Final[dict[int, Sequence[bytes]]] = {}
-        """The requests of each attachment that go through the log, as its client sent them."""
+        """The logged requests that each client sent, by attachment (the id of one connection of a session)."""
         self.full_epochs: Final[set[int]] = set()
         """The epochs whose leader had a full disk, and so may have rejected writes that grow the tree."""
         self.on_expiry: Callable[[int], None] = lambda session: None
@@ -67,7 +69,7 @@ class EnsembleInvariants:
         self._sessions: Final = {0: _sessions_of(self.reference)}
         self._changed_at: Final[dict[tuple[WatchKind, str], list[int]]] = defaultdict(list)
         self._write_zxids: Final[dict[int, list[int]]] = defaultdict(list)
-        """The records of each attachment's writes."""
+        """The zxids of each attachment's writes."""
         self._marks = marks
 
     def on_entry(self, name: str, entry: Entry) -> None:
@@ -144,6 +146,7 @@ class EnsembleInvariants:
         return ErrorCode.OK, (SessionClosed(session),) if request.kind is Kind.CLOSE else ()
 
     def _check_own_record(self, entry: Entry) -> None:
+        """Checks a record that the leader wrote by itself: a session expiry, or a container or TTL deletion."""
         for change in entry.transaction.changes:
             if isinstance(change, SessionClosed):
                 self._marks["session expires"] += 1

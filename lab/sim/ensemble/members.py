@@ -25,7 +25,7 @@ _FAILURES: Final = {NoResponse.NOT_WRITTEN: NotTaken.REFUSED, NoResponse.LOST: N
 
 
 class _Party:
-    """A node for `RpcConnections`. Unlike `SimNode.act` it asks for no turn: the member must do that itself."""
+    """Adapts a node to `RpcConnections`. Unlike `SimNode.act` it requests no turn: the member must do that itself."""
 
     def __init__(self, node: SimNode) -> None:
         self._node, self.id = node, node.id

@@ -31,7 +31,7 @@ class Pipe:
         rng: random.Random,
         receive: Callable[["Pipe", bytes | None], None],
     ) -> None:
-        """`bytes_per_s`: towards the client; 0 is no limit. `receive` gets each message, and None at the end."""
+        """`bytes_per_s` limits the traffic to the client, unless it is 0. `receive` gets each message, then None."""
         self.node: Final = node
         self.connection: Final = Connection(self, f"c{client_id}", ())
         self.may_read_ahead: Final = client_id % 2 == 1

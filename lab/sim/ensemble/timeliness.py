@@ -18,6 +18,8 @@ CONFIRMATION_MS: Final = 1500
 
 
 class Timeliness:
+    """Checks latency bounds. The checks are active only if `applies` is set, which means a run without faults."""
+
     def __init__(
         self, invariants: EnsembleInvariants, schedule: Schedule, marks: Counter[str], *, applies: bool
     ) -> None:
@@ -36,7 +38,7 @@ class Timeliness:
         check(not self._applies, f"the session of {client} expires, although it is alive and its link works")
 
     def awaits_leader(self, connection: Connection) -> bool:
-        """Whether its last message came so late in the timeout that the leader could not confirm it in time."""
+        """Whether the client's last message came so late that the leader could not confirm it in time."""
         lease = connection.lease
         ends_ms = lease.confirmed_ms + connection.timeout_ms + grace_ms(connection.timeout_ms) // 2
         is_late = lease.confirmed_ms < lease.heard_ms > ends_ms - CONFIRMATION_MS

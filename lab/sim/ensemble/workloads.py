@@ -17,7 +17,7 @@ class Workload:
     draw_ops: Callable[[random.Random], Sequence[Op]] | None = None
     """Generates the next requests. None selects a few requests of any kind."""
     thinks: float = 1.0
-    """A factor of `think_ms`."""
+    """A multiplier for `think_ms`, the delay between requests."""
     pace: float = _USUAL_PACE
     """The ping interval, as a fraction of the session timeout."""
     bytes_per_s: int = 0

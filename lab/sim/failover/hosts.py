@@ -76,9 +76,9 @@ class Hosts:
         self._rng = random.Random(f"hosts {world.seed}")
         self._connections: dict[_Route, _Connection] = {}
         self._exited_ms: dict[UUID, int] = {}
-        """When each broker process ended, by its incarnation id."""
+        """When each broker process exited, by its incarnation id."""
         self._has_power: dict[NodeId, bool] = {}
-        """Whether a broker's host kept running when its last process ended."""
+        """Whether a broker's host kept running when its last process exited."""
         self._planned_power: dict[NodeId, bool] = {}
         world.network.on_arrival = self._on_raft_request
         world.network.on_reset = self._on_reset
