@@ -253,7 +253,7 @@ class RaftInvariants:
             on_disk = voters_on(node.disk)[1]
             check(
                 believed == on_disk,
-                f"{node.name} takes {sorted(key.id for key in believed)} for the voters, its log says "
+                f"{node.name} uses {sorted(key.id for key in believed)} as the voters, its log says "
                 f"{sorted(key.id for key in on_disk)}",
             )
 

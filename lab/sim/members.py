@@ -139,7 +139,10 @@ class Members:
 
     def on_truncate(self, node: "SimNode", end: Offset) -> None:
         """Checks that only a current, former or uncommitted voter truncates its log."""
-        check(node.key in self.ever, f"observer {node.name} cut its log: it was served uncommitted records")
+        check(
+            node.key in self.ever,
+            f"observer {node.name} truncated its log: it was served uncommitted records",
+        )
         if voters_on(node.disk)[0] >= end:
             self._marks["change of voters undone"] += 1
 

@@ -79,11 +79,11 @@ class LastingFault:
         self._block([(leader, node) for node in others])
         if self._rng.random() < 0.5:
             self._rng.choice(others).crash()
-        self._check_service("while the leader cannot dial its followers")
+        self._check_service("while the leader cannot connect to its followers")
 
     def _leader_cannot_be_dialled(self, leader: SimNode) -> None:
         self._block([(node, leader) for node in self._other_voters(leader)])
-        self._check_service("while a voter cannot be dialled")
+        self._check_service("while a voter accepts no connections")
 
     def _low_disk(self, leader: SimNode) -> None:
         """Makes the leader's disk low, then forces handovers. Each is a new chance for that voter to be elected."""
@@ -130,7 +130,7 @@ class LastingFault:
             elif not voter.is_kafka:
                 voter.set_fitness(Fitness.UNFIT)
         world.network.reconnect(cut)
-        self._check_service("while only one voter is fit")
+        self._check_service("while only one voter is eligible to lead")
 
     def _other_voters(self, leader: SimNode) -> list[SimNode]:
         return [

@@ -41,7 +41,10 @@ class MixedController(SimController):
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         if self._node.core.fitness in (Fitness.UNFIT, Fitness.UNDECIDED):
-            check(self.active.active_epoch is None, f"{self._node.name} is active, although it is not fit")
+            check(
+                self.active.active_epoch is None,
+                f"{self._node.name} is active, although it declines the leadership",
+            )
         return super().take_turn(log_end, now_ms)
 
     def may_fetch(self, replica: ReplicaKey) -> bool:

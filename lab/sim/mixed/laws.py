@@ -22,7 +22,7 @@ _TO_LEADERS: Final = (BeginQuorumEpochResponse, EndQuorumEpochResponse, UpdateVo
 
 def check_harmless(sender: str, receiver_id: NodeId, response: Any) -> None:
     """Checks that a response to a Raft request would not crash the Kafka node that receives it."""
-    sends = f"{sender} sends Kafka's n{receiver_id} a {type(response).__name__}"
+    sends = f"{sender} sends Kafka node n{receiver_id} a {type(response).__name__}"
     leader = response.leader
     check(response.error not in _FATAL_CODES, f"{sends} with the fatal code {response.error.name}")
     check(
@@ -38,7 +38,9 @@ def check_harmless(sender: str, receiver_id: NodeId, response: Any) -> None:
 def check_names_endpoints(sender: str, receiver_id: NodeId, request: Request) -> None:
     """Checks that a request would not crash a Kafka controller whose log does not list the sender yet."""
     if isinstance(request, BeginQuorumEpochRequest | EndQuorumEpochRequest):
-        check(bool(request.endpoints), f"{sender} names itself to Kafka's n{receiver_id} without endpoints")
+        check(
+            bool(request.endpoints), f"{sender} names itself to Kafka node n{receiver_id} without endpoints"
+        )
 
 
 def check_nothing_is_left_to_repair(image: MetadataImage) -> None:
