@@ -73,9 +73,9 @@ class RaftInvariants:
 
     # ---- steps -------------------------------------------------------------------------------------------
 
-    def on_step(self, node: "SimNode", before: Summary | None, now: Summary, effects: Effects) -> None:
+    def on_step(self, node: "SimNode", before: Summary | None, after: Summary, effects: Effects) -> None:
         was = None if before is None else (before.role, before.election.epoch)
-        role, epoch = now.role, now.election.epoch
+        role, epoch = after.role, after.election.epoch
         if was != (role, epoch):
             self._marks[f"becomes {role.value}"] += 1
         if effects.truncate_to is not None:
@@ -86,7 +86,7 @@ class RaftInvariants:
             self._marks["snapshot installed"] += 1
             check(role is RoleName.FOLLOWER, f"{node.name} loads a snapshot as {role.value}")
             self.is_committed_point(effects.install_snapshot)
-        if effects.append and now.election.leader_id == node.id:
+        if effects.append and after.election.leader_id == node.id:
             committed_end, newest = self.committed_end, self._epoch_at[self.committed_end]
             if effects.committed is not None and effects.committed > committed_end:
                 committed_end, newest = effects.committed, epoch  # a leader commits only in its own epoch
@@ -130,8 +130,8 @@ class RaftInvariants:
         log = disk.log
         if batch.end_offset <= log.start:
             return True  # in a snapshot, which `is_committed_point` and the digests check
-        own = log.at(batch.base_offset)
-        return own is not None and _are_equal(own, batch)
+        stored_batch = log.at(batch.base_offset)
+        return stored_batch is not None and _are_equal(stored_batch, batch)
 
     @staticmethod
     def _name(batch: RecordBatch) -> str:
@@ -246,8 +246,8 @@ class RaftInvariants:
     def _on_voters(self, node: "SimNode") -> None:
         """Checks that the core uses the last voter set in its log, committed or not."""
         control = node.disk.log.summary().control
-        seen = self._voters_seen.get(node)
-        if seen is None or seen[0] is not node.core.voters or seen[1] != control:
+        last_checked = self._voters_seen.get(node)
+        if last_checked is None or last_checked[0] is not node.core.voters or last_checked[1] != control:
             self._voters_seen[node] = (node.core.voters, control)
             believed = frozenset(node.core.voters.keys.values())
             on_disk = voters_on(node.disk)[1]

@@ -95,14 +95,14 @@ class Members:
         """Checks the voter changes that a leader is about to append."""
         if not any(batch.is_control for batch in batches):
             return
-        at, before = voters_on(node.disk)
+        last_change_offset, before = voters_on(node.disk)
         for offset, epoch, after in _sets_in(batches):
             if after == before:
-                at = offset  # the bootstrap voters, or a changed endpoint
+                last_change_offset = offset  # the bootstrap voters, or a changed endpoint
                 continue
             check(
-                at < max(committed_end, FIRST_OFFSET),
-                f"{node.name} changes the voters at {offset}, and the change at {at} is not committed",
+                last_change_offset < max(committed_end, FIRST_OFFSET),
+                f"{node.name} changes the voters at {offset}, and the change at {last_change_offset} is not committed",
             )
             check(
                 committed_epoch >= epoch,
@@ -115,7 +115,7 @@ class Members:
             )
             for key in before ^ after:
                 self._check_requested(node, key, joins=key in after)
-            at, before = offset, after
+            last_change_offset, before = offset, after
             self.ever |= after
 
     def _check_requested(self, node: "SimNode", key: ReplicaKey, *, joins: bool) -> None:
@@ -170,8 +170,8 @@ class Members:
             voters for at, voters in (voters_on(node.disk) for node in nodes) if at > self.changed_at
         }
         for count in range(1, len(self.pending()) + 1):
-            for some in itertools.permutations(self.requests, count):
-                voter_sets |= {_all_applied(some, voters) for voters in list(voter_sets)}
+            for changes in itertools.permutations(self.requests, count):
+                voter_sets |= {_all_applied(changes, voters) for voters in list(voter_sets)}
         return list(voter_sets)
 
     @staticmethod

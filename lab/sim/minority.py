@@ -117,12 +117,12 @@ class LastingFault:
         """
         world = self._world
         followers = self._other_voters(leader)
-        fit = self._rng.choice([voter for voter in followers if voter.is_kafka] or followers)
+        eligible = self._rng.choice([voter for voter in followers if voter.is_kafka] or followers)
         others = sorted(
-            [*(node for node in followers if node is not fit), leader], key=lambda node: node.is_kafka
+            [*(node for node in followers if node is not eligible), leader], key=lambda node: node.is_kafka
         )
         survivors = others[: leader.core.voters.majority - 1]
-        cut = world.network.split(frozenset([fit.id]), inward=True, outward=True)
+        cut = world.network.split(frozenset([eligible.id]), inward=True, outward=True)
         world.run_until(world.schedule.now_ms + _BEHIND_FOR_MS)
         for voter in others:
             if voter not in survivors:
@@ -158,15 +158,15 @@ class LastingFault:
         world = self._world
         writes = len(world.acknowledged)
         confirmed: set[SimNode] = set()
-        next_look_ms = 0
+        next_probe_ms = 0
 
         def is_waiting() -> bool:
-            nonlocal next_look_ms
+            nonlocal next_probe_ms
             leader = world.leader()
             if leader is None or leader.replica.disk_low:
                 return True
-            if world.schedule.now_ms >= next_look_ms:
-                next_look_ms = world.schedule.now_ms + _LOOK_EVERY_MS
+            if world.schedule.now_ms >= next_probe_ms:
+                next_probe_ms = world.schedule.now_ms + _LOOK_EVERY_MS
                 self._ask(leader, confirmed)
             return leader not in confirmed or len(world.acknowledged) == writes
 

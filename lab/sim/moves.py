@@ -43,11 +43,11 @@ class Moves:
 
     def move(self, start_later: Callable[["SimNode"], None]) -> None:
         """Restarts one voter, or all voters, with a changed configuration."""
-        everybody = self._rng.random() < 0.4
-        moving = list(self._nodes) if everybody else [self._rng.choice(self._nodes)]
+        all_move = self._rng.random() < 0.4
+        moving = list(self._nodes) if all_move else [self._rng.choice(self._nodes)]
         restarted = [*moving, *(self._observers if len(moving) == len(self._nodes) else ())]
         act = self._rng.choice([self._relocate, self._relocate, self._advertise_wrong_port])
-        self._marks["everybody moves" if everybody else "a node moves"] += 1
+        self._marks["everybody moves" if all_move else "a node moves"] += 1
         for node in restarted:
             node.crash()
         for node in moving:
@@ -72,17 +72,17 @@ class Moves:
 
     def _relocate(self, node: "SimNode") -> None:
         """Moves the node to a new port, or swaps ports with a node of another quorum."""
-        at, new = self._port_of(node), next(self._ports)
+        old_port, new_port = self._port_of(node), next(self._ports)
         if self._strangers and self._rng.random() < 0.5 and all(map(_knows_voters, self._observers)):
             stranger = self._rng.choice(self._strangers)
-            new = self._port_of(stranger)
+            new_port = self._port_of(stranger)
             stranger.crash()
-            self._put(stranger, at)
+            self._put(stranger, old_port)
             self._marks["a stranger takes an address over"] += 1
         else:
-            del self._network.nodes[at]
-        self._put(node, new)
-        self._trace.fault(node.name, f"moves from port {at} to {new}")
+            del self._network.nodes[old_port]
+        self._put(node, new_port)
+        self._trace.fault(node.name, f"moves from port {old_port} to {new_port}")
 
     def _put(self, node: "SimNode", port: int) -> None:
         self._network.nodes[port] = node
@@ -100,8 +100,10 @@ class Moves:
         for node in self._nodes:
             port = self._port_of(node)
             others = [other for other in (*self._nodes, *self._observers) if other is not node and other.up]
-            is_known = all(port in [at.port for at in other.core.config.bootstrap] for other in others)
-            if not is_known and any(at.port != port for at in node.config.endpoints):
+            is_known = all(
+                port in [endpoint.port for endpoint in other.core.config.bootstrap] for other in others
+            )
+            if not is_known and any(endpoint.port != port for endpoint in node.config.endpoints):
                 self._marks["a wrong address is corrected"] += 1
                 node.crash()
                 self._put(node, port)
@@ -110,9 +112,9 @@ class Moves:
     def check_quorum(self, node: "SimNode") -> None:
         """Models a broker's startup check: without known voters it may bootstrap from one quorum only."""
         if not _knows_voters(node):
-            at = [self._port_of(voter) for voter in self._nodes]
+            ports = [self._port_of(voter) for voter in self._nodes]
             node.config = attrs.evolve(
-                node.config, bootstrap=tuple([Endpoint(LISTENER, "host", port) for port in at])
+                node.config, bootstrap=tuple([Endpoint(LISTENER, "host", port) for port in ports])
             )
 
     def _port_of(self, node: "SimNode") -> int:

@@ -137,8 +137,8 @@ class Nemesis:
                 victim.crash()
                 self._start_later(victim)
         elif self._rng.random() < self._options.crash_inside:
-            when, most = self._rng.choice(CRASH_POINTS)
-            node.planned_crash = PlannedCrash(when, self._rng.randint(0, most))
+            matches_step, max_effects = self._rng.choice(CRASH_POINTS)
+            node.planned_crash = PlannedCrash(matches_step, self._rng.randint(0, max_effects))
         else:
             node.crash()
             self._start_later(node)
@@ -180,14 +180,14 @@ class Nemesis:
         names = ", ".join(
             f"{'c' if node_id in self._network.clients else 'n'}{node_id}" for node_id in sorted(side)
         )
-        way = (
+        direction = (
             "cut off from the others"
             if inward and outward
             else "cannot send"
             if outward
             else "cannot receive"
         )
-        self._trace.fault("", f"{names}: {way}")
+        self._trace.fault("", f"{names}: {direction}")
         cut = self._network.split(side, inward=inward, outward=outward)
         self._last_cut += 1
         number = self._last_cut

@@ -121,9 +121,9 @@ class Network:
                 self.trace.sent(source.id, target.id, message.request, None)
                 continue
             self.calls[call.token] = call
-            when = self.arrival(source.id, target.id)
-            call.shown = self.trace.sent(source.id, target.id, message.request, when)
-            self._schedule.at(when, partial(self._arrive, call))
+            arrival_ms = self.arrival(source.id, target.id)
+            call.shown = self.trace.sent(source.id, target.id, message.request, arrival_ms)
+            self._schedule.at(arrival_ms, partial(self._arrive, call))
 
     def _send_to_unused_port(self, source: "SimNode", message: SendRequest) -> None:
         """Models an unused address: even ports refuse the connection, odd ports drop the request."""
@@ -131,9 +131,9 @@ class Network:
             return
         incarnation = source.incarnation
         refused = RequestFailed(message.correlation, PeerFailure.REFUSED)
-        when = self._schedule.now_ms + 2 * self._rng.randint(*self.delay_ms)
+        arrival_ms = self._schedule.now_ms + 2 * self._rng.randint(*self.delay_ms)
         self._schedule.at(
-            when, lambda: source.deliver(refused) if source.incarnation == incarnation else None
+            arrival_ms, lambda: source.deliver(refused) if source.incarnation == incarnation else None
         )
 
     def ask(self, target: "SimNode", request: Request, callback: Callable[[Response], None]) -> None:
@@ -159,23 +159,23 @@ class Network:
             self.trace.sent(source, target, label, None)
             del self.calls[token]
             return
-        when = self.arrival(source, target)
-        call.shown = self.trace.sent(source, target, label, when)
+        arrival_ms = self.arrival(source, target)
+        call.shown = self.trace.sent(source, target, label, arrival_ms)
         size = _data_bytes(response) if self.narrow else 0
-        self._schedule.at(when, partial(self._transfer, call, response, size))
+        self._schedule.at(arrival_ms, partial(self._transfer, call, response, size))
 
-    def _transfer(self, call: Call, response: Response | None, left: int) -> None:
+    def _transfer(self, call: Call, response: Response | None, remaining_bytes: int) -> None:
         """Carries the next part of a response, of which `left` bytes have not arrived."""
         link = call.target.id, call.source.id
         rate = self.narrow.get(link)
-        if call.over or rate is None or left * 1000 <= rate * _PART_MS:
+        if call.over or rate is None or remaining_bytes * 1000 <= rate * _PART_MS:
             self._deliver_response(call, response)
         elif link in self.cut or call.correlation not in call.source.core.outstanding:
             self.trace.failed(call.shown, "given up")
             del self.calls[call.token]
         else:
-            left -= max(1, rate * _PART_MS // 1000)
-            self._schedule.after(_PART_MS, partial(self._transfer, call, response, left))
+            remaining_bytes -= max(1, rate * _PART_MS // 1000)
+            self._schedule.after(_PART_MS, partial(self._transfer, call, response, remaining_bytes))
             call.source.deliver(ResponseArriving(call.correlation, rate))
 
     def _arrive(self, call: Call) -> None:
@@ -220,13 +220,13 @@ class Network:
         return not self._lost(source, target)
 
     def arrival(self, source: NodeId, target: NodeId) -> int:
-        when = self._schedule.now_ms + self._rng.randint(*self.delay_ms)
+        arrival_ms = self._schedule.now_ms + self._rng.randint(*self.delay_ms)
         if self.slow:
-            when += self.slow.get((source, target), 0)
+            arrival_ms += self.slow.get((source, target), 0)
         if self.ordered:
-            when = max(when, self._last_arrival.get((source, target), 0))
-            self._last_arrival[source, target] = when
-        return when
+            arrival_ms = max(arrival_ms, self._last_arrival.get((source, target), 0))
+            self._last_arrival[source, target] = arrival_ms
+        return arrival_ms
 
     def _damaged(self, response: Response) -> Response:
         """Sometimes flips a bit in a snapshot chunk, which the receiver must detect."""
@@ -246,8 +246,8 @@ class Network:
         self.trace.failed(call.shown, failure.value)
         if (call.target.id, call.source.id) in self.cut:
             return
-        when = self._schedule.now_ms + self._rng.randint(*self.delay_ms)
-        self._schedule.at(when, lambda: self._notify(call, failure))
+        arrival_ms = self._schedule.now_ms + self._rng.randint(*self.delay_ms)
+        self._schedule.at(arrival_ms, lambda: self._notify(call, failure))
 
     @staticmethod
     def _notify(call: Call, failure: PeerFailure) -> None:
