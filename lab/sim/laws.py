@@ -219,6 +219,7 @@ class RaftInvariants:
         )
 
     def is_committed_point(self, point: OffsetAndEpoch) -> None:
+        """Checks that the offset and epoch are the end of a committed batch."""
         check(self._epoch_at.get(point.offset) == point.epoch, f"{point} is not the end of a committed batch")
 
     # ---- votes -------------------------------------------------------------------------------------------

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 SERVES_WITHIN_MS: Final = 30_000
 _NOTICED_WITHIN_MS: Final = 4_000
-"""Check quorum ends a leadership within this time, so what is served afterwards is served despite the fault."""
+"""A leader without a quorum resigns within this time, so later service is service despite the fault."""
 _LOOK_EVERY_MS: Final = 250
 _HAND_OVERS: Final = 3
 _BEHIND_FOR_MS: Final = 1_000

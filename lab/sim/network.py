@@ -220,6 +220,7 @@ class Network:
         return not self._lost(source, target)
 
     def arrival(self, source: NodeId, target: NodeId) -> int:
+        """Returns the time at which a message that is sent now arrives."""
         arrival_ms = self._schedule.now_ms + self._rng.randint(*self.delay_ms)
         if self.slow:
             arrival_ms += self.slow.get((source, target), 0)

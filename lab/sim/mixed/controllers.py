@@ -82,7 +82,7 @@ class MixedController(SimController):
 
 
 class _KafkaEngine(ActiveController):
-    """A new leader that does not look for partitions which its predecessor has left unchanged.
+    """A controller engine that, like Kafka's, does not finish its predecessor's partition changes when elected.
 
     It finishes a controlled shutdown, as Kafka's does at the broker's next heartbeat. It elects leaders for leaderless
     partitions, as Kafka's does when it next balances the leaders.
@@ -110,7 +110,11 @@ class _KafkaEngine(ActiveController):
 
 
 class KafkaController(MixedController):
-    """A controller that suspects no leader, repairs nothing, and always changes a broker's partitions first."""
+    """A simulated Kafka controller.
+
+    It detects a failed leader only by timeout, repairs no partitions, and changes a broker's partitions before the
+    broker's own state.
+    """
 
     engine_class = _KafkaEngine
 

@@ -48,7 +48,7 @@ _OWN_FIELDS: Final[dict[type, tuple[str, ...]]] = {
 }
 _DIALECT: Final = KafkaDialect(lambda: True)
 _FOR_OPERATORS: Final = (messages.VersionsResponse, messages.AddVoterResponse, messages.RemoveVoterResponse)
-"""Kafka's Raft client survives these whatever they say."""
+"""The responses that cannot crash Kafka's Raft client, whatever they contain."""
 
 _Message = TypeVar("_Message")
 
@@ -59,7 +59,8 @@ class MixedNetwork(Network):
     def request(self, source: "SimNode", message: SendRequest) -> None:
         request = message.request
         if _is_pre_vote(request) and _lacks_pre_vote(source):
-            # It stands without asking. Its core does that once all pre-votes are granted.
+            # Such a node becomes a candidate without a pre-vote. To simulate that, every pre-vote is granted
+            # locally.
             granted = messages.VoteResponse(leader=LeaderAndEpoch(source.core.election.epoch), granted=True)
             source.replica.after(0, partial(source.deliver, ResponseReceived(message.correlation, granted)))
             return
@@ -119,9 +120,9 @@ class MixedNetwork(Network):
 
 
 def _reaches(call: Call) -> bool:
-    """Tells whether the sender accepts the process that it has found. Kafka's nodes report no identity, and check none.
+    """Whether the sender accepts the process that listens at the address.
 
-    They guess no address, and get no request at a guessed one.
+    Kafka nodes neither report nor check an identity. They guess no address, and get no request at a guessed one.
     """
     peer = call.peer
     if peer is None:
@@ -152,7 +153,7 @@ def _without_own_fields(message: _Message) -> _Message:
 
 
 def _to_kafka(call: Call, response: Response) -> Response:
-    """Returns what Quorate's server makes of the response of its core, and checks that."""
+    """Converts a core's response as Quorate's server does for a Kafka node, and checks that it is harmless."""
     request = call.request
     if isinstance(response, _FOR_OPERATORS):
         return response
@@ -169,8 +170,8 @@ def _to_kafka(call: Call, response: Response) -> Response:
 def _from_kafka(call: Call, response: Response) -> Response:
     """Converts a response's batches to Kafka's record format. A Kafka leader sends observers uncommitted ones too.
 
-    Here only controllers get those. A simulated broker has the Raft code of a lightweight one, which takes all that it
-    has fetched for committed, and which a real mixed quorum therefore refuses.
+    Here only controllers get uncommitted batches. A simulated broker runs the Raft code of a lightweight broker,
+    which treats every fetched record as committed. That is why a real mixed quorum rejects lightweight brokers.
     """
     request = call.request
     if not isinstance(request, messages.FetchRequest) or not isinstance(response, messages.FetchResponse):
