@@ -628,7 +628,7 @@ def with_value(options: WorldOptions, name: str, value: Any) -> WorldOptions:
     before = getattr(WorldOptions(), name)
     never = value is None and name.endswith("_every_ms")
     if not never and not isinstance(value, int if before is None else type(before)):
-        raise ValueError(f"{name} is like {before!r}, not {value!r}")
+        raise ValueError(f"{name} takes a value like {before!r}, not {value!r}")
     return attrs.evolve(options, **{name: value})
 
 

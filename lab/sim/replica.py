@@ -229,7 +229,7 @@ class SimReplica(Replica):
         at, count = self._turns_at_once
         now = self._process.schedule.now_ms
         self._turns_at_once = (now, count + 1 if at == now else 1)
-        check(at != now or count < MAX_TURNS_PER_MS, f"{self._process.name} wants turn after turn: it spins")
+        check(at != now or count < MAX_TURNS_PER_MS, f"{self._process.name} spins in a busy loop")
 
     def _set_timer(self) -> None:
         deadline = self.next_deadline()
@@ -318,7 +318,7 @@ class SimReplica(Replica):
     def begin_flush(self, flush: Flush, *, wait_inline: bool) -> bool:
         process = self._process
         process.count_effect()
-        check(self.flush is None, "a flush was asked for while another one runs")
+        check(self.flush is None, "a flush was requested while another one runs")
         self.flush, self.flush_on_disk = (flush, process.disk.log.end_offset), False
         delay = self._rng.randint(*process.flush_ms)
         if self._happens(process.options.fsync_stalls):
