@@ -373,11 +373,11 @@ class SimNode:
 
     def _check(self, effects: Effects) -> None:
         check_state(self.core)
-        now = summarize(self.core)
+        summary = summarize(self.core)
         if self._summary is not None:
-            check_step(self._summary, now)
-        self.laws.on_step(self, self._summary, now, effects)
-        self._summary = now
+            check_step(self._summary, summary)
+        self.laws.on_step(self, self._summary, summary, effects)
+        self._summary = summary
         if self._effects_left is None and self.planned_crash is not None and self.planned_crash.when(effects):
             self._effects_left = self.planned_crash.effects
 

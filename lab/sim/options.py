@@ -625,10 +625,10 @@ def with_value(options: WorldOptions, name: str, value: Any) -> WorldOptions:
     option_names = {field.name for field in attrs.fields(WorldOptions)}
     if name not in option_names:
         raise ValueError(f"no option {name!r}; there are {', '.join(sorted(option_names))}")
-    before = getattr(WorldOptions(), name)
+    default = getattr(WorldOptions(), name)
     never = value is None and name.endswith("_every_ms")
-    if not never and not isinstance(value, int if before is None else type(before)):
-        raise ValueError(f"{name} takes a value like {before!r}, not {value!r}")
+    if not never and not isinstance(value, int if default is None else type(default)):
+        raise ValueError(f"{name} takes a value like {default!r}, not {value!r}")
     return attrs.evolve(options, **{name: value})
 
 
@@ -639,12 +639,12 @@ def difference(generated: WorldOptions, options: WorldOptions) -> str:
         for name in WITHOUT
         if without(generated, name) != generated and without(options, name) == options
     ]
-    reached = generated
+    reduced = generated
     for name in left_out:
-        reached = without(reached, name)
+        reduced = without(reduced, name)
     args = [f"--without {','.join(left_out)}"] if left_out else []
     for field in attrs.fields(WorldOptions):
         value = getattr(options, field.name)
-        if value != getattr(reached, field.name):
+        if value != getattr(reduced, field.name):
             args.append(f"--set {field.name}={str(value).replace(' ', '')}")
     return " ".join(args)

@@ -89,10 +89,10 @@ class Recording:
     def state(self, node: "SimNode") -> None:
         if node not in self.world.nodes:
             return  # a rival or a clone, which shares its id with a node of the cluster
-        now = self._state_of(node)
-        if self._last.get(node.id) != now:
-            self._last[node.id] = now
-            self.states.append((len(self.lines), self._now, int(node.id), *now))
+        current_state = self._state_of(node)
+        if self._last.get(node.id) != current_state:
+            self._last[node.id] = current_state
+            self.states.append((len(self.lines), self._now, int(node.id), *current_state))
 
     def cut_begins(self, number: int, side: Sequence[NodeId], *, inward: bool, outward: bool) -> None:
         self._open[number] = [self._now, None, [int(node_id) for node_id in side], inward, outward]

@@ -76,8 +76,8 @@ class VoterChanges:
         lost = [key for key in voters if key in self._members.lost]
         if lost and self._rng.random() < 0.7:
             return self._rng.choice(lost), False
-        taken = {key.id for key in voters}
-        spares = [node.key for node in self._nodes if node.id not in taken]
+        voter_ids = {key.id for key in voters}
+        spares = [node.key for node in self._nodes if node.id not in voter_ids]
         if spares and len(voters) < MAX_VOTERS and self._rng.random() < (0.8 if len(voters) < 3 else 0.5):
             return self._rng.choice(spares), True
         return (self._rng.choice(voters), False) if len(voters) > 1 else None
@@ -97,8 +97,8 @@ class VoterChanges:
         if requested in self._members.requests:
             self._members.requests.remove(requested)
         if isinstance(response, AddVoterResponse | RemoveVoterResponse):
-            done = response.error is ErrorCode.none
-            self._marks[f"change of voters {'granted' if done else 'refused'}"] += 1
+            succeeded = response.error is ErrorCode.none
+            self._marks[f"change of voters {'granted' if succeeded else 'refused'}"] += 1
             self._trace.line(
                 requested.node.name,
                 f"responds for {requested.key}: {response.message or response.error.name}",

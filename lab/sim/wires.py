@@ -94,9 +94,9 @@ class RpcConnections:
     # ---- delivery ----------------------------------------------------------------------------------------
 
     def _travel(
-        self, exchange: Exchange, way: tuple[NodeId, NodeId], label: str, arrive: Callable[[], None]
+        self, exchange: Exchange, link: tuple[NodeId, NodeId], label: str, arrive: Callable[[], None]
     ) -> None:
-        source, target = way
+        source, target = link
 
         def attempt(number: int) -> None:
             if exchange.over:
@@ -132,14 +132,14 @@ class RpcConnections:
         )
 
     def _connection(self, exchange: Exchange) -> Connected:
-        source, way = exchange.source, (exchange.source.id, exchange.target.id)
-        resets = self._resets[way]
-        return lambda: source.incarnation == exchange.source_incarnation and self._resets[way] == resets
+        source, link = exchange.source, (exchange.source.id, exchange.target.id)
+        resets = self._resets[link]
+        return lambda: source.incarnation == exchange.source_incarnation and self._resets[link] == resets
 
     def _send_response(self, exchange: Exchange, response: Any) -> None:
         if not exchange.over:
-            way = (exchange.target.id, exchange.source.id)
-            self._travel(exchange, way, _response_name(response), lambda: self._finish(exchange, response))
+            link = (exchange.target.id, exchange.source.id)
+            self._travel(exchange, link, _response_name(response), lambda: self._finish(exchange, response))
 
     def _finish(self, exchange: Exchange, response: Any) -> None:
         if exchange.over:
