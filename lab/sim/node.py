@@ -325,7 +325,9 @@ class SimNode:
         self.when_running(partial(self.replica.confirm_read, done))
 
     def set_disk_low(self, *, is_low: bool, is_full: bool = False) -> None:
-        """Takes the free space below the floor, or gives it back. With `is_full`, it goes below the reserve too."""
+        """Lowers the free disk space below the minimum, or restores it. With `is_full`, it goes below the reserve
+        too.
+        """
         low_bytes = FLOOR_BYTES // 8 if is_full else FLOOR_BYTES * 3 // 4
         self.disk.log.room = low_bytes if is_low else 100 * FLOOR_BYTES
         if self.up:

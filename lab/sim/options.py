@@ -57,7 +57,7 @@ class WorldOptions:
     wipe_every_ms: int | None = None
     """A voter loses its disk and restarts with a new directory id. A majority always stays intact."""
     lasting_fault: str | None = None
-    """A fault of `minority`, which follows the others."""
+    """The name of a fault in `minority`. It begins after the temporary faults have ended."""
     fetch_max_bytes: int = 8 * 1024 * 1024
     snapshot_max_bytes: int = 1024 * 1024
 
@@ -117,7 +117,7 @@ class WorldOptions:
     zookeeper_timeout_ms: tuple[int, int] = (2000, 6000)
     """The range of the sessions' timeouts."""
     work_ms: int = 0
-    """What a member spends on one change. Above 0, clients have the workloads of `ensemble.workloads`."""
+    """The time that a member spends on one change. Above 0, clients have the workloads of `ensemble.workloads`."""
     is_undisturbed: bool = False
     """There are no faults, so the invariants of `ensemble.timeliness` apply."""
 
@@ -131,7 +131,7 @@ class WorldOptions:
 
     # ---- mixed quorums (`mixed`) -------------------------------------------------------------------------
     is_mixed: bool = False
-    """The brokers behave like Apache Kafka's, and so does each controller with a new directory, at even odds."""
+    """Whether the brokers behave like Kafka brokers. A controller with a new directory is then Kafka half the time."""
     kafka_voters: int = 0
     """The number of initial voters that behave like Kafka controllers."""
     kafka_has_pre_vote: bool = True
@@ -172,6 +172,7 @@ class WorldOptions:
 
     @property
     def is_whole(self) -> bool:
+        """Whether this is a whole cluster, with controllers, brokers and clients. A bare quorum runs only Raft."""
         return self.brokers > 0
 
     @property

@@ -1,7 +1,8 @@
 """The production `Replica` on a simulated clock, disk and network: the counterpart of `RaftNode`.
 
-Time does not pass within a turn. With time limits of 0 each turn makes one step of each kind of work, so events arrive
-between any two steps. Some turns are delayed, as on a busy event loop.
+A turn is one iteration of the replica's event loop, and takes no simulated time. With time limits of 0 each turn
+makes one step of each kind of work, so events arrive between any two steps. Some turns are delayed, as on a busy
+event loop.
 """
 
 import random
@@ -142,7 +143,7 @@ class SimReplica(Replica):
         self.flush_on_disk = False
         """Whether that flush has completed. The core may not know yet."""
         self.stall_ends_ms = 0
-        """The last flush that has stalled completes at this time of the world."""
+        """The simulated time at which the last stalled flush completes."""
 
     @property
     def is_suspended(self) -> bool:
@@ -155,7 +156,7 @@ class SimReplica(Replica):
         return self._process.schedule.now_ms
 
     def after(self, delay_ms: int, action: Callable[[], None], *, during_pause: bool = False) -> None:
-        """Runs the action, unless the process ends first. It waits for the end of a pause by default."""
+        """Runs the action after the delay, unless the process exits first. By default a pause defers it."""
         process = self._process
 
         def run() -> None:
