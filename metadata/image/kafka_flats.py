@@ -1,8 +1,8 @@
 """Decodes common partition records from Kafka's record format directly into flat records (pure).
 
-This is the inverse of `kafka_runs`, and a shortcut past `records.kafka_records`, which must give the same results. That
-module gets all other values, so it alone rejects malformed ones. Reading and replaying a batch takes a quarter
-of the CPU time with it.
+This is the inverse of `kafka_runs`, and a fast path that must give the same results as `records.kafka_records`.
+That module decodes all other values, so it alone rejects malformed ones. With the fast path, reading and replaying
+a batch takes a quarter of the CPU time.
 """
 
 import re
@@ -153,11 +153,11 @@ def _partition_shape(version: int, replica_count: int, isr_count: int) -> _Shape
 
 
 def read_alike(model: FlatPartition, data: bytes, position: int, indexes: range) -> tuple[list[Flat], int]:
-    """Reads as many of these entries as have the shape of `model`, and returns them and the position after them.
+    """Decodes the leading entries that have the shape of `model`. Returns them and the position after them.
 
-    `model` is a result of `decode_flat`. The partitions of a topic mostly have one shape, and so their entries have one
-    size. Reading them together saves at least a tenth of replaying them. An entry that is wrong is left unread, and so
-    may be those before it.
+    `model` is a result of `decode_flat`. The partitions of a topic mostly have one shape, so their entries have the
+    same size. Decoding them together saves at least a tenth of the replay time. A malformed entry is left unread,
+    possibly along with the entries before it.
     """
     delta_bytes = indexes.start.bit_length() // 7 + 1  # seven bits in a byte, and one more for the sign
     entry = _entry_shape(model[VERSION], len(model[REPLICAS]), len(model[ISR]), delta_bytes)

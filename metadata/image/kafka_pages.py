@@ -81,7 +81,7 @@ class Stretch(NamedTuple):
     end: int
     """The byte position after the entries. This field and the following ones are valid only if there is a page."""
     page: Page | None
-    """Their partitions, or None if an entry is unusual or wrong."""
+    """The page with the entries' partitions, or None if an entry is unusual or malformed."""
     continued: int
     """The number of leading rows that belong to an earlier topic. Their partition numbers are consecutive."""
     topics: list[tuple[str, bytes, int]]
@@ -198,7 +198,7 @@ class PageReader:
         """The work spent on the current stretch."""
 
     def read(self, data: bytes, position: int, indexes: range) -> Stretch:
-        """Reads the first of these entries, which begin at this position: as many as take a short step."""
+        """Decodes as many of these entries as fit in one short step, starting at the byte `position`."""
         deltas = offset_deltas(indexes[: _STEP_WORK + _LONGEST_RUN])
         content = _Found()
         limit = position + _STEP_BYTES
@@ -319,7 +319,7 @@ def _decode_partition(value: bytes) -> FlatPartition:
 
 
 class _Found:
-    """Collects the content of a stretch."""
+    """Collects the partitions, topics and other records of one `Stretch` while it is decoded."""
 
     def __init__(self) -> None:
         self.rows: list[_Row] = []
@@ -357,9 +357,7 @@ class _Found:
         ]
 
     def page(self, topics: list[tuple[str, bytes, int]]) -> Page | None:
-        """Builds the page. Returns None unless the entries are in order and each topic is followed by its
-        partitions.
-        """
+        """Builds the page, or returns None if entries are out of order or partitions do not follow their topic."""
         if not self.rows:
             return Page()
         deltas, indexes, keys, replicas, _, epochs, directories, _ = zip(*self.rows, strict=True)

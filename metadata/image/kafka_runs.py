@@ -1,7 +1,7 @@
 """Encodes batches in Kafka's record format, converting partitions directly from runs of flat records (pure).
 
-`records.kafka_format` defines the format, and the bytes here are the same. It gets every record without a shortcut.
-Making no object for a record makes the fencing of a broker about 1.5 times as fast. `kafka_flats` is the inverse.
+This fast path produces the same bytes as `records.kafka_format`, which defines the format and encodes all other
+records. Skipping the record objects makes fencing a broker about 1.5 times as fast. `kafka_flats` is the inverse.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -51,7 +51,7 @@ from quorate.metadata.records.kafka_records import FRAME_VERSION, encode_entries
 from quorate.metadata.steps import Steps
 
 LARGE_BATCH_RECORDS: Final = 64
-"""The leader gives a batch to `RecentBatches` if it has at least so many records."""
+"""The minimum number of records in a batch that the leader adds to `RecentBatches`."""
 _RECENT_BYTES: Final = 3 * 1024 * 1024
 """`RecentBatches` keeps the records of batches that together have at most this size."""
 _RECENT_MS: Final = 10_000
@@ -73,9 +73,10 @@ class _Kept(NamedTuple):
 
 
 class RecentBatches:
-    """The records of the leader's last large batches, as its handlers made them.
+    """A cache of the record objects of the leader's most recent large batches.
 
-    They need no decoding before they are converted, so that creating topics is about 1.25 times as fast.
+    Cached batches are converted to Kafka's record format without being decoded first, which makes topic creation
+    about 1.25 times as fast.
     """
 
     def __init__(self) -> None:
@@ -91,7 +92,7 @@ class RecentBatches:
         self.evict(batch.append_time_ms)
 
     def evict(self, wall_ms: int) -> None:
-        """Forgets the oldest batches while there is no room, or they are too old."""
+        """Evicts the oldest batches until the cache is within its size and age limits."""
         while self._kept:
             oldest = next(iter(self._kept))
             if self._bytes <= _RECENT_BYTES and abs(wall_ms - self._kept[oldest].append_time_ms) < _RECENT_MS:

@@ -1,4 +1,4 @@
-"""The layout of flat records: the one place that says which field of such a tuple is which (pure).
+"""Names the fields of flat records, the tuple form of Partition and PartitionChange records (pure).
 
 Most records of a large log create or change a partition, and an object for each would cost more than replaying it. So
 these two types of record also exist as plain tuples, called *flat records*. A flat record is exactly what the log's

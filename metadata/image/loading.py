@@ -163,6 +163,7 @@ class SnapshotLoad:
             self._take_packed(self._packed, batch)
 
     def _take_kafkas(self, batch: RecordBatch, position: int) -> Iterator[None]:
+        """Replays a batch in Kafka's record format in steps, using the fast path of `kafka_pages` where it applies."""
         # These imports are slow, and most processes never need them.
         from quorate.metadata.image.kafka_pages import PageReader, read_plainly
         from quorate.metadata.records.kafka_records import check_end
@@ -187,7 +188,10 @@ class SnapshotLoad:
         self.record_count += batch.record_count
 
     def _try_stretch(self, stretch: "Stretch") -> bool:
-        """Replays all of a stretch, or nothing if the order of its records matters or one of them is wrong."""
+        """Replays a whole stretch, or returns False without a change if its records need the general decoder.
+
+        That is the case if their order matters, or if one of them is invalid.
+        """
         if stretch.page is None or any(isinstance(record, _TOPIC_RECORDS) for record in stretch.others):
             return False
         topics = self._image.topics.extended(stretch.page, stretch.continued, stretch.topics)

@@ -48,7 +48,7 @@ from quorate.metadata.records.declare import MAX_STRING_BYTES
 RECORDS_FORMAT: Final = 1
 PACKED_FORMAT: Final = 3
 WRAPPED_FORMAT: Final = 4
-"""FetchSnapshot has this number for format 1 in Kafka's own batches, which is how a snapshot from Kafka is stored."""
+"""The FetchSnapshot format number of format 1 in Kafka's own batches, as stored for a snapshot from Kafka."""
 BLOCK_BYTES: Final = 120 * 1024
 """The size limit of a block. Only a block with a single row may be larger."""
 
@@ -178,13 +178,13 @@ def _encode_pattern(positions: Positions) -> bytes:
 
 
 def _coded(column: Sequence[_T]) -> tuple[Iterable[_T], bytes]:
-    """Returns the different values of a column, and the column as their numbers."""
+    """Dictionary-encodes a column. Returns its distinct values, and each entry's index into them as bytes."""
     numbers = {value: number for number, value in enumerate(dict.fromkeys(column))}
     return numbers.keys(), _packed("H", [*map(numbers.__getitem__, column)])
 
 
 def _decoded(values: Sequence[_T], column: bytes) -> list[_T]:
-    """Returns the column that `_coded` has taken apart."""
+    """Rebuilds a dictionary-encoded column from its distinct values and its indexes."""
     numbers = _unpacked("H", column)
     if len(numbers) > 1:  # only then does `itemgetter` return a tuple
         return [*itemgetter(*numbers)(values)]
@@ -287,7 +287,7 @@ class BlockReader:
 
 
 def _read_patterns(numbers: Numbers, replica_count: int) -> Iterator[Pattern]:
-    """Reads the patterns of a page with so many replicas.
+    """Decodes the patterns of a page that has `replica_count` replicas.
 
     Each pattern has a row, so together they have no more replicas than the page. That bounds the memory which a damaged
     block can claim.
@@ -315,7 +315,7 @@ def _read_patterns(numbers: Numbers, replica_count: int) -> Iterator[Pattern]:
 
 
 class TopicsBuilder:
-    """Makes the image of the topics from checked blocks."""
+    """Builds a `TopicsImage` from validated snapshot blocks."""
 
     def __init__(self) -> None:
         self._table = TableEdit(Table.EMPTY)

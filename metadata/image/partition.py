@@ -1,4 +1,7 @@
-"""One partition as an object, and what its records mean (pure). The image stores partitions in a `table`."""
+"""The state of one partition as an object, and how change records apply to it (pure).
+
+The image itself stores partitions in a `table`.
+"""
 
 import uuid
 from typing import Any, Final

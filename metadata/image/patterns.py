@@ -118,7 +118,7 @@ class Pattern:
         self.read_replicas: Final = shared.read_replicas
         """Reads a row's replicas, given a page's `brokers` column and the byte at which the row begins."""
         self.pickers: Final = tuple(map(picker, positions.lists))
-        """There is one picker for each of `Positions.lists`."""
+        """One picker for each of `Positions.lists`."""
         self.traits: Final = shared.traits
         """The traits other than REPLICA, each with a replica's position or with `WHOLE_PARTITION`."""
         self.marks: Final = shared.marks

@@ -1,4 +1,4 @@
-"""An image without its secrets, for code that prints images."""
+"""Redacts the secrets of a metadata image, for code that prints images."""
 
 import attrs
 
