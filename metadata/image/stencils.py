@@ -152,7 +152,7 @@ def _template(first: bytes, second: bytes) -> _Template:
     """Derives a template from the encodings of the two synthetic rows."""
     pairs = [*zip(first, second, strict=False)]
     only_copies = len(first) == len(second) and {other - byte for byte, other in pairs} <= {0, 1}
-    check(only_copies, "an encoder computes with the values of a row, so no stencil can stand for it")
+    check(only_copies, "an encoder computes with the values of a row, so no template can replace it")
     constants = bytes({byte for byte, other in pairs if byte == other})
     source_positions = [
         _FIRST_CONSTANT + constants.index(byte) if byte == other else byte for byte, other in pairs
@@ -180,5 +180,5 @@ def topic_template(name_bytes: int, encode: Callable[[str, bytes, bytes], bytes]
     id_bytes = len(copied) - name_bytes
     id_end = name_at + len(copied)
     is_in_order = first[name_at:id_end] == b"a" * name_bytes + b"i" * id_bytes
-    check(is_in_order, "a topic's id does not follow its name, so no stencil can stand for it")
+    check(is_in_order, "a topic's id does not follow its name, so no template can replace it")
     return TopicTemplate(first[:name_at], id_bytes, first[id_end:rows_at], first[rows_at + 1 :])
