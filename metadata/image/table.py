@@ -297,7 +297,7 @@ class TableEdit:
         """Writes all these rows to the lowest free ones, and returns their numbers."""
         self.free_removed()
         count = len(new.patterns)
-        taken: list[range] = []
+        used_ranges: list[range] = []
         begin = 0
         while begin < count:
             page_number = self._first_page_with_room()
@@ -309,10 +309,10 @@ class TableEdit:
             has_free_slot = FREE in page.patterns[gap.stop - 1 :]
             self._full[page_number] = len(page.patterns) == PAGE_ROWS and not has_free_slot
             first_row = page_number * PAGE_ROWS + gap.start
-            taken.append(range(first_row, first_row + end - begin))
+            used_ranges.append(range(first_row, first_row + end - begin))
             begin = end
         self._count(new, range(count), 1)
-        return _joined(taken, count)
+        return _joined(used_ranges, count)
 
     def replace(self, row: int, new: Page) -> None:
         """Replaces a row by the only one of `new`."""
@@ -552,19 +552,19 @@ def in_pages(rows: Sequence[int]) -> Iterator[tuple[int, int, int]]:
 
     A NO_ROW entry is skipped, and ends the current range.
     """
-    done = 0
-    while done < len(rows):
-        row = rows[done]
+    position = 0
+    while position < len(rows):
+        row = rows[position]
         if row == NO_ROW:
-            done += 1
+            position += 1
             continue
         page_number, slot = divmod(row, PAGE_ROWS)
-        max_count = min(PAGE_ROWS - slot, len(rows) - done)
+        max_count = min(PAGE_ROWS - slot, len(rows) - position)
         count = max_count if type(rows) is range else 1
-        while count < max_count and rows[done + count] == row + count:
+        while count < max_count and rows[position + count] == row + count:
             count += 1
         yield page_number, slot, slot + count
-        done += count
+        position += count
 
 
 def by_page(rows: Sequence[int]) -> Mapping[int, Sequence[int]]:
