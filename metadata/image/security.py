@@ -87,7 +87,7 @@ class AclsDelta:
 
 @attrs.frozen(kw_only=True)
 class ScramCredential:
-    """What a server needs to check a user's password."""
+    """The SCRAM credential with which a server verifies a user's password."""
 
     salt: bytes = attrs.field(repr=False)
     stored_key: bytes = attrs.field(repr=False)
@@ -155,7 +155,7 @@ class CredentialsDelta:
 
 @attrs.frozen(kw_only=True)
 class DelegationToken:
-    """One delegation token; times are wall clock ms."""
+    """A delegation token. Its timestamps are wall-clock milliseconds."""
 
     owner: str
     requester: str

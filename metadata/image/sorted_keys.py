@@ -1,4 +1,4 @@
-"""The keys of a large map in their order, immutable (pure).
+"""An immutable sorted set, which keeps the keys of a large map in order (pure).
 
 Snapshots and paged responses list topics by name. Sorting 100,000 names for each would stop the event loop.
 """

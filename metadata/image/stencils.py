@@ -55,7 +55,7 @@ class RowTemplates(Generic[_Kind]):
     """
 
     def __init__(self, *, has_directories: bool) -> None:
-        """`has_directories`: whether the format may have the directories of replicas."""
+        """Creates an empty cache. `has_directories` says whether the format may include replica directories."""
         self._has_directories = has_directories
         self._templates: dict[_Kind, _Template] = {}
         self._rows_seen: dict[_Kind, int] = {}
@@ -67,9 +67,9 @@ class RowTemplates(Generic[_Kind]):
         encode: EncodeRow,
         encode_sample: Callable[[Page, _Kind], bytes],
     ) -> Iterator[bytes]:
-        """Returns what `encode` would for each row of a page without free rows. A row is written when it is taken.
+        """Lazily encodes each row of a page without free rows, with the same result as `encode`.
 
-        `encode_sample` encodes the only row of a made-up page as if it were of that kind.
+        `encode_sample` encodes the only row of a synthetic page as if it were of the given kind.
         """
         templates = [*map(self._templates.get, kinds)]
         if all(templates):
@@ -101,6 +101,7 @@ class RowTemplates(Generic[_Kind]):
     def _learn(
         self, page: Page, kinds: Sequence[_Kind], encode_sample: Callable[[Page, _Kind], bytes]
     ) -> None:
+        """Counts the rows of each kind, and derives templates for the kinds that have become frequent."""
         if len(self._rows_seen) > MAX_KINDS:
             self._rows_seen.clear()
             self._templates.clear()

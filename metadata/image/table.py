@@ -76,8 +76,7 @@ _COUNTED_AT_ONCE: Final = 16_384
 
 @attrs.define(eq=False, repr=False)
 class Page:
-    """A block of rows, stored by column and indexed by *slot*. Only its creator may change it, until a `Table` has
-    it.
+    """A block of rows, stored by column and indexed by *slot*. It is immutable once it is part of a `Table`.
 
     Invariants: every column has an entry for each row, or for each replica. A FREE row keeps its old entries in all
     columns but `patterns`, until a new partition overwrites them.
@@ -272,7 +271,7 @@ Table.EMPTY = Table((), b"", Map())
 
 
 class TableEdit:
-    """Makes the next table. It copies a page's columns when it first writes to them, so the base stays as it was.
+    """Builds the next table with copy-on-write pages, so that the base table is never modified.
 
     Two kinds of work are put off, because they are cheaper for many rows at once: freeing rows, and counting traits.
     So the invariants of a `Table` hold again only after `finish`.
@@ -289,7 +288,7 @@ class TableEdit:
         self._count_changes: defaultdict[tuple[Trait, int], int] = defaultdict(int)
         """What `finish` adds to the counts of the base."""
         self._uncounted = defaultdict[int, tuple[list[Pattern], bytearray]](lambda: ([], bytearray()))
-        """The patterns and brokers of rows that came (key 1) or went (key -1), and are not in `_count_changes` yet."""
+        """The patterns and brokers of added (key 1) and removed (key -1) rows that `_count_changes` lacks."""
         self._removed: Sequence[int] = ()
         """The rows that were removed, but are not FREE yet."""
 
@@ -315,7 +314,7 @@ class TableEdit:
         return _joined(used_ranges, count)
 
     def replace(self, row: int, new: Page) -> None:
-        """Replaces a row by the only one of `new`."""
+        """Replaces a row with the single row of the page `new`."""
         page_number, slot = divmod(row, PAGE_ROWS)
         self._count(self.pages[page_number], [slot], -1)
         self._with_own_assignments(page_number).write(slot, new, 0, 1)
@@ -336,7 +335,7 @@ class TableEdit:
         self._removed = rows
 
     def free_removed(self) -> None:
-        """Marks all removed rows as FREE. Whoever searches `pages` calls this first."""
+        """Marks all removed rows as FREE. Call this before searching `pages`."""
         self._free(self._removed)
         self._removed = ()
 

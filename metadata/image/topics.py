@@ -69,9 +69,7 @@ _T = TypeVar("_T")
 
 @attrs.define(eq=False)
 class Topic:
-    """The stored form of a topic: its name, id and table rows. Only its creator may change it, until an image has
-    it.
-    """
+    """The stored form of a topic: its name, id and table rows. It is immutable once it is part of an image."""
 
     name: str
     key: bytes
@@ -335,9 +333,7 @@ class TopicsDelta:
         self._own_topics: set[bytes] = set()
         """The topics that these records have made or copied. No image has them yet, so they may be changed."""
         self._waiting: dict[bytes, list[FlatPartition]] = {}
-        """The new partitions of each topic that are not in the table yet. They are batched, because a write is
-        costly.
-        """
+        """The new partitions of each topic, which are buffered because each write to the table is costly."""
         self._waiting_count = 0
 
     def deleted(self) -> Mapping[uuid.UUID, TopicImage]:
@@ -453,7 +449,7 @@ class TopicsDelta:
             self.unclean.append(UncleanElection(topic.name, index, elected))
 
     def replay_run(self, run: Run) -> None:
-        """Replays many records at once. `replay_partition` and `replay_change` get all that are unusual or wrong."""
+        """Replays a run in bulk. Unusual or invalid records fall back to `replay_partition` and `replay_change`."""
         changes = run.changes
         if changes:
             self._replay_changes(changes)

@@ -35,8 +35,8 @@ class TransactionReader:
         """The offset at which the open transaction began."""
 
     def split(self, base_offset: int, records: Sequence[R]) -> Iterator[tuple[Part, int, int, Sequence[R]]]:
-        """Splits the next batch into parts, and yields the kind, first offset, last offset and data records of
-        each.
+        """Splits a batch at its transaction markers. Yields each part's kind, first and last offset, and data
+        records.
 
         Raises:
             ReplayError: a transaction inside a transaction, or an end without a beginning.
