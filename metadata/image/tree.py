@@ -108,10 +108,10 @@ def find(root: Directory, path: str) -> Node:
     node: Node = root
     walked = ""
     for name in _split(path):
-        below = node.get(name) if isinstance(node, Directory) else None
-        if below is None:
+        child = node.get(name) if isinstance(node, Directory) else None
+        if child is None:
             raise NoSuchPath(_not_found_message(path, walked or "/", name, node))
-        node = below
+        node = child
         walked = f"{walked}/{name}"
     return node
 
@@ -148,9 +148,9 @@ def _below(path: str, node: Node, part: str) -> Iterator[tuple[str, Node]]:
     else:
         return
     for name in names:
-        below = node.get(name)
-        if below is not None:
-            yield f"{path}/{name}", below
+        child = node.get(name)
+        if child is not None:
+            yield f"{path}/{name}", child
 
 
 def ls(node: Node) -> list[str]:
@@ -164,8 +164,8 @@ def cat(node: Node) -> Json:
     """Returns the value of a leaf, or everything below a directory as nested objects."""
     if isinstance(node, Leaf):
         return node.value
-    below = ((name, node.get(name)) for name in node.names())
-    return {name: cat(child) for name, child in below if child is not None}
+    children = ((name, node.get(name)) for name in node.names())
+    return {name: cat(child) for name, child in children if child is not None}
 
 
 def tree(node: Node, depth: int | None = None) -> Iterator[tuple[int, str, Json]]:

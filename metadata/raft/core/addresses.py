@@ -42,17 +42,21 @@ _FOUND_SHARE: Final = 0.9
 
 def peer_of(core: CoreState, replica: ReplicaKey) -> Peer | None:
     """Returns the peer at which to reach a replica now, or None if no address is known."""
-    known = known_addresses(core, replica)
-    if known.current is None:
-        candidates = _candidates(core, known)
+    addresses = known_addresses(core, replica)
+    if addresses.current is None:
+        candidates = _candidates(core, addresses)
         if not candidates:
             return None
-        endpoint = candidates[known.failures % len(candidates)]
-        is_guess = endpoint not in (known.in_log, known.advertised)
-        known.current = Peer(
-            replica.id, endpoint, known.replica, must_identify=core.is_voter and is_guess, is_guess=is_guess
+        endpoint = candidates[addresses.failures % len(candidates)]
+        is_guess = endpoint not in (addresses.in_log, addresses.advertised)
+        addresses.current = Peer(
+            replica.id,
+            endpoint,
+            addresses.replica,
+            must_identify=core.is_voter and is_guess,
+            is_guess=is_guess,
         )
-    return known.current
+    return addresses.current
 
 
 def other_voters(core: CoreState) -> list[Peer]:
@@ -92,25 +96,25 @@ def any_server(core: CoreState) -> Peer | None:
 
 def known_addresses(core: CoreState, replica: ReplicaKey) -> KnownAddresses:
     """The known addresses of a replica; another directory id of the same node is another replica."""
-    known = core.addresses.get(replica.id)
-    if known is None or not known.replica.matches(replica):
-        known = core.addresses[replica.id] = KnownAddresses(replica)
-    elif known.replica.directory_id is None and replica.directory_id is not None:
-        known.replica, known.current = replica, None
-    if known.voters is not core.voters:
-        known.voters, known.current = core.voters, None
-        known.in_log = core.voters.endpoint(replica.id, core.config.listener)
-    return known
+    addresses = core.addresses.get(replica.id)
+    if addresses is None or not addresses.replica.matches(replica):
+        addresses = core.addresses[replica.id] = KnownAddresses(replica)
+    elif addresses.replica.directory_id is None and replica.directory_id is not None:
+        addresses.replica, addresses.current = replica, None
+    if addresses.voters is not core.voters:
+        addresses.voters, addresses.current = core.voters, None
+        addresses.in_log = core.voters.endpoint(replica.id, core.config.listener)
+    return addresses
 
 
-def _candidates(core: CoreState, known: KnownAddresses) -> list[Endpoint]:
+def _candidates(core: CoreState, addresses: KnownAddresses) -> list[Endpoint]:
     """Returns the distinct addresses at which to look for a replica, best first.
 
     It skips bootstrap servers that are this node's own addresses, or at which another replica has responded.
     """
-    taken = {other.responded for node_id, other in core.addresses.items() if node_id != known.replica.id}
+    taken = {other.responded for node_id, other in core.addresses.items() if node_id != addresses.replica.id}
     taken.update(core.config.endpoints)
-    own_addresses = [known.responded, known.found, known.advertised, known.in_log]
+    own_addresses = [addresses.responded, addresses.found, addresses.advertised, addresses.in_log]
     candidates = [endpoint for endpoint in own_addresses if endpoint is not None]
     candidates += [endpoint for endpoint in core.config.bootstrap if endpoint not in taken]
     return list(dict.fromkeys(candidates))
@@ -121,8 +125,8 @@ def look_for(core: CoreState, replica: ReplicaKey, now_ms: int, silent: Endpoint
 
     A host that is down does not refuse connections: sequential tries would take a request timeout each.
     """
-    known = known_addresses(core, replica)
-    if known.responded is not None and not known.failures:
+    addresses = known_addresses(core, replica)
+    if addresses.responded is not None and not addresses.failures:
         return
     used = peer_of(core, replica) if core.is_voter else None  # an observer has no request to each voter
     probed = {
@@ -130,7 +134,7 @@ def look_for(core: CoreState, replica: ReplicaKey, now_ms: int, silent: Endpoint
         for pending in core.outstanding.values()
         if isinstance(pending.request, VersionsRequest) and pending.peer.id == replica.id
     }
-    for endpoint in _candidates(core, known):
+    for endpoint in _candidates(core, addresses):
         if endpoint not in (*probed, silent) and (used is None or endpoint != used.endpoint):
             core.send(Peer(replica.id, endpoint, replica, must_identify=True), VersionsRequest(), now_ms)
 
@@ -146,29 +150,33 @@ def look_for_voters(core: CoreState, now_ms: int, silent: Endpoint | None = None
 
 def on_response(core: CoreState, peer: Peer) -> None:
     """Records that the peer has responded at its address."""
-    known = core.addresses.get(peer.id)
-    if known is None or (known.responded is peer.endpoint and not known.failures) or peer.replica is None:
+    addresses = core.addresses.get(peer.id)
+    if (
+        addresses is None
+        or (addresses.responded is peer.endpoint and not addresses.failures)
+        or peer.replica is None
+    ):
         return
-    if known.replica.matches(peer.replica):
-        if known.in_log is not None and peer.endpoint not in (known.in_log, known.responded):
-            core.note(f"reaches {peer.id} at {peer.endpoint}; its address in the log is {known.in_log}")
-        known.responded, known.failures, known.current = peer.endpoint, 0, None
+    if addresses.replica.matches(peer.replica):
+        if addresses.in_log is not None and peer.endpoint not in (addresses.in_log, addresses.responded):
+            core.note(f"reaches {peer.id} at {peer.endpoint}; its address in the log is {addresses.in_log}")
+        addresses.responded, addresses.failures, addresses.current = peer.endpoint, 0, None
 
 
 def on_served(core: CoreState, leader: ReplicaKey, endpoint: Endpoint) -> None:
     """Records the leader's address, after a bootstrap server has responded as only the leader can."""
-    known = known_addresses(core, leader)
-    known.responded, known.failures, known.current = endpoint, 0, None
+    addresses = known_addresses(core, leader)
+    addresses.responded, addresses.failures, addresses.current = endpoint, 0, None
 
 
 def on_advertised(core: CoreState, replica: ReplicaKey, endpoint: Endpoint | None) -> None:
     """Records the address that a replica advertises."""
     if endpoint is None or endpoint.name != core.config.listener:
         return
-    known = known_addresses(core, replica)
-    if known.advertised != endpoint:
-        known.advertised = endpoint
-        _look_again(known)
+    addresses = known_addresses(core, replica)
+    if addresses.advertised != endpoint:
+        addresses.advertised = endpoint
+        _look_again(addresses)
 
 
 def on_leader_announced(core: CoreState, endpoint: Endpoint | None) -> None:
@@ -178,10 +186,10 @@ def on_leader_announced(core: CoreState, endpoint: Endpoint | None) -> None:
         on_advertised(core, core.leader_key(core.role), endpoint)
 
 
-def _look_again(known: KnownAddresses) -> None:
+def _look_again(addresses: KnownAddresses) -> None:
     """Restarts the search for a replica after a new address became known, unless the current address works."""
-    if known.responded is None or known.failures:
-        known.failures, known.current = 0, None
+    if addresses.responded is None or addresses.failures:
+        addresses.failures, addresses.current = 0, None
 
 
 # ---- new addresses -----------------------------------------------------------------------------------
@@ -195,8 +203,8 @@ def new_endpoint(core: CoreState) -> Endpoint | None:
 
 def try_new_endpoint(core: CoreState, replica: ReplicaKey, endpoint: Endpoint, now_ms: int) -> bool:
     """Returns whether the replica was already found at `endpoint`. If not, asks that address for its identity."""
-    known = known_addresses(core, replica)
-    if endpoint in (known.responded, known.found):
+    addresses = known_addresses(core, replica)
+    if endpoint in (addresses.responded, addresses.found):
         return True
     core.send(Peer(replica.id, endpoint, replica, must_identify=True), VersionsRequest(), now_ms)
     return False
@@ -209,13 +217,13 @@ def on_found(core: CoreState, peer: Peer, response: VersionsResponse, now_ms: in
     if peer.id == core.id:
         core.found_at.add(peer.endpoint)
         return
-    known = known_addresses(core, peer.replica)
-    is_new, known.found = known.found != peer.endpoint, peer.endpoint
-    if known.responded is not None and not known.failures:
+    addresses = known_addresses(core, peer.replica)
+    is_new, addresses.found = addresses.found != peer.endpoint, peer.endpoint
+    if addresses.responded is not None and not addresses.failures:
         return
     if is_new or not core.is_voter:
-        known.failures, known.current = _candidates(core, known).index(peer.endpoint), None
-        known.just_found = True
+        addresses.failures, addresses.current = _candidates(core, addresses).index(peer.endpoint), None
+        addresses.just_found = True
         _resend_to(core, peer, now_ms)
 
 
