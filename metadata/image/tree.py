@@ -1,4 +1,4 @@
-"""An image as a tree to browse: directories, and leaves that are plain JSON values.
+"""Presents a metadata image as a browsable tree of directories, whose leaves are plain JSON values.
 
 Paths are those of kafka-metadata-shell's `/image`, which operators know:
 

@@ -1,4 +1,4 @@
-"""An image as records, and the digest of an image.
+"""Converts a metadata image to records, and computes its digest.
 
 Records are in the order of Kafka's snapshots, with metadata.version first and each type sorted, so equal images give
 the same records. Records are computed lazily, so that the caller can pause between steps.
@@ -152,8 +152,7 @@ def broker_record(broker: BrokerRegistration, metadata_version: int) -> Register
 
 
 def _registration(record: RegisterBrokerRecord) -> Iterator[AnyDataRecord]:
-    """Yields a broker's registration, with a separate record for its cordoned directories if they do not fit a
-    batch.
+    """Yields a broker's registration. Its cordoned directories get their own record if both exceed one batch.
 
     That can happen because cordoned directories arrive in a later heartbeat.
     """

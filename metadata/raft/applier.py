@@ -16,7 +16,7 @@ from quorate.metadata.records.batch import RecordBatch
 
 
 class Applier:
-    """Tracks how much of the log a state machine has applied. Each `run_slice` gives it some more."""
+    """Applies the committed log to a state machine in time slices, and tracks the applied offset."""
 
     def __init__(
         self,
@@ -35,7 +35,7 @@ class Applier:
         self.committed: Offset | None = None
         """The high watermark; the replica sets it."""
         self.halted_by: CannotReplay | None = None
-        """Why an observer applies nothing more. Its state stays as it was before that record."""
+        """The replay error that has halted this observer, if any. Its state stays as it was before that record."""
         self._core = core
         self._log = log
         self._machine = machine
@@ -47,7 +47,7 @@ class Applier:
         self._loading_end = self.snapshot_end
         self._applying: Iterator[None] | None = None
         self._has_only_snapshot = False
-        """The state machine has loaded a snapshot, and has been told nothing since."""
+        """Whether the state machine has loaded a snapshot and has received no call since."""
 
     @property
     def is_loading(self) -> bool:
@@ -67,7 +67,7 @@ class Applier:
         """Loads or applies records for one time slice. Returns whether work remains.
 
         Raises:
-            CannotReplay: a record cannot be replayed, and this replica is a voter or is of no use without its state.
+            CannotReplay: a record cannot be replayed, and this replica is a voter or cannot work without its state.
         """
         if self.applied == self.committed and self._loading is None:
             if self._has_only_snapshot:
@@ -127,7 +127,7 @@ class Applier:
             self._machine.on_snapshot_current()
 
     def _high_watermark(self) -> Offset:
-        """The end of all that is known to be committed. It may lie beyond this replica's log."""
+        """Returns the highest known high watermark, which may lie beyond this replica's log."""
         return max(self.committed or self.applied, self._core.leader_high_watermark)
 
     def _load_at_start(self) -> Iterator[None]:

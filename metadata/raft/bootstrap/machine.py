@@ -36,7 +36,7 @@ _SAME_ID: Final = "is another process with this controller's node.id"
 
 @attrs.frozen(kw_only=True)
 class Query:
-    """Asks a controller for its report."""
+    """A request for a controller's bootstrap report."""
 
     node_id: int
     """The sender's id."""
@@ -61,7 +61,7 @@ class Format:
 
 
 ASK_AGAIN: Final = Wait("it is confirming that all listed voters are empty")
-"""The next round should begin without a pause."""
+"""The decision to begin the next round without a pause."""
 
 
 class Bootstrap:
@@ -157,10 +157,10 @@ class Bootstrap:
         return Format(quorum_name=cluster_id, initial_voters=voters, creates_quorum=True)
 
     def _silent_addresses(self, answers: Answers) -> Iterator[str]:
-        """Once the other listed voters have responded, says which remaining addresses might hide a log.
+        """Describes the unresponsive addresses that might have a log, once the other listed voters have responded.
 
-        A bootstrap server may be a voter that was added later. If this controller's own address is silent, it may
-        belong to another host, whose configuration this one has copied.
+        A bootstrap server may be a voter that was added later. If this controller's own address does not respond,
+        it may belong to another host, whose configuration this one has copied.
         """
         for address in self.addresses:
             answer = answers.get(address, "no response")
@@ -187,6 +187,7 @@ class Bootstrap:
                 yield f"{who} at {address} {objection}"
 
     def _objection(self, address: Address, report: Report) -> str | None:
+        """Returns why this peer's report forbids creating a quorum, or None if it does not."""
         own = self._own
         if report.state is State.KAFKA:
             return "is an Apache Kafka node (to join its quorum, see docs/mixed-quorum.md)"

@@ -61,12 +61,12 @@ class State(enum.IntEnum):
     """The bootstrap state that a controller reports to its peers. The numbers are part of the protocol."""
 
     VETO = 0
-    """It has no quorum to offer, but has evidence that the cluster is not new."""
+    """The controller has no quorum to offer, but has evidence that the cluster is not new."""
     EMPTY = 1
     IN_QUORUM = 2
-    """It has the log of a quorum, as a voter or as an observer."""
+    """The controller has the log of a quorum, as a voter or as an observer."""
     KAFKA = 3
-    """It is an Apache Kafka node."""
+    """The peer is an Apache Kafka node."""
 
 
 @attrs.frozen(kw_only=True)

@@ -144,6 +144,7 @@ class BootstrapDirectory:
         return None
 
     def _veto(self) -> str:
+        """Returns why this controller may only join an existing quorum, or "" if nothing forbids a new one."""
         if marker := self._recovery_marker():
             return (
                 f"has {marker} of an earlier quorum in its directory, so it only joins an existing quorum "

@@ -121,7 +121,7 @@ def _candidates(core: CoreState, addresses: KnownAddresses) -> list[Endpoint]:
 
 
 def look_for(core: CoreState, replica: ReplicaKey, now_ms: int, silent: Endpoint | None = None) -> None:
-    """Asks all candidate addresses but `silent` at once for their identity, unless the current one works.
+    """Probes all candidate addresses except `silent` at once for their identity, unless the current one works.
 
     A host that is down does not refuse connections: sequential tries would take a request timeout each.
     """
