@@ -106,7 +106,7 @@ def java() -> str:
     on_path = shutil.which("java")
     if on_path is None:
         raise Refused(
-            "Apache Kafka's brokers need Java, and it was not found.",
+            "Apache Kafka brokers need Java, and it was not found.",
             why="there is no java in JAVA_HOME or PATH",
             remedy="install a JRE of version 17 or newer (on Debian: default-jre-headless), or use Quorate's own\n"
             "lightweight brokers: `quorate dev`",
