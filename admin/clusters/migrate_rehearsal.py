@@ -173,8 +173,9 @@ class _RehearsalRun:
         await self._register_brokers()
         await (self._steer(RUN) if replaces is None else self._steer(REPLACE, replaces))
         status = await self._until(
-            lambda now: (
-                now["state"] == "DUAL_WRITE" or (bool(now["blockers"]) and now["log"]["order"] == "WAIT")
+            lambda current: (
+                current["state"] == "DUAL_WRITE"
+                or (bool(current["blockers"]) and current["log"]["order"] == "WAIT")
             )
         )
         copied, blockers = status["copied"], tuple(status["blockers"])
@@ -187,11 +188,11 @@ class _RehearsalRun:
         began = time.monotonic()
         await self._quota(1024.0)
         await self._quota(None)
-        await self._until(lambda now: now["zookeeper"]["lag_records"] == 0)
+        await self._until(lambda current: current["zookeeper"]["lag_records"] == 0)
         self._done("both sides", began, "a quota was set and removed, also in ZooKeeper")
         began = time.monotonic()
         await self._steer(ROLL_BACK)
-        status = await self._until(lambda now: now["state"] == "ROLLED_BACK")
+        status = await self._until(lambda current: current["state"] == "ROLLED_BACK")
         self._done("give back", began, "ZooKeeper was equal to the log, and was released")
         began, changes = time.monotonic(), self._changes()
         self._done("compare", began, _in_words(changes))
@@ -219,10 +220,10 @@ class _RehearsalRun:
                     f"Broker {broker_id} of the tree cannot be registered.",
                     why=registered.error_code.name.upper(),
                 )
-            beat = BrokerHeartbeatRequest(
+            heartbeat = BrokerHeartbeatRequest(
                 broker_id=broker_id, broker_epoch=registered.broker_epoch, current_metadata_offset=_ANY_OFFSET
             )
-            await self._client.call_controller(beat, _TIMEOUT_MS)
+            await self._client.call_controller(heartbeat, _TIMEOUT_MS)
 
     def _done(self, name: str, began: float, summary: str) -> None:
         step = Step(name=name, seconds=round(time.monotonic() - began, 2), words=summary)

@@ -66,9 +66,9 @@ class Network:
 
     def set(self, senders: Iterable[Party], receivers: Iterable[Party], rule: Rule) -> None:
         """Sets the rule for each of these directions, except from a party to itself."""
-        for way in itertools.product(tuple(senders), tuple(receivers)):
-            if way[0] != way[1]:
-                self._rules[way] = rule
+        for direction in itertools.product(tuple(senders), tuple(receivers)):
+            if direction[0] != direction[1]:
+                self._rules[direction] = rule
         self._tell()
 
     def separate(self, parties: Iterable[Party], others: Iterable[Party], rule: Rule) -> None:
@@ -103,9 +103,9 @@ class Network:
         return len(links)
 
     def _of(self, parties: Iterable[Party]) -> "list[_Link]":
-        wanted = frozenset(parties)
+        selected_parties = frozenset(parties)
         return sorted(
-            (link for link in self._links if wanted & {link.source, link.target}),
+            (link for link in self._links if selected_parties & {link.source, link.target}),
             key=lambda link: link.number,
         )
 
@@ -307,8 +307,8 @@ class _Link:
         async with send:
             data: bytes | bytearray = first or await input_stream.receive_some(_CHUNK_BYTES)
             while data:
-                late = self._network.delay_s(self._network.rule(sender, receiver))
-                await send.send((trio.current_time() + late, bytes(data)))
+                delay_s = self._network.delay_s(self._network.rule(sender, receiver))
+                await send.send((trio.current_time() + delay_s, bytes(data)))
                 data = await input_stream.receive_some(_CHUNK_BYTES)
 
     async def _deliver(
