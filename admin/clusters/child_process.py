@@ -53,7 +53,7 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
 
     @property
     def pid(self) -> int | None:
-        """The pid of the running process; None: it is not running."""
+        """The pid of the process, or None if it is not running."""
         return self._process.pid if self._process is not None and self.running else None
 
     @property
@@ -102,7 +102,7 @@ class ChildProcess(abc.ABC, Generic[AnyFiles]):
         return 0 if self._process is None else await self._process.wait()
 
     async def stop(self, within_s: float | None = None) -> int:
-        """Shuts it down, or kills it after the timeout (None: `stop_within_s`)."""
+        """Shuts the process down gracefully, and kills it after `within_s` (by default `stop_within_s`)."""
         self.terminate()
         with trio.move_on_after(self.stop_within_s if within_s is None else within_s):
             return await self.wait()

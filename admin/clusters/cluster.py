@@ -33,7 +33,7 @@ from quorate.library.reporting import Announce
 from quorate.metadata.ids import NodeId
 
 QUORATE: Final = (sys.executable, "-P", "-m", "quorate.admin")
-"""The command of this installation. -P: nothing is imported from the current directory."""
+"""The command that runs this installation. With -P, nothing is imported from the current directory."""
 STOP_AT_EOF: Final = "--stop-at-eof"
 STOP_WITHIN_S: Final = 20.0
 """How long a graceful shutdown may take before the process is killed."""
@@ -50,7 +50,7 @@ class Node(Protocol):
 
     @property
     def pid(self) -> int | None:
-        """The pid of its process; None: it is not running."""
+        """The pid of the process, or None if it is not running."""
         ...
 
     @property
@@ -66,7 +66,7 @@ class Node(Protocol):
         ...
 
     def kill(self) -> None:
-        """Kills it."""
+        """Kills the node without a graceful shutdown."""
         ...
 
     def terminate(self) -> None:
@@ -82,7 +82,7 @@ class Node(Protocol):
         ...
 
     def last_output(self) -> str:
-        """The end of its output."""
+        """Returns the last lines of the node's output."""
         ...
 
 
@@ -109,7 +109,7 @@ class QuorateProcess(ChildProcess[AnyFiles]):
         return code
 
     def last_output(self) -> str:
-        """The end of its output."""
+        """Returns the last lines of the node's output."""
         return "\n".join(self.lines()[-_LAST_LINES:])
 
     async def _release_process(self) -> None:
@@ -129,7 +129,7 @@ NodeOfCluster = TypeVar("NodeOfCluster", bound=Node)
 
 
 class Cluster(Generic[NodeOfCluster]):
-    """The nodes of a cluster. Made by `running`."""
+    """Starts, watches and stops the nodes of a local cluster. `running` creates it."""
 
     def __init__(self, files: ClusterFiles, make_node: Callable[[NodeFiles], NodeOfCluster]) -> None:
         self.files = files

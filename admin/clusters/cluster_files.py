@@ -106,7 +106,7 @@ class ClusterFiles:
 
     @property
     def client_config(self) -> pathlib.Path | None:
-        """The client settings for authentication; None: not required."""
+        """The file with the administrator's client settings, or None if the nodes require no authentication."""
         if self.security is not None:
             return self.security.command_config(security_files.ADMIN)
         path = self.directory / _CLIENT
@@ -358,7 +358,7 @@ def _plan(directory: pathlib.Path, role: Role, id: NodeId, ports: HeldPorts, rng
 def node_files(
     directory: pathlib.Path, name: str, node_id: NodeId, port: int, role: Role = "broker"
 ) -> NodeFiles:
-    """The files of one process of that name."""
+    """Returns the paths and port of a node whose files are named after `name`."""
     return NodeFiles(
         role=role,
         id=node_id,

@@ -96,7 +96,7 @@ def plan_members(
 
 
 def write_members(members: Sequence[MemberFiles], settings: Mapping[str, str] | None = None) -> None:
-    """Writes the missing files. `settings`: further keys of zoo.cfg."""
+    """Writes each member's zoo.cfg and myid, unless it has a zoo.cfg already. `settings` adds keys to zoo.cfg."""
     servers = {
         # Nothing listens on the port for elections.
         f"server.{member.id}": f"{LOOPBACK}:{member.quorum_port}:{member.quorum_port + 1};{member.address}"
@@ -133,7 +133,7 @@ class MemberProcess(QuorateProcess[MemberFiles]):
         return [*QUORATE, self.files.role, "start", str(self.files.config), STOP_AT_EOF]
 
     async def ask(self, command: str) -> str:
-        """The answer to a four letter word; empty if there is none."""
+        """Sends a four-letter word, and returns the response, which is empty if the member does not respond."""
         response = b""
         with trio.move_on_after(_WORD_WITHIN_S), contextlib.suppress(OSError, trio.BrokenResourceError):
             async with await trio.open_tcp_stream(LOOPBACK, self.files.port) as stream:

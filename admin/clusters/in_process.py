@@ -32,7 +32,7 @@ _log = structlog.get_logger("process")
 
 
 class NodeTask:
-    """One node and, while it runs, its tasks. See `cluster.Node`."""
+    """A node that runs as tasks of this process. It implements `cluster.Node`."""
 
     def __init__(
         self, files: NodeFiles, nursery: trio.Nursery, log: TextIO | None = None, *, nodes: int = 1

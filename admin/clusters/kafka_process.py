@@ -22,7 +22,7 @@ _ERROR_WORDS: Final = ("ERROR", "FATAL", "Exception")
 
 
 class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
-    """A broker and, while it runs, its process. The quorum reports when it is unfenced."""
+    """The process of one Kafka broker. Ask the quorum to learn whether the broker is unfenced."""
 
     stop_within_s = 30.0
 
@@ -49,7 +49,7 @@ class KafkaProcess(ChildProcess[KafkaBrokerFiles]):
         return [*self._java, MAIN_CLASS, str(self.files.config)]
 
     def last_output(self) -> str:
-        """Its error messages, or else the end of its output."""
+        """Returns the last error messages since the latest start, or else the last lines of output."""
         return errors_or_end(self.lines()[self._earlier_lines :])
 
 

@@ -108,7 +108,9 @@ async def rehearse_migration(
     report: Callable[[str], None],
     within_s: float,
 ) -> Rehearsal:
-    """Migrates and rolls back a copy of a tree; `report` is called with every step. `replaces`: see `run --replace`.
+    """Migrates a copy of a tree and rolls it back, and calls `report` after every step.
+
+    `replaces` has the meaning of `run --replace`.
 
     Raises:
         Refused: timeout.
@@ -120,7 +122,7 @@ async def rehearse_migration(
             "broker.session.timeout.ms": str(_SESSION_MS),
             ACCEPTED: ",".join(
                 (*MOVING, *TOPIC_KEYS)
-            ),  # this controller does not stand for the operator's files
+            ),  # the rehearsal does not check the operator's controller configuration
         }
         if secret is not None:
             settings["password.encoder.secret"] = secret

@@ -127,7 +127,7 @@ class MigratingKafkaCluster:
     async def start_kafka(
         self, release: Release, servers: Iterable[ServerFiles], *, kraft: bool = False
     ) -> None:
-        """Starts brokers, or Kafka's own controllers. `kraft`: with the configuration that `prepare` wrote."""
+        """Starts Kafka brokers or controllers. With `kraft`, they use the configuration that `prepare` wrote."""
         configs = {
             server: server.config.with_suffix(".kraft.properties") if kraft else server.config
             for server in servers
@@ -137,7 +137,7 @@ class MigratingKafkaCluster:
         )
 
     async def start_controllers(self, servers: Sequence[ServerFiles] | None = None) -> None:
-        """Starts Quorate's controllers: these, or else all."""
+        """Starts the given Quorate controllers, or by default all of them."""
         chosen = servers or self.controllers
         await self._start(
             [ServerProcess(files, start_command("controller", files.config)) for files in chosen]

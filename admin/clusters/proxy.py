@@ -95,7 +95,7 @@ class Network:
         return len(links)
 
     def half_close(self, parties: Iterable[Party]) -> int:
-        """Ends one direction of every connection from or to them, while the other goes on."""
+        """Closes one random direction of every connection from or to these parties, and returns their number."""
         links = self._of(parties)
         for link in links:
             link.half_close(self._rng.random() < 0.5)
@@ -230,7 +230,7 @@ def client_id_of(first: bytes) -> str:
 
 
 def _reset(stream: trio.SocketStream) -> None:
-    """Ends a connection as a dead process does."""
+    """Closes a connection with a TCP reset."""
     with contextlib.suppress(OSError):  # macOS refuses options after the peer's reset
         stream.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     stream.socket.close()

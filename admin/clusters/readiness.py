@@ -27,7 +27,7 @@ _POLL_INTERVAL_S: Final = 0.03
 
 
 class Target(Protocol):
-    """A node on loopback, Quorate's or Kafka's."""
+    """A Quorate or Kafka node on loopback whose readiness is checked."""
 
     @property
     def id(self) -> int: ...
@@ -75,9 +75,9 @@ async def poll_readiness(
     security: ClientSecurity | None = None,
     down: Collection[int] = (),
 ) -> Readiness:
-    """Sends a Metadata request to all of them at once.
+    """Sends a Metadata request to all nodes concurrently, and evaluates the responses.
 
-    `down`: nodes that must be neither the active controller nor unfenced.
+    `down` has the ids of nodes that must be neither the active controller nor unfenced.
     """
     request_options = RequestOptions(timeout_ms=_PER_NODE_MS, security=security)
     responses: dict[int, Any] = {}
