@@ -127,7 +127,7 @@ def read_snapshot(data: bytes) -> Snapshot:
         if stored_checksum != checksum or end_of_seal != "/":
             raise Unreadable("its checksum does not match")
     except RemoteProtocolError as error:
-        raise Unreadable(f"it is cut off or damaged at byte {reader.position}: {error}") from None
+        raise Unreadable(f"it is truncated or damaged at byte {reader.position}: {error}") from None
     return Snapshot(nodes, timeouts_ms)
 
 
