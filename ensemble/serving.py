@@ -199,8 +199,8 @@ class Serving:
             return  # The record of its handshake will wake it.
         queue = connection.requests
         first_step = self.share.steps
-        room = _TURN_REQUESTS
-        while room > 0:
+        budget = _TURN_REQUESTS
+        while budget > 0:
             work = 0
             if queue.next is None and queue.waiting and is_short_read(queue.waiting[0]):
                 if queue.forwarded:
@@ -208,16 +208,16 @@ class Serving:
                     if not work:
                         return  # The reads wait for the writes before them.
                 else:
-                    work = self._answer_short_reads(connection, room)
+                    work = self._answer_short_reads(connection, budget)
             elif queue.next is None and queue.waiting:
-                work = self._forward_single_writes(connection, room)
+                work = self._forward_single_writes(connection, budget)
             if not work:
                 work = yield from self._serve_next(connection)
             if not work:
                 return
-            room -= work
+            budget -= work
             was_long = connection.outbox.is_large or self.share.steps != first_step
-            connection.had_long_turn = was_long or room <= 0
+            connection.had_long_turn = was_long or budget <= 0
             if was_long:
                 break
         self.wake(connection)
@@ -242,7 +242,7 @@ class Serving:
         yield from self._answer(connection, decoded)
         return 1
 
-    def _forward_single_writes(self, connection: Connection, room: int) -> int:
+    def _forward_single_writes(self, connection: Connection, budget: int) -> int:
         """Forwards the single-znode writes at the head of the queue. Returns their work, or 0 for `_serve_next`.
 
         They need no steps, and share one clock reading and one authentication check. That saves 5% of a pipelined
@@ -253,7 +253,7 @@ class Serving:
         queue = connection.requests
         now_ms = self._now_ms()
         work = 0
-        while work < room and queue.waiting and not self._must_hold_write(connection):
+        while work < budget and queue.waiting and not self._must_hold_write(connection):
             request = messages.read_single_write(queue.waiting[0])
             if request is None:
                 break
@@ -263,7 +263,7 @@ class Serving:
             work += write.work
         return work
 
-    def _answer_short_reads(self, connection: Connection, room: int) -> int:
+    def _answer_short_reads(self, connection: Connection, budget: int) -> int:
         """Answers the short reads at the head of the queue. Returns their work, or 0 if `_serve_next` must decide."""
         if connection.is_gone or not self._reads.logins.admits(connection):
             return 0
@@ -272,19 +272,19 @@ class Serving:
         queue = connection.requests
         respond = self._reads.short.respond
         count = 0
-        answered = b""
-        while count < room * _SHORT_READS_PER_REQUEST:
+        last_frame = b""
+        while count < budget * _SHORT_READS_PER_REQUEST:
             response = respond(connection, queue.waiting[0])
             if response is None:
                 break
-            answered = queue.waiting[0]
+            last_frame = queue.waiting[0]
             queue.remove_first_waiting()
             self._owner.send(connection, response)
             count += 1
             if connection.outbox.is_large or not queue.waiting or not is_short_read(queue.waiting[0]):
                 break
         if count:
-            self._owner.on_answered(connection, answered, self._now_ms())
+            self._owner.on_answered(connection, last_frame, self._now_ms())
         return math.ceil(count / _SHORT_READS_PER_REQUEST)
 
     def _pass_reads(self, connection: Connection) -> int:

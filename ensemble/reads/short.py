@@ -87,8 +87,8 @@ class ShortReads:
         if body is None:
             return None
         if wants_watch:
-            watched = WatchKind.DATA if kind in (_EXISTS, _GET_DATA) else WatchKind.CHILDREN
-            self._state.watches.add(watched, path, connection)
+            watch_kind = WatchKind.DATA if kind in (_EXISTS, _GET_DATA) else WatchKind.CHILDREN
+            self._state.watches.add(watch_kind, path, connection)
         return _RESPONSE.pack(_HEADER_BYTES + len(body), xid, zxid, 0) + body
 
     def most_bytes(self, frame: bytes, queue: RequestQueue) -> float:
