@@ -53,6 +53,8 @@ class Owner(Output, Protocol):
 
 
 class Serving:
+    """Schedules the connections' turns, in which reads are answered and writes are forwarded."""
+
     def __init__(
         self,
         owner: Owner,
@@ -69,13 +71,13 @@ class Serving:
         self._limits = limits
         self._now_ms = now_ms
         self._ready: Final = Turns()
-        """The next request of these connections may be able to run."""
+        """The connections whose next request may be able to run."""
         self._turn: Steps[None] | None = None
         """The remaining steps of the current turn, if any."""
         self._is_paused = False
-        """A transaction is being applied, so no turn may begin."""
+        """Whether a transaction is being applied, so that no turn may begin."""
         self._watch_removals: deque[Steps[None]] = deque()
-        """Each removes the watches of a connection that has ended."""
+        """The pending tasks that each remove the watches of a closed connection."""
 
     # ---- who waits -----------------------------------------------------------------------------------
 
@@ -117,7 +119,7 @@ class Serving:
         return True
 
     def respond_at_once(self, connection: Connection, frame: bytes, now_ms: int) -> bytes | None:
-        """Gives a short read that has just arrived a whole turn, if no other turn is due. None: it must be queued."""
+        """Answers a newly arrived short read if no other turn is due. Returns None if the read must be queued."""
         if self._turn is not None or self._is_paused or self._ready or self.share.is_used():
             return None
         if not is_short_read(frame) or not self._reads.logins.admits(connection):
@@ -194,7 +196,9 @@ class Serving:
             self._owner.close(connection)
 
     def _serve(self, connection: Connection) -> Steps[None]:
-        """Serves the connection's requests in order, until one must wait, or one was long, or the turn is used."""
+        """Serves the connection's requests in order, until one must wait, one takes long, or the turn's budget is
+        spent.
+        """
         if not connection.session:
             return  # The record of its handshake will wake it.
         queue = connection.requests

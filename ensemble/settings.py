@@ -18,7 +18,9 @@ from quorate.metadata.zookeeper.sessions import MAX_TIMEOUT_TICKS, MIN_TIMEOUT_T
 LISTENER: Final = "QUORUM"
 """The name of the listener on which members reach each other."""
 NO_ENDPOINT: Final = Endpoint(LISTENER, "standalone.invalid", 2888)
-"""Stands in the log for a voter without a known address, such as a standalone server. Nothing connects to it."""
+"""The placeholder in the log for a voter without a known address, such as a standalone server. Nothing connects to
+it.
+"""
 
 
 @attrs.frozen(kw_only=True)

@@ -1,4 +1,4 @@
-"""The socket of a client: its buffers, and what the buffers of all clients may hold (shell)."""
+"""Client sockets, their buffers, and the memory budget that all of those buffers share (shell)."""
 
 import contextlib
 import struct
@@ -31,7 +31,7 @@ _WAITING_BYTES: Final = 32 * 1024
 
 
 class BufferBudget:
-    """The bytes in the buffers of all connections, and those of the responses that they are owed."""
+    """Limits the total bytes that all connections have buffered, or have reserved for responses."""
 
     def __init__(self, limits: ServerLimits, on_closed: Callable[["ClientSocket"], None]) -> None:
         """`on_closed` is called with each connection that is closed for the limit."""
@@ -114,11 +114,11 @@ class ClientSocket:
         self._start_aside = start_aside
         self._tcp: Final = stream
         self._unsent: deque[bytes | memoryview] = deque()
-        """The socket has not accepted these messages yet. A writer runs exactly while there are any."""
+        """The messages that the socket has not accepted yet. A writer runs exactly while there are any."""
         self._unsent_bytes = 0
         """The size of `_unsent`, plus an overhead for each message."""
         self._counted_bytes = 0
-        """The budget was last told this size."""
+        """The size that was last reported to the budget."""
         self._is_aborted = False
         self._progress = trio.lowlevel.ParkingLot()
         """The reader, the writer and `aclose` wait here for any change, and then check their own condition."""
@@ -189,7 +189,9 @@ class ClientSocket:
         self._budget.update(self, 0)
 
     def count_buffers(self, reserved_bytes: int = 0) -> None:
-        """Tells the budget what this connection holds and is owed. `reserved_bytes` are about to be owed too."""
+        """Reports this connection's buffered and reserved bytes to the budget. `reserved_bytes` is a new
+        reservation.
+        """
         requests = self.connection.requests
         request_bytes = requests.size_bytes + _REQUEST_OVERHEAD * requests.count
         promised_bytes = reserved_bytes + requests.owed_bytes + self.connection.outbox.size_bytes

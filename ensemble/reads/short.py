@@ -64,7 +64,9 @@ class ShortReads:
         self._listings = listings
 
     def respond(self, connection: Connection, frame: bytes) -> bytes | None:
-        """Returns the response, and sets the read's watch. None: it has done nothing, and `Reads` must answer."""
+        """Returns the response, and sets the read's watch. Returns None, without any effect, if `Reads` must
+        answer.
+        """
         xid, kind, _path_bytes = _REQUEST.unpack_from(frame)
         try:
             path = frame[_PATH].decode()

@@ -43,7 +43,7 @@ _MAX_CANDIDATES: Final = 10_000
 """The search for a valid entry after an invalid one gives up after this many places."""
 _OPEN_ACL_NUMBER: Final = -1
 _END_OF_ZNODES: Final = "/"
-"""It stands in the place of a path. The root's own path is empty in a snapshot."""
+"""The path that marks the end of the znodes in a snapshot, where the root's own path is empty."""
 _CONTAINER_OWNER: Final = -(2**63)
 """Apache's server marks containers and TTL nodes by special values in the field for the owning session."""
 _TTL_MARKS: Final = (0xFF0000, 0x800000)
