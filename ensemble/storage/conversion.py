@@ -401,16 +401,16 @@ def _write_snapshot(files: Files, path: Path, batches: Iterable[RecordBatch]) ->
 def _move_aside(files: Files, directory: Path) -> None:
     """Moves the files of releases 0.1 to `ASIDE` (step 4), or finishes that after a crash."""
     names = files.names(directory)
-    moving = directory / _MOVING
+    staging_dir = directory / _MOVING
     if not old_files(names) and _MOVING not in names:
         return
     files.sync_directory(directory)  # a process that was killed may have left the commit unflushed
-    files.make_directory(moving)
+    files.make_directory(staging_dir)
     for name in old_files(names):
-        files.rename(directory / name, moving / name)
-    files.sync_directory(moving)
+        files.rename(directory / name, staging_dir / name)
+    files.sync_directory(staging_dir)
     files.sync_directory(directory)
-    files.rename(moving, directory / ASIDE)
+    files.rename(staging_dir, directory / ASIDE)
     files.sync_directory(directory)
 
 

@@ -66,41 +66,41 @@ def check_trace(config: MemberConfig, files: Files, *, has_tree: bool) -> None:
     """
     data_dir = _data_dir(config)
     trace = data_dir / TRACE
-    here = config.directory
-    former = traced_directory(files, data_dir)
-    if former is None:
+    configured_dir = config.directory
+    previous_dir = traced_directory(files, data_dir)
+    if previous_dir is None:
         return
-    has_moved = not _is_same(former, here)
+    has_moved = not _is_same(previous_dir, configured_dir)
     if not has_tree:
         how_to_restore = (
-            f"set dataLogDir={former} again, or move that directory's files to {here}"
+            f"set dataLogDir={previous_dir} again, or move that directory's files to {configured_dir}"
             if has_moved
             else "mount the volume of dataLogDir, or put its files back"
         )
         raise LogMissing(
             "This member has run before, but its log is missing",
-            where=here,
-            why=f"{trace} says that the log was in {former}. An empty member could issue old zxids again",
+            where=configured_dir,
+            why=f"{trace} says that the log was in {previous_dir}. An empty member could issue old zxids again",
             remedy=f"if the log still exists, {how_to_restore}.\n"
             "If another member was recovered or restored, start that one first, and then this one again.\n"
             f"If the log is lost, and the others are a majority, move {trace} away: the member then fetches the log.\n"
             "Otherwise use `quorate storage recover` or `quorate storage restore`, on one member only.\n"
             "To begin again with an empty tree, move that file away too",
         )
-    if has_moved and _is_ahead(former, here, files):
+    if has_moved and _is_ahead(previous_dir, configured_dir, files):
         raise SourceRefused(
             "This directory is an outdated copy of the member's log",
-            where=here,
-            why=f"{trace} says that the member last ran on {former}, and the log there is longer",
-            remedy=f"set dataLogDir={former} again. To start on the copy, without the later writes, move {trace} away",
+            where=configured_dir,
+            why=f"{trace} says that the member last ran on {previous_dir}, and the log there is longer",
+            remedy=f"set dataLogDir={previous_dir} again. To start on the copy, without the later writes, move {trace} away",
         )
 
 
-def _is_ahead(former: Path, here: Path, files: Files) -> bool:
+def _is_ahead(previous_dir: Path, configured_dir: Path, files: Files) -> bool:
     """Tells whether `here` is a copy of `former` that lacks its latest records."""
     try:
-        original = describe_directory(former, files, form=ENSEMBLE_FORMAT)
-        configured = describe_directory(here, files, form=ENSEMBLE_FORMAT)
+        original = describe_directory(previous_dir, files, form=ENSEMBLE_FORMAT)
+        configured = describe_directory(configured_dir, files, form=ENSEMBLE_FORMAT)
     except (StorageRefused, StorageFailed):
         return False
     is_copy = original.meta == configured.meta  # a restored or recovered directory has another identity

@@ -131,10 +131,10 @@ def replace_log(
         files.sync_directory(directory)
         remove_log(files, directory)
         meta = bootstrap_ensemble(files, directory, member_id, endpoint, state, cluster_id=cluster_id)
-        aside = directory / f"before-{meta.cluster_id}"
-        files.rename(directory / RECOVERING, aside)
+        old_log_dir = directory / f"before-{meta.cluster_id}"
+        files.rename(directory / RECOVERING, old_log_dir)
         files.sync_directory(directory)
-    return meta, aside
+    return meta, old_log_dir
 
 
 def _copy_log(files: Files, directory: Path) -> None:
