@@ -1,4 +1,4 @@
-"""The trace: a file in dataDir that names the directory in which the member last had its log (shell, synchronous).
+"""The trace file, a marker in dataDir that names the member's last log directory (shell, synchronous).
 
 With a dataLogDir, dataDir has only myid. If that volume is not mounted, or the key is removed, the member would look
 like a new one, and could bootstrap an empty ensemble. The trace shows that it has run before, so the start is refused.
@@ -97,7 +97,7 @@ def check_trace(config: MemberConfig, files: Files, *, has_tree: bool) -> None:
 
 
 def _is_ahead(previous_dir: Path, configured_dir: Path, files: Files) -> bool:
-    """Tells whether `here` is a copy of `former` that lacks its latest records."""
+    """Tells whether `configured_dir` is a copy of `previous_dir` that lacks its latest records."""
     try:
         original = describe_directory(previous_dir, files, form=ENSEMBLE_FORMAT)
         configured = describe_directory(configured_dir, files, form=ENSEMBLE_FORMAT)

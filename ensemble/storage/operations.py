@@ -154,7 +154,7 @@ def _acl(acl: tuple[Acl, ...], reveal: bool) -> str:
 
 
 def _mode(owner: int, lifetime: int) -> Fields:
-    """Says what ends a znode: its session, the loss of its last child, or time. A persistent znode has no field."""
+    """Returns the field that marks an ephemeral, container or TTL znode. A persistent znode has none."""
     if owner:
         return {"owner": _session_id_text(owner)}
     if lifetime == CONTAINER:

@@ -1,4 +1,4 @@
-"""What the readers of other directories return, and how they refuse one."""
+"""The result and the error of reading a tree for an import, a conversion or a restore."""
 
 from typing import Any
 
