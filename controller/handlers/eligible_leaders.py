@@ -73,7 +73,9 @@ def min_isr_fall(context: Context, in_files: Mapping[int, int]) -> MinIsrDecreas
         falls = [f"from {value} at broker {name}" for name, value in higher.items()]
         sentences.append(f"It falls {listed(falls)}.")
     if unknown:
-        sentences.append(f"It falls at broker {listed(unknown)} if that broker's file has a higher value.")
+        sentences.append(
+            f"It falls at broker {listed(unknown)} if that broker's configuration file has a higher value."
+        )
     sentences.append(
         f"To keep a value, run `quorate configs alter --broker-defaults --add-config "
         f"{MIN_ISR}={max(higher.values(), default='N')}`."
