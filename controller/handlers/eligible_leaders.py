@@ -51,16 +51,16 @@ def first_records(image: MetadataImage, config: ControllerConfig) -> Iterator[Co
             yield _min_isr(name, None)
 
 
-def min_isr_fall(context: Context, in_files: Mapping[int, int]) -> MinIsrDecrease:
+def min_isr_fall(context: Context, static_values: Mapping[int, int]) -> MinIsrDecrease:
     """Compares min.insync.replicas before and after `first_records`. `in_files` has each broker's static value, as
     far as the client knows it.
     """
     image = context.image
-    of_cluster = image.configs.of(ResourceType.BROKER, CLUSTER).get(MIN_ISR)
-    after = min_isr_number(of_cluster or context.config.static.get(MIN_ISR))
+    cluster_value = image.configs.of(ResourceType.BROKER, CLUSTER).get(MIN_ISR)
+    after = min_isr_number(cluster_value or context.config.static.get(MIN_ISR))
     before: dict[str, int | None] = {}
-    if of_cluster is None:
-        before = {str(broker_id): in_files.get(broker_id) for broker_id in sorted(image.cluster.brokers)}
+    if cluster_value is None:
+        before = {str(broker_id): static_values.get(broker_id) for broker_id in sorted(image.cluster.brokers)}
     for (type_, name), values in image.configs.resources():
         if type_ == ResourceType.BROKER and name != CLUSTER and MIN_ISR in values:
             before[name] = min_isr_number(values[MIN_ISR])
@@ -70,8 +70,8 @@ def min_isr_fall(context: Context, in_files: Mapping[int, int]) -> MinIsrDecreas
         return NO_FALL
     sentences = [f"With eligible leader replicas, {MIN_ISR} is {after} for all topics that do not set it."]
     if higher:
-        falls = [f"from {value} at broker {name}" for name, value in higher.items()]
-        sentences.append(f"It falls {listed(falls)}.")
+        decreases = [f"from {value} at broker {name}" for name, value in higher.items()]
+        sentences.append(f"It falls {listed(decreases)}.")
     if unknown:
         sentences.append(
             f"It falls at broker {listed(unknown)} if that broker's configuration file has a higher value."
@@ -116,9 +116,9 @@ def clear_records(context: Context, record: ConfigRecord) -> Iterator[ClearElrRe
     if record.name == MIN_ISR and (
         context.keeps_eligible_leaders or context.image.topics.table.count(Trait.HAS_ELR)
     ):
-        of_topic = record.resource_type == ResourceType.TOPIC
+        is_topic = record.resource_type == ResourceType.TOPIC
         yield ClearElrRecord(
-            version=context.version_of(ClearElrRecord), topic_name=record.resource_name if of_topic else ""
+            version=context.version_of(ClearElrRecord), topic_name=record.resource_name if is_topic else ""
         )
 
 

@@ -71,29 +71,29 @@ def update_features(
             context, update.feature
         ):
             records.append(FeatureLevelRecord(name=update.feature, feature_level=update.max_version_level))
-    enables_elr, fall = eligible_leaders.is_enabled_by(records), eligible_leaders.NO_FALL
+    enables_elr, decrease = eligible_leaders.is_enabled_by(records), eligible_leaders.NO_FALL
     if enables_elr:
         records[:0] = eligible_leaders.first_records(context.image, context.config)
-        fall = eligible_leaders.min_isr_fall(context, unpack_min_isr(request.brokers_min_isr))
+        decrease = eligible_leaders.min_isr_fall(context, unpack_min_isr(request.brokers_min_isr))
     named = request.feature_updates if context.api_version <= LAST_VERSION_WITH_RESULTS else ()
     results = tuple(UpdatableFeatureResult(feature=update.feature) for update in named)
     response = UpdateFeaturesResponse(
-        results=results, min_isr_compared=enables_elr, warning=fall.warning or ""
+        results=results, min_isr_compared=enables_elr, warning=decrease.warning or ""
     )
     if request.validate_only:
         return ControllerResult((), response)
-    return ControllerResult(records, response, warning=fall.warning, lowers_min_isr=fall.counts)
+    return ControllerResult(records, response, warning=decrease.warning, lowers_min_isr=decrease.counts)
 
 
 def _rejected(
     context: Context, request: UpdateFeaturesRequest, failed: str, rejection: RequestRejected
 ) -> UpdateFeaturesResponse:
     """Builds the error response. Kafka 4 reports a top-level error in every version, and Kafka 3.9 one per feature."""
-    whole = (
+    overall_message = (
         f"The update failed for all features since the following feature had an error: {rejection.message}"
     )
     if context.api_version > LAST_VERSION_WITH_RESULTS:
-        return UpdateFeaturesResponse(error_code=rejection.code, error_message=whole)
+        return UpdateFeaturesResponse(error_code=rejection.code, error_message=overall_message)
     if context.image.cluster.kafka_release is KAFKA_4:
         return UpdateFeaturesResponse(error_code=rejection.code, error_message=rejection.message)
     names = dict.fromkeys(update.feature for update in request.feature_updates)
@@ -102,7 +102,7 @@ def _rejected(
             UpdatableFeatureResult(
                 feature=name,
                 error_code=rejection.code,
-                error_message=rejection.message if name == failed else whole,
+                error_message=rejection.message if name == failed else overall_message,
             )
             for name in names
         )
@@ -129,9 +129,9 @@ def _check(context: Context, update: FeatureUpdateKey, proposed: Mapping[str, in
         _reject(update, "The controller does not support the given upgrade type.")
     if level < 0:
         _reject(update, "A feature version cannot be less than 0.")
-    why = next(_reasons_against(context, name, level), None)
-    if why is not None:
-        _reject(update, why)
+    reason = next(_reasons_against(context, name, level), None)
+    if reason is not None:
+        _reject(update, reason)
     if level < current and update.upgrade_type == UPGRADE:
         _reject(
             update,
@@ -191,12 +191,14 @@ def _check_dependencies(context: Context, update: FeatureUpdateKey, proposed: Ma
 def _reasons_against(context: Context, name: str, level: int) -> Iterator[str]:
     """The nodes that do not support this level, as reasons for the rejection."""
     supported = SUPPORTED.get(name)
-    own = _UNSUPPORTED
+    local_range = _UNSUPPORTED
     if supported is not None:
-        own = VersionRange(min_supported_version=supported.lowest, max_supported_version=supported.highest)
+        local_range = VersionRange(
+            min_supported_version=supported.lowest, max_supported_version=supported.highest
+        )
     elif name not in context.image.features.levels:
         yield f"Local controller {context.config.node_id} does not support this feature."
-    yield from _reason(level, f"Local controller {context.config.node_id}", own)
+    yield from _reason(level, f"Local controller {context.config.node_id}", local_range)
     for broker_id, broker in sorted(context.image.cluster.brokers.items()):
         yield from _reason(level, f"Broker {broker_id}", broker.features.get(name, _UNSUPPORTED))
     for awaited_id in context.image.awaited_brokers:
@@ -217,19 +219,19 @@ def _reasons_against(context: Context, name: str, level: int) -> Iterator[str]:
         yield f"Controller {controller_id} has not registered, and may not support this feature."
 
 
-def _reason(level: int, who: str, supported: VersionRange) -> Iterator[str]:
+def _reason(level: int, node_name: str, supported: VersionRange) -> Iterator[str]:
     lowest = supported.min_supported_version
     highest = supported.max_supported_version
     if lowest <= level <= highest:
         return
     if highest == 0:
-        yield f"{who} does not support this feature."
+        yield f"{node_name} does not support this feature."
     else:
-        yield f"{who} only supports versions {lowest}-{highest}"
+        yield f"{node_name} only supports versions {lowest}-{highest}"
 
 
-def _reject(update: FeatureUpdateKey, why: str) -> NoReturn:
+def _reject(update: FeatureUpdateKey, reason: str) -> NoReturn:
     reject(
         ErrorCode.invalid_update_version,
-        f"Invalid update version {update.max_version_level} for feature {update.feature}. {why}",
+        f"Invalid update version {update.max_version_level} for feature {update.feature}. {reason}",
     )

@@ -169,13 +169,13 @@ def members_with_logs(
 
 def held_partitions(image: MetadataImage) -> dict[tuple[str, int], tuple[int, ...]]:
     """Returns the brokers whose logs the operator has to compare, by topic name and partition index."""
-    held: dict[tuple[str, int], tuple[int, ...]] = {}
+    members_by_partition: dict[tuple[str, int], tuple[int, ...]] = {}
     for topic in image.topics:
         for index in topic.indexes_with(Trait.LEADERLESS):
             partition = topic.partition(index)
             if partition is not None and is_held(image, topic.id, index, partition):
-                held[topic.name, index] = members_with_logs(image, topic.id, index, partition)
-    return held
+                members_by_partition[topic.name, index] = members_with_logs(image, topic.id, index, partition)
+    return members_by_partition
 
 
 def must_hold(context: Context, restart: Restart, partition: PartitionRegistration) -> bool:

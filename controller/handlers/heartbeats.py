@@ -99,7 +99,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
     want_shut_down = request.want_shut_down
     if want_shut_down and broker.is_active and not want_fence:
         want_shut_down = not former_isr.delays_shutdown(context, broker.id)
-    following = next_state(
+    new_state = next_state(
         current,
         Heartbeat(
             want_fence=want_fence,
@@ -111,16 +111,16 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
             may_shut_down=lambda: context.sessions.may_shut_down(broker.id, context.now_ms),
         ),
     )
-    stops = following is RegistrationState.STOPPED
+    stops = new_state is RegistrationState.STOPPED
     response = BrokerHeartbeatResponse(
         is_caught_up=caught_up,
-        is_fenced=stops or following is RegistrationState.FENCED,
+        is_fenced=stops or new_state is RegistrationState.FENCED,
         should_shut_down=stops,
     )
-    writes = _writes(broker, current, following, request) or (
+    writes = _writes(broker, current, new_state, request) or (
         _newly_cordoned(context, broker, request) is not None
     )
-    return Assessment(broker, current, following, writes, response)
+    return Assessment(broker, current, new_state, writes, response)
 
 
 def _lost_every_directory(broker: BrokerRegistration, request: BrokerHeartbeatRequest) -> bool:
@@ -130,13 +130,13 @@ def _lost_every_directory(broker: BrokerRegistration, request: BrokerHeartbeatRe
 def _writes(
     broker: BrokerRegistration,
     current: RegistrationState,
-    following: RegistrationState,
+    new_state: RegistrationState,
     request: BrokerHeartbeatRequest,
 ) -> bool:
     if isr.newly_offline(broker, request.offline_log_dirs):
         return True
     # A fenced broker that shuts down needs no record.
-    return current is not following and (not broker.fenced or following is RegistrationState.ACTIVE)
+    return current is not new_state and (not broker.fenced or new_state is RegistrationState.ACTIVE)
 
 
 def _newly_cordoned(
