@@ -84,7 +84,9 @@ broker, but not for any other id. tests/controller/handlers/test_decisions.py ho
 """
 
 _LEAVING_NOW: Final = STILL_SERVING - 1
-"""The controller numbers the brokers in the order in which they leave service. This is above all such numbers."""
+"""The departure number of the broker that this operation removes. It is higher than that of any broker that left
+earlier.
+"""
 
 
 @attrs.frozen
@@ -114,7 +116,7 @@ class Electorate:
         return broker.has_online_directory(directory)
 
     def served_until(self, replica: int, partition: PartitionView) -> int:
-        """Returns a number that is higher for a replica which left service later, and so has seen more."""
+        """Returns a number that is higher for a replica that went offline later, and so may have a longer log."""
         directory = partition.directory(replica)
         if directory is None:
             directory = LOST_DIRECTORY
@@ -138,19 +140,33 @@ class _Role(NamedTuple):
     """All that a decision may know about one replica, beside its position."""
 
     may_lead: bool
-    """Without it, a replica in sync would be elected before its broker has reported its new directory."""
+    """Whether it may be elected. Without this, an in-sync replica would be elected before its broker has reported
+    its new directory.
+    """
     is_online: bool
-    """Without it, a replica of an imported ISR would become eligible although its disk is missing."""
+    """Whether its directory is online. Without this, a replica of an imported ISR would become eligible although
+    its disk is missing.
+    """
     is_joining: bool
-    """Without it, another replica that is out of sync would rejoin the ISR in the position of the unfenced broker."""
+    """Whether its broker is joining. Without this, another out-of-sync replica would rejoin the ISR in the position
+    of the unfenced broker.
+    """
     is_leaving: bool
-    """Without it, broker 4 would stay in the ISR of [7, 4] when it leaves, because a fenced 5 has stayed in [7, 5]."""
+    """Whether its broker is leaving. Without this, broker 4 would stay in the ISR of [7, 4] when it leaves, because
+    a fenced 5 has stayed in [7, 5].
+    """
     stopped_uncleanly: bool
-    """Without it, a replica that may have lost the end of its log would become eligible to lead."""
+    """Whether its broker shut down uncleanly. Without this, a replica that may have lost the end of its log would
+    become eligible to lead.
+    """
     is_absent: bool
-    """Without it, a partition that a recovery has suspended would get a leader, like one whose broker is fenced."""
+    """Whether its broker has been absent since a recovery. Without this, a suspended partition would get a leader,
+    like one whose broker is fenced.
+    """
     served_until: int
-    """Without it, the replica that left first could remain as the last member of an ISR, and later lead."""
+    """Its departure order. Without this, the replica that left first could remain as the last member of an ISR, and
+    later lead.
+    """
 
 
 class _RoleNumbers(dict[tuple[int, bytes], int]):

@@ -112,6 +112,7 @@ class _Requested(Decisions):
         return results
 
     def _why_not(self, topic: TopicImage | None, name: str, index: int) -> tuple[ErrorCode, str]:
+        """Returns the error code and message for a partition whose leader did not change."""
         if topic is None:
             return ErrorCode.unknown_topic_or_partition, f"No such topic as {name}"
         partition = topic.partition(index)

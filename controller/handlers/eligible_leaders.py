@@ -1,12 +1,12 @@
 """Rules for min.insync.replicas while eligible leader replicas are enabled (KIP-966).
 
-The number determines which replicas are eligible, so every controller must use the same one: there is a value for the
-cluster, and none for single brokers. A list of eligible replicas is valid only for the number it was made with, and is
-cleared when that changes: a replica that left an ISR of two has every committed write while writes need two, and not
-any more once they need one.
+The value determines which replicas are eligible, so every controller must use the same one: there is a
+cluster-level value, and no per-broker value. A list of eligible replicas is cleared when the value changes. For
+example, a replica that left an ISR of two has every committed write while writes need two replicas, but not once
+they need only one.
 
-The cluster's value overrides the brokers' files, and comes from the controller's file if there is none yet. So enabling
-the feature may lower the number.
+The cluster-level value overrides the brokers' static configuration. If there is none yet, it is taken from the
+controller's configuration file. So enabling the feature may lower the effective value.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -52,8 +52,8 @@ def first_records(image: MetadataImage, config: ControllerConfig) -> Iterator[Co
 
 
 def min_isr_fall(context: Context, static_values: Mapping[int, int]) -> MinIsrDecrease:
-    """Compares min.insync.replicas before and after `first_records`. `in_files` has each broker's static value, as
-    far as the client knows it.
+    """Compares min.insync.replicas before and after `first_records`. `static_values` has each broker's static
+    value, as far as the client knows it.
     """
     image = context.image
     cluster_value = image.configs.of(ResourceType.BROKER, CLUSTER).get(MIN_ISR)

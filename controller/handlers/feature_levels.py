@@ -212,7 +212,7 @@ def _reasons_against(context: Context, name: str, level: int) -> Iterator[str]:
             )
     unregistered = set(context.voters.last.ids) - {*controllers, context.config.node_id}
     for voter_id in context.kafkas_voters():
-        # A registration of Quorate is that of the controller which this voter has replaced.
+        # A Quorate registration belongs to the controller that this voter has replaced.
         if voter_id not in controllers or controllers[voter_id].is_quorate:
             unregistered.add(voter_id)
     for controller_id in sorted(unregistered):

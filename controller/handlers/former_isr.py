@@ -37,7 +37,9 @@ from quorate.metadata.image.patterns import Trait
 from quorate.metadata.records import NO_LEADER, UNCHANGED, PartitionChangeRecord
 
 SHUTDOWN_WAIT_MS: Final = 60_000
-"""It outlasts the 30 s for which a broker's AlterPartition can wait for a dead controller."""
+"""How long a leader's controlled shutdown waits for its followers. This outlasts the 30 s for which a broker's
+AlterPartition can wait for a dead controller.
+"""
 
 
 # --- remembering and forgetting
@@ -200,7 +202,7 @@ def after_restart(restart: Restart, context: Context, broker_id: int, rows: Slic
 
 
 def before_unregistration(context: Context, broker_id: int, rows: Slice) -> Records:
-    """Holds the partitions of a leader that the operator gives up."""
+    """Holds the partitions that depend on a broker which the operator is unregistering."""
     state = context.image.recovery_state
     holds = [hold for _, hold in _depending_on(context, broker_id, rows)]
     if state is None or not holds or broker_id in state.given_up_brokers:

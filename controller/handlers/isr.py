@@ -135,7 +135,7 @@ def unfence(context: Context, broker: BrokerRegistration) -> BrokerChange:
 def end_absence(
     context: Context, broker_id: int, then: Callable[[Context], BrokerChange], *, is_given_up: bool
 ) -> BrokerChange:
-    """Settles the partitions that an absent broker has kept suspended, and continues with `then`.
+    """Resumes the partitions that were suspended for an absent broker, and continues with `then`.
 
     The broker stays absent until the last slice. Otherwise a failover would leave ISRs from which anyone is elected.
     """
@@ -196,7 +196,7 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
 
 
 def remove_missing_replicas(context: Context, restart: Restart) -> BrokerChange:
-    """Removes a broker from its ISRs, and takes the eligibility from the replicas that its restart has cost.
+    """Removes a restarted broker from its ISRs, and makes the replicas that it has lost ineligible to lead.
 
     The registration erases which disk is missing, so all slices are steps of the operation that writes it.
     """
@@ -278,7 +278,9 @@ def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[U
 
 
 def leads_something(context: Context, broker_id: int) -> bool:
-    """Tells whether the broker may lead a partition. If one slice does not find all its partitions, it may."""
+    """Tells whether the broker leads a partition. It also returns True if the broker has more partitions than one
+    slice checks.
+    """
     first = _first_slice(context, broker_id)
     return first.has_more or len(first.led) > 0
 
@@ -342,7 +344,9 @@ def _in_steps(
 
 
 def _lead_in_steps(broker: BrokerRegistration, context: Context) -> BrokerChange:
-    """Elects a broker that was just unfenced. The other order could leave a fenced leader, so Kafka has this one."""
+    """Elects a newly unfenced broker, one slice per step. As in Kafka, the unfencing comes first, because the
+    opposite order could leave a fenced leader.
+    """
     stages = find_partitions(lambda: context.image, broker.id, context.partitions_per_slice)
     return _in_steps(
         lambda step, _, rows: _given_to(step, broker, rows), broker.id, stages.others, (), context

@@ -1,12 +1,14 @@
 """Decides which replicas stay eligible to lead when a broker loses a log directory.
 
-A loss of data is judged for each replica. After a clean stop, those on the remaining disks stay eligible. Taking more
-away is not the safe side: without an eligible replica the last leader is elected, whatever it holds.
+Data loss is evaluated per replica. After a clean shutdown, the replicas on the remaining disks stay eligible.
+Making more of them ineligible is not safer: without an eligible replica, the last leader is elected even if its log
+is empty.
 
-A replica of a failed or missing disk is *doubtful*, and so is an unassigned one while a disk is missing. It returns
-empty, unless its folder is on a remaining disk, and no request tells which. So it is not eligible. But Kafka would
-elect it, and it may have the only copy, so a last leader that returns empty must not overwrite it. The list of last
-known replicas prevents that: its first entry is elected as the last resort, and the further ones are its successors.
+A replica on a failed or missing disk is *doubtful*, and so is an unassigned replica while a disk is missing. It
+returns empty unless its folder is on a remaining disk, and no request tells which is the case. So it is not
+eligible. But Kafka would elect it, and it may have the only copy, so a last leader that returns empty must not
+overwrite it. The list of last known replicas prevents that: its first entry is elected as the last resort, and the
+other entries are its successors.
 """
 
 from uuid import UUID
