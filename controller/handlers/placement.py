@@ -132,7 +132,7 @@ def _too_few(brokers: list[Candidate], replication_factor: int, left_out: Sequen
     else:
         why = f"All brokers that can take new replicas are stopped or fenced: {ids}."
         remedy = (
-            "Start a stopped broker or, if it is gone for good, remove it with "
+            "Start a stopped broker or, if it is decommissioned, remove it with "
             f"`quorate brokers unregister --id {ids if len(brokers) == 1 else 'ID'}`."
         )
     sentences = [f"Unable to replicate the partition {replication_factor} time(s):", why, *left_out, remedy]
