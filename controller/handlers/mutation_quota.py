@@ -131,22 +131,22 @@ class MutationQuotas:
 
 
 def quota_of(
-    quotas: QuotasImage, user: str, client_id: str, former: str | None = None
+    quotas: QuotasImage, user: str, client_id: str, former_user: str | None = None
 ) -> tuple[BucketKey, float] | None:
     """The most specific quota that applies (KIP-546's order), and the key of its bucket.
 
     `former`: the user's second spelling. Among equally specific quotas, that of `user` comes first.
     """
-    names = (user,) if former is None else (user, former)
-    both, of_user, of_client = (user, client_id), (user, ""), ("", client_id)
+    names = (user,) if former_user is None else (user, former_user)
+    pair_key, user_key, client_key = (user, client_id), (user, ""), ("", client_id)
     lookups: tuple[tuple[QuotaKey, BucketKey], ...] = (
-        *[(((_CLIENT, client), (_USER, name)), both) for client in (client_id, None) for name in names],
-        *[(((_USER, name),), of_user) for name in names],
-        (((_CLIENT, client_id), (_USER, None)), both),
-        (((_CLIENT, None), (_USER, None)), both),
-        (((_USER, None),), of_user),
-        (((_CLIENT, client_id),), of_client),
-        (((_CLIENT, None),), of_client),
+        *[(((_CLIENT, client), (_USER, name)), pair_key) for client in (client_id, None) for name in names],
+        *[(((_USER, name),), user_key) for name in names],
+        (((_CLIENT, client_id), (_USER, None)), pair_key),
+        (((_CLIENT, None), (_USER, None)), pair_key),
+        (((_USER, None),), user_key),
+        (((_CLIENT, client_id),), client_key),
+        (((_CLIENT, None),), client_key),
     )
     for entity, key in lookups:
         rate = quotas.of(entity).get(RATE)

@@ -184,9 +184,9 @@ def changes_anything(record: PartitionChangeRecord) -> bool:
     )
 
 
-def without(members: Iterable[int], *gone: int | None) -> tuple[int, ...]:
+def without(members: Iterable[int], *excluded: int | None) -> tuple[int, ...]:
     """Returns the other members, in order."""
-    return tuple([member for member in members if member not in gone])
+    return tuple([member for member in members if member not in excluded])
 
 
 def directories_for(

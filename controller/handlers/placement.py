@@ -124,18 +124,23 @@ def _starts(leaders: int, size: int, racks: int, factor: int) -> tuple[int, ...]
 def _too_few(brokers: list[Candidate], replication_factor: int, left_out: Sequence[str]) -> RequestRejected:
     ids = listed([broker.id for broker in brokers]) if brokers else "none"
     if replication_factor > len(brokers):
-        why = (
+        reason = (
             f"The target replication factor of {replication_factor} cannot be reached because only "
             f"{len(brokers)} broker(s) can take new replicas: {ids}."
         )
         remedy = "Add brokers that can take replicas, or ask for fewer replicas."
     else:
-        why = f"All brokers that can take new replicas are stopped or fenced: {ids}."
+        reason = f"All brokers that can take new replicas are stopped or fenced: {ids}."
         remedy = (
             "Start a stopped broker or, if it is decommissioned, remove it with "
             f"`quorate brokers unregister --id {ids if len(brokers) == 1 else 'ID'}`."
         )
-    sentences = [f"Unable to replicate the partition {replication_factor} time(s):", why, *left_out, remedy]
+    sentences = [
+        f"Unable to replicate the partition {replication_factor} time(s):",
+        reason,
+        *left_out,
+        remedy,
+    ]
     return RequestRejected(ErrorCode.invalid_replication_factor, " ".join(sentences))
 
 

@@ -140,15 +140,15 @@ def _check_address(text: str) -> None:
 
 
 def _check_value(op: OpData, allowed: Mapping[str, bool], entity: tuple[EntityData, ...]) -> None:
-    whole = allowed.get(op.key)
-    if whole is None:
+    is_integer = allowed.get(op.key)
+    if is_integer is None:
         reject(
             ErrorCode.invalid_request,
             f"Invalid configuration key {op.key} for {_named(entity)}: the valid keys are {', '.join(allowed)}.",
         )
     if not math.isfinite(op.value) or op.value <= 0:
         reject(ErrorCode.invalid_request, f"Quota {op.key} must be greater than 0, and is {op.value}.")
-    if whole and op.value != math.floor(op.value):
+    if is_integer and op.value != math.floor(op.value):
         reject(ErrorCode.invalid_request, f"Quota {op.key} must be a whole number, and is {op.value}.")
     if op.value > _LARGEST.get(op.key, math.inf):
         reject(

@@ -126,8 +126,8 @@ class CounterRaise:
         state = context.image.recovery_state
         assert state is not None
         if not state.is_decided:
-            ended = [broker_id for broker_id in state.running_brokers if _has_ended(context, broker_id)]
-            silent = sorted({*self._roll_call.silent(context.image), *ended})
+            exited_ids = [broker_id for broker_id in state.running_brokers if _has_ended(context, broker_id)]
+            silent = sorted({*self._roll_call.silent(context.image), *exited_ids})
             decision = _decide(_with_absent(state, silent), context.wall_ms)
             return ControllerResult([*decision, *_fenced(context, silent)], None)
         row_count = len(context.image.topics.table.pages) * PAGE_ROWS
