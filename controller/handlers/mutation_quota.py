@@ -133,9 +133,10 @@ class MutationQuotas:
 def quota_of(
     quotas: QuotasImage, user: str, client_id: str, former_user: str | None = None
 ) -> tuple[BucketKey, float] | None:
-    """The most specific quota that applies (KIP-546's order), and the key of its bucket.
+    """Returns the most specific quota that applies (KIP-546's order), and the key of its bucket.
 
-    `former`: the user's second spelling. Among equally specific quotas, that of `user` comes first.
+    `former_user` is the former spelling of the user's name. Among equally specific quotas, that of `user` comes
+    first.
     """
     names = (user,) if former_user is None else (user, former_user)
     pair_key, user_key, client_key = (user, client_id), (user, ""), ("", client_id)

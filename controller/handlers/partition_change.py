@@ -337,6 +337,7 @@ def _elect(
     election: Election,
     last_resort: int,
 ) -> _Elected:
+    """Chooses the leader for this type of election. `last_resort` is the last known leader, or NO_LEADER."""
     complete = goal.isr or goal.eligible
 
     def valid(replica: int) -> bool:

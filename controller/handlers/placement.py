@@ -47,7 +47,7 @@ class Placer:
     """Places partitions on these candidates."""
 
     def __init__(self, candidates: Iterable[Candidate], left_out: Sequence[str] = ()) -> None:
-        """`left_out` has the sentences with which an error explains why other brokers are no candidates."""
+        """`left_out` explains why other brokers are not candidates, for error messages."""
         self._left_out = left_out
         self._brokers = sorted(candidates, key=lambda broker: broker.id)
         by_rack: dict[str, _RackMembers] = {}
@@ -64,7 +64,7 @@ class Placer:
         self._are_racks_equal = len(set(self._sizes)) == 1
         self._stripes: _Stripes | None = None
         self._turns_left = 0
-        """The turns that are left of the last topic's round, while every rack still has a leader for it."""
+        """How many more partitions fit into the current round before some rack runs out of leaders."""
 
     def place(
         self, partition_count: int, replication_factor: int, rng: random.Random

@@ -41,7 +41,7 @@ def _validate(validate: Callable[[Request], None], request: Request) -> None:
         validate(request)
     except PolicyViolation as violation:
         reject(ErrorCode.policy_violation, str(violation))
-    except SystemExit as error:  # as any other bug of a policy, it costs the request
+    except SystemExit as error:  # like any other bug in a policy, this fails only the request
         raise RuntimeError("the policy called sys.exit") from error
 
 

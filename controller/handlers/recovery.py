@@ -1,4 +1,4 @@
-"""What the controllers do after `storage recover` or `storage restore`: they raise counters, and await brokers.
+"""Raises counters and waits for brokers after `storage recover` or `storage restore`.
 
 A recovery continues from a copy that may lack the last changes. Brokers and clients still remember these counters of
 the lost history, so none of them may be issued twice, or go back:
@@ -172,6 +172,7 @@ def _fenced(context: Context, broker_ids: Sequence[int]) -> Iterator[BrokerRegis
 
 
 def _decide(state: RecoveryStateRecord, wall_ms: int) -> list[AnyDataRecord]:
+    """Returns the records that set the first epochs and producer id after the recovery."""
     decided = attrs.evolve(
         state,
         first_epoch=EPOCHS.first_unused(state.highest_epoch, state.known_at_ms, wall_ms),
@@ -231,7 +232,7 @@ def registration_offset(context: Context, broker: BrokerRegistration) -> int:
     """Returns the offset that a broker must have loaded to know its registration."""
     state = context.image.recovery_state
     if state is None:
-        # A log that has been through Kafka's controllers has raised epochs, but no longer their base.
+        # A log that Kafka controllers have led still has raised epochs, but no longer their base.
         is_offset = broker.epoch < context.next_offset + IDS.margin
         return broker.epoch if is_offset else 0
     if broker.epoch <= state.highest_broker_epoch:  # it registered with the old quorum
