@@ -128,7 +128,8 @@ def _rule(parts: re.Match[str], former_grants: bool) -> _Rule:
             raise
         if not former_grants:
             raise ValueError(
-                f"{error}. Release 0.1.0 accepted this rule; write it as for Kafka, or set {FORMER_SPELLING_KEY} until then"
+                f"{error}. Release 0.1.0 accepted this rule; write it as for Kafka, "
+                f"or set {FORMER_SPELLING_KEY} until then"
             ) from None
         return _Rule(text, formerly, formerly, _CASES[case])
     return _Rule(text, in_java, formerly or partial(_if_decided, in_java), _CASES[case])
