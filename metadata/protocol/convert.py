@@ -205,10 +205,10 @@ def _struct_plan(value_class: type, schema: Any, version: int, *, strict: bool) 
         fields.append(
             _wire_field(wire, attributes[name], old_form, annotations[name], version, strict=strict)
         )
-    own = {name: field for name, field in attributes.items() if OWN_TAG in field.metadata}
+    quorate_fields = {name: field for name, field in attributes.items() if OWN_TAG in field.metadata}
     if schema.__flexible__:
-        fields += [_own_field(name, field) for name, field in own.items()]
-    encoded_names.update(own)
+        fields += [_own_field(name, field) for name, field in quorate_fields.items()]
+    encoded_names.update(quorate_fields)
     dropped = [
         (name, field.default)
         for name, field in attributes.items()
@@ -307,22 +307,22 @@ _IMPLICIT: Final[dict[str, Any]] = {
 
 def _default(wire: Any, kind: str, nested: StructPlan | None, *, is_array: bool) -> Any:
     """The value of an absent field: its declared default, or the zero of its type."""
-    stated = wire.default
-    if stated is None and (is_array or kind != "uuid"):
+    declared = wire.default
+    if declared is None and (is_array or kind != "uuid"):
         return None
     if is_array:
         return ()
     if nested is not None:
         defaults = {field.name: field.default for field in (*nested.fields, *nested.tagged)}
         return nested.value_class(**defaults)
-    if stated is dataclasses.MISSING or stated is None:
+    if declared is dataclasses.MISSING or declared is None:
         return _IMPLICIT.get(kind, 0)
-    if isinstance(stated, datetime.timedelta):
-        return stated // datetime.timedelta(milliseconds=1)
+    if isinstance(declared, datetime.timedelta):
+        return declared // datetime.timedelta(milliseconds=1)
     if kind == "error_code":
-        return ErrorCode(stated)
-    check(not isinstance(stated, uuid.UUID), "no message has a uuid default but zero")
-    return stated if isinstance(stated, bool | str | bytes) else int(stated)
+        return ErrorCode(declared)
+    check(not isinstance(declared, uuid.UUID), "no message has a uuid default but zero")
+    return declared if isinstance(declared, bool | str | bytes) else int(declared)
 
 
 @attrs.define

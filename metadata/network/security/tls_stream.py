@@ -99,11 +99,13 @@ class TlsStream(trio.abc.Stream):
             return 0  # the connection broke: the writer task gets the same error
         encrypted = self._outgoing.read()
         try:
-            taken = os.write(descriptor, encrypted)
+            written_bytes = os.write(descriptor, encrypted)
         except OSError:
-            taken = 0  # the buffer is full, or the connection broke: the next flush gets the same error
-        if taken < len(encrypted):
-            self._left = encrypted[taken:]
+            written_bytes = (
+                0  # the buffer is full, or the connection broke: the next flush gets the same error
+            )
+        if written_bytes < len(encrypted):
+            self._left = encrypted[written_bytes:]
             trio.lowlevel.spawn_system_task(self._drain)
         return len(data)
 
