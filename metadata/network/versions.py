@@ -1,4 +1,4 @@
-"""The first request of a client connection: ApiVersions tells which versions both sides support (shell)."""
+"""Negotiates API versions with ApiVersions, the first request on a client connection (shell)."""
 
 import importlib.metadata
 from functools import cache

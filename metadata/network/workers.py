@@ -1,10 +1,12 @@
-"""Worker threads for work that would stop the event loop (shell).
+"""Worker threads for work that would block the event loop (shell).
 
-A leader whose loop stands still for a second loses its epoch. Work that grows with a request, a response or the image
-therefore runs in a thread, on immutable values. Each kind of work has one thread, so a long read delays no write.
+A leader whose event loop stalls for a second loses its leadership. Work that grows with a request, a response or
+the image therefore runs in a thread, on immutable values. Each kind of work has one thread, so a long read does not
+delay writes.
 
-A thread shares the interpreter with the loop. While one works, the interpreter switches more often: after each system
-call the loop waits for one switch. Full garbage collections wait too, since they visit every object in one step.
+Workers share the GIL with the event loop. While one runs, the switch interval is shortened, because the loop waits
+for one switch after each system call. Full garbage collections are deferred too, because they visit every object in
+one step.
 """
 
 import contextvars
@@ -27,7 +29,7 @@ _DEFERRED_COLLECTIONS: Final = 200
 async def run_blocking(
     work: Callable[[], T], *, limiter: trio.CapacityLimiter | None = None, abandon_on_cancel: bool = False
 ) -> T:
-    """Runs `work` in a thread. If none can be started, it runs here: a stall of the loop costs less than the node."""
+    """Runs `work` in a thread. If no thread can be started, it runs inline, because a stall is better than a crash."""
     began = False
 
     def in_thread() -> T:
@@ -63,9 +65,10 @@ class Worker(enum.Enum):
     def submit(
         self, work: Callable[[], T], then: Callable[[T], None], failed: Callable[[Exception], None]
     ) -> None:
-        """Calls `then` in the event loop with the result of `work`.
+        """Runs `work` in this worker, and calls `then` with its result in the event loop.
 
-        `failed` gets an exception of either. What it raises ends the process: see `supervision.survive`.
+        `failed` receives an exception from either. If `failed` raises, the process exits: see
+        `supervision.survive`.
         """
 
         async def run() -> None:
@@ -81,7 +84,7 @@ _LIMITERS: Final[trio.lowlevel.RunVar[dict[Worker, trio.CapacityLimiter]]] = tri
 
 
 class _SharedSetting:
-    """A setting of the interpreter that is changed while anybody holds it. Any thread may use it."""
+    """A reference-counted override of an interpreter setting. Any thread may hold it."""
 
     def __init__(self, get: Callable[[], Any], set_: Callable[[Any], None], value: Callable[[], Any]) -> None:
         self._get, self._set, self._value = get, set_, value

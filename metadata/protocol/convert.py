@@ -35,7 +35,7 @@ class UnencodableValue(ValueError):
 
 @attrs.frozen
 class OldForm:
-    """How versions up to `last` encode `field`: in another field, or with another meaning.
+    """Describes how versions up to `last` encode `field`: in another field, or with another meaning.
 
     `write` raises UnencodableValue where the old form cannot express the value.
     """
@@ -142,7 +142,7 @@ class WireField:
 
 @attrs.frozen(kw_only=True, eq=False)
 class StructPlan:
-    """One structure as one version writes it; untagged fields in wire order, tagged ones by tag."""
+    """The wire layout of one structure in one version: untagged fields in wire order, and tagged ones by tag."""
 
     value_class: type
     flexible: bool
@@ -166,7 +166,7 @@ def message_plan(value_class: type, version: int, *, is_request: bool) -> Struct
 
 @cache
 def without_own_tags(plan: StructPlan) -> StructPlan:
-    """The plan with Kafka's fields only, at every depth; the same object if it has no others."""
+    """Returns the plan without Quorate's own tagged fields at any depth, or the same object if it has none."""
     attributes = attrs.fields_dict(plan.value_class)
 
     def kafkas(fields: tuple[WireField, ...]) -> tuple[WireField, ...]:

@@ -1,5 +1,7 @@
-"""Requests that producers and consumers send to any broker: coordinators, producer ids, transactions (KIP-98, KIP-699,
-KIP-664, KIP-932)."""
+"""Requests that producers and consumers send to any broker.
+
+They concern coordinators, producer ids and transactions (KIP-98, KIP-699, KIP-664, KIP-932).
+"""
 
 from typing import ClassVar, Final
 

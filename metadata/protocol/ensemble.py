@@ -49,7 +49,7 @@ class DescribeMemberResponse:
     cluster_id: str = ""
     """The member's cluster id, which is empty if it has no log yet."""
     servers: str = ""
-    """The server lines of its configuration."""
+    """The `server.N` settings in the member's configuration."""
     oldest_format: int = 1
     newest_format: int = 1
     """The newest record format that the member reads (`ensemble.records`). Release 0.2 sends neither format field."""

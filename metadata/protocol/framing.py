@@ -1,7 +1,7 @@
 """Splits a Kafka connection's byte stream into frames: a four-byte length, then a request or a response.
 
-`FrameBuffer` is fed what the socket gave, in whatever pieces, and hands out whole frames. It knows nothing of
-sockets. An invalid length is an error of the peer, found before anything is allocated for it.
+`FrameBuffer` accepts bytes in chunks of any size, and returns complete frames. It does no I/O. An invalid length is
+a protocol error, and is detected before any memory is allocated for the frame.
 """
 
 import struct
@@ -41,7 +41,7 @@ class FrameBuffer:
 
     def __init__(self, limit: int = MAX_FRAME_BYTES) -> None:
         self._data = bytearray()
-        self._start = 0  # what lies before it was handed out
+        self._start = 0  # the bytes before this offset have been consumed
         self._limit = limit
         self.size = 0
         """The number of buffered bytes; at 0 the stream may end."""

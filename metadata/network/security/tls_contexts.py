@@ -1,10 +1,10 @@
-"""The TLS contexts of one listener, and their renewal (shell).
+"""Holds the TLS contexts of one listener, and reloads them when its keystore or truststore changes (shell).
 
-A node may both accept connections and make them with one listener's settings. Both sides change together, and only to
-stores that `tls_checks` finds no new fault in. A refused renewal is checked again until it works or is replaced: a
-certificate becomes valid, a peer learns of a new authority.
+A node may both accept and open connections with one listener's settings. The server and client contexts change
+together, and only if `tls_checks` finds no new problem in the stores. Rejected stores are checked again until they
+work or are replaced, because a certificate may become valid, or a peer may start to trust a new authority.
 
-`tls_checks` is imported where it is needed. It loads an X.509 parser, which most processes do without.
+`tls_checks` is imported lazily, because it loads an X.509 parser that most processes do not need.
 """
 
 import contextvars
@@ -59,7 +59,7 @@ class _Refusal:
 
 
 class _Refused(Exception):
-    """A renewal has faults."""
+    """Raised when renewed stores fail their checks."""
 
     def __init__(self, faults: "Sequence[Fault]") -> None:
         reasons = "; ".join(fault.why for fault in faults)
@@ -79,7 +79,9 @@ class TlsContexts:
         logger: logging.Logger | None = None,
         refuses_only_fatal: bool = False,
     ) -> None:
-        """`reread` gives the settings as config providers have them now, or raises TlsConfigError.
+        """Loads the stores.
+
+        `reread` returns the settings with the config providers' current values, or raises TlsConfigError.
 
         An owner that passes `reread` calls `renew` itself, in a thread. Otherwise a connection calls it, at most once a
         second, and no peer is asked. `logger` gets the reports of renewals in a host application, where
