@@ -31,8 +31,8 @@ def load_request_schema(key: int, version: int) -> Any:
     Raises:
         kio.index.UnknownEntity: there is no such version.
     """
-    own = _OWN_REQUESTS.get((key, version))
-    return _own_class(own) if own else kio.index.load_request_schema(key, version)
+    class_name = _OWN_REQUESTS.get((key, version))
+    return _own_class(class_name) if class_name else kio.index.load_request_schema(key, version)
 
 
 def load_response_schema(key: int, version: int) -> Any:
@@ -42,8 +42,8 @@ def load_response_schema(key: int, version: int) -> Any:
         kio.index.UnknownEntity: there is no such version.
     """
     key, version = _SAME_RESPONSE.get((key, version), (key, version))
-    own = _OWN_RESPONSES.get((key, version))
-    return _own_class(own) if own else kio.index.load_response_schema(key, version)
+    class_name = _OWN_RESPONSES.get((key, version))
+    return _own_class(class_name) if class_name else kio.index.load_response_schema(key, version)
 
 
 def _own_class(name: str) -> Any:
