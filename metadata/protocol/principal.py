@@ -17,7 +17,7 @@ _VERSION: Final = struct.Struct(">h")
 
 
 def encode_principal(principal: str, *, by_token: bool = False) -> bytes:
-    """`User:alice` as encoded in `EnvelopeRequest.request_principal`; `by_token`: by a delegation token."""
+    """Encodes a principal such as `User:alice` for an envelope. `by_token` says that it used a delegation token."""
     kind, _, name = principal.partition(":")
     out = bytearray(_VERSION.pack(0))
     write_data(out, _plan(), DefaultPrincipalData(type=kind, name=name, token_authenticated=by_token))

@@ -1,11 +1,12 @@
 """Decodes Kafka messages, with readers that are generated from each version's wire layout (`StructPlan`).
 
-A reader is Python source made field by field, as attrs makes its constructors: neighbouring fields of fixed size
-become one `struct` call, and nothing is looked up by name while reading. It trusts no length: an array must have
-room for its elements before the first is read, and a string or a structure that runs past the end leaves a
-position behind it, which the next read or the final comparison with the frame's size finds. Bytes left over are
-an error too, so a message that was written in another version is rejected rather than half understood. The elements of
-each list are counted before they are read (`sizes`).
+A reader is generated Python source, like an attrs constructor. Adjacent fixed-size fields become one `struct` call,
+and nothing is looked up by name while reading.
+
+No length is trusted. An array must fit in the remaining bytes before its first element is read, and its elements
+are counted first (`sizes`). A string or structure that overruns the buffer is detected by the next read, or by the
+final comparison with the frame size. Trailing bytes are an error too, except after a request, where Kafka ignores
+them.
 
 With loops over the fields in place of the generated readers and writers, a large Metadata response takes 1.3 to 1.4
 times as long.
@@ -62,7 +63,7 @@ def read_message(
     is_request: bool,
     elements: ElementCount | None = None,
 ) -> Any:
-    """The message that begins at `position` and fills the rest of the buffer.
+    """Decodes the message that begins at `position` and fills the rest of the buffer.
 
     Bytes behind a request are ignored, as Kafka does: librdkafka's `list_topics` sends three of them.
 
@@ -118,7 +119,7 @@ def _data_reader(plan: StructPlan) -> Read:
 
 
 def skip_tags(buffer: bytes, position: int, elements: ElementCount | None = None) -> int:
-    """The end of a section of tagged fields none of which is known.
+    """Skips a section of tagged fields, and returns the position after it.
 
     Raises:
         RemoteProtocolError: the section does not end inside the buffer.

@@ -1,4 +1,4 @@
-"""The layout of a message in one version: kio's class, or one of `own_schemas` for a message that kio lacks."""
+"""Loads the schema of one message version, from kio or, if kio lacks it, from `own_schemas`."""
 
 import importlib
 from collections.abc import Mapping
