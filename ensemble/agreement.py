@@ -242,7 +242,10 @@ def _address_differences(config: MemberConfig, answers: Answers) -> Iterator[str
                 or is_wildcard(peer_server.host)
             )
             if not is_same_host or own_server.port != peer_server.port:
-                yield f"member {peer} has {peer_server.line(member_id)}, but this member has {own_server.line(member_id)}"
+                yield (
+                    f"member {peer} has {peer_server.line(member_id)}, "
+                    f"but this member has {own_server.line(member_id)}"
+                )
 
 
 def _unlisted_voters(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
@@ -265,7 +268,8 @@ def _outdated_lines(config: MemberConfig, voters: VoterSet) -> Iterator[str]:
         if endpoint is not None and is_outdated(listed_server, endpoint):
             yield (
                 f"member {peer} votes at {Address(endpoint.host, endpoint.port)}, but member {config.member_id} lists "
-                f"it at {listed_server.address}: give server.{peer} one address in every file, and restart the members in turn"
+                f"it at {listed_server.address}: "
+                f"give server.{peer} one address in every zoo.cfg, and restart the members in turn"
             )
 
 

@@ -214,7 +214,8 @@ class PeerService:
         if not missing or not self._node.leads:
             return []
         text = (
-            f"The voters include only {len(participants) - len(missing)} of the {len(participants)} listed participants, so writes "
+            f"The voters include only {len(participants) - len(missing)} "
+            f"of the {len(participants)} listed participants, so writes "
             f"reach fewer disks than the server lines say. Without a vote: member {', '.join(map(str, missing))}."
         )
         return [text]

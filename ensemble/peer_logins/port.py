@@ -30,7 +30,10 @@ _HEAD_BYTES: Final = _LENGTH_BYTES + len(_HANDSHAKE_KEY)
 """A request begins with its length and its API key."""
 _MAX_TOKEN_BYTES: Final = 128 * 1024
 """The largest tickets are those of Active Directory, with 64 KiB."""
-_NO_SASL_ADVICE: Final = f"Give a member {ENABLE}=true and {LEARNER_REQUIRES}=true, and a command its credentials in --command-config"
+_NO_SASL_ADVICE: Final = (
+    f"Give a member {ENABLE}=true and {LEARNER_REQUIRES}=true, "
+    "and a command its credentials in --command-config"
+)
 
 
 class QuorumPortSecurity:

@@ -92,7 +92,8 @@ def check_trace(config: MemberConfig, files: Files, *, has_tree: bool) -> None:
             "This directory is an outdated copy of the member's log",
             where=configured_dir,
             why=f"{trace} says that the member last ran on {previous_dir}, and the log there is longer",
-            remedy=f"set dataLogDir={previous_dir} again. To start on the copy, without the later writes, move {trace} away",
+            remedy=f"set dataLogDir={previous_dir} again. To start on the copy, "
+            f"without the later writes, move {trace} away",
         )
 
 
