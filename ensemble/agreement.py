@@ -311,7 +311,7 @@ class Rivals:
         """The cluster id of the successor that a peer of this ensemble says it has met.
 
         This member does not pass such a report on. Otherwise two members would repeat it to each other, and would
-        stand down for ever, even after the successor has gone.
+        stand down forever, even after the successor has gone.
         """
 
     def note(self, peer: NodeId, answer: Answer) -> None:

@@ -369,7 +369,7 @@ def _mode(config: MemberConfig, node: RaftNode) -> Mode | None:
 
 
 def _configuration(config: MemberConfig, mode: Mode) -> dict[str, object]:
-    """Returns the values that the word `conf` reports, under the names that Apache's server gives them."""
+    """Returns the values that the word `conf` reports, under the names that Apache ZooKeeper gives them."""
     values: dict[str, object] = {
         "dataDir": (config.data_dir or config.directory).absolute(),
         "dataLogDir": config.directory.absolute(),

@@ -70,7 +70,7 @@ def wait_for_the_leader_is_limited(connection: Connection) -> None:
 def wait_for_records_is_limited(connection: Connection) -> None:
     """Checks that a wait for committed records has a deadline.
 
-    Otherwise a lagging member could block reads for ever.
+    Otherwise a lagging member could block reads forever.
     """
     lease = connection.lease
     check(

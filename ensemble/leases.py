@@ -289,7 +289,7 @@ class Leases:
         unread_before = connection.lease.unread_bytes
         unread_now = connection.link.unread_bytes
         connection.lease.unread_bytes = unread_now
-        # A client that takes no responses may be dead, and its old bytes would keep its session for ever.
+        # A client that takes no responses may be dead, and its old bytes would keep its session forever.
         # Otherwise the member is the slow one, and any waiting byte may be a ping.
         known_bytes = unread_before if connection.link.is_congested else 0
         if unread_now > known_bytes:

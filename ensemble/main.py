@@ -123,7 +123,7 @@ class Running:
 async def run_member(config: MemberConfig, on_ready: Callable[[Running], None], stop: trio.Event) -> None:
     """Runs a member until `stop` is set, and calls `on_ready` once it serves. It raises the errors of `running_member`.
 
-    A member that is still starting is cancelled, because it may wait for its peers for ever. One that runs shuts down
+    A member that is still starting is cancelled, because it may wait for its peers forever. One that runs shuts down
     gracefully, so that a leader can hand over.
     """
 
@@ -300,7 +300,7 @@ def _read_cluster_id(config: MemberConfig, files: Files) -> str:
 
 
 def _open(config: MemberConfig, files: Files) -> OpenDirectory:
-    """Opens the log. A member without peers must be its only voter, or it would wait for an election for ever."""
+    """Opens the log. A member without peers must be its only voter, or it would wait for an election forever."""
     directory = open_directory(
         config.directory,
         node_id=config.member_id,

@@ -7,7 +7,7 @@ The encoding is Jute, ZooKeeper's own: big-endian numbers, and a length before e
     znode        path · data · ACL · owner, czxid, mzxid, pzxid, ctime, mtime i64 · version, aversion, creates i32
                  · lifetime i64
 
-The journal of releases 0.1 had transactions in the same form.
+The journal of release 0.1 had transactions in the same form.
 
 Members tell each other which formats they read (DescribeMember), and use a later one only where it is read:
 
@@ -238,7 +238,7 @@ def write_node(writer: Writer, path: str, node: Node) -> None:
 
 
 def read_nodes(reader: Reader, *, with_lifetimes: bool = True) -> Iterator[tuple[str, Node]]:
-    """Yields each znode with its path, up to the reader's end. The snapshots of releases 0.1 have no lifetimes."""
+    """Yields each znode with its path, up to the reader's end. The snapshots of release 0.1 have no lifetimes."""
     while not reader.at_end():
         path = reader.text()
         data = reader.buffer()

@@ -31,7 +31,7 @@ class Server:
     port: int
     """The quorum port. All traffic between members uses it."""
     election_port: int
-    """Apache's server needs this second port. Here it is only published, and nothing listens on it."""
+    """Apache ZooKeeper needs this second port. Here it is only published, and nothing listens on it."""
     is_observer: bool = False
     client_address: str | None = None
     """`HOST:PORT` for clients, if the line has one. It is never guessed, because Curator connects to whatever is

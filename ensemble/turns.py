@@ -46,7 +46,7 @@ class Turns:
         if not self._heavy:
             return _pop_first(self._light)
         if self._light_turns_left is None:
-            # Light connections that come later are not counted, or the heavy ones could wait for ever.
+            # Light connections that come later are not counted, or the heavy ones could wait forever.
             self._light_turns_left = len(self._light)
         if self._light_turns_left == 0 or not self._light:
             self._light_turns_left = None

@@ -1,4 +1,4 @@
-"""The configuration of a member's process, and how it is read from the zoo.cfg of Apache's server.
+"""The configuration of a member's process, and how it is read from the zoo.cfg of Apache ZooKeeper.
 
 member_config.py   the result: `MemberConfig`
 zoo_cfg.py         reads the file, with the help of the modules below; read it first
@@ -10,6 +10,6 @@ tls_keys.py        the keystores of both kinds of ports
 jvm_flags.py       the system properties that zkServer.sh would pass
 image_variables.py the variables of other container images, which get a warning
 key_reader.py      gives those modules the keys, and collects their problems and warnings
-unused_keys.py     the keys of Apache's server that are ignored or refused here, each with the reason
+unused_keys.py     the keys of Apache ZooKeeper that are ignored or refused here, each with the reason
 values.py          parses single values
 """

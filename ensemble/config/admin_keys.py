@@ -1,6 +1,6 @@
 """Reads the keys of the AdminServer (shell).
 
-Apache's server opens that port by default, and earlier releases of Quorate ignored these keys. So the port opens only
+Apache ZooKeeper opens that port by default, and earlier releases of Quorate ignored these keys. So the port opens only
 if a key asks for it, and no value stops the start: whatever is wrong leaves the port closed, with a warning.
 """
 

@@ -154,7 +154,7 @@ def _read_timeouts(keys: KeyReader, tick_ms: int) -> tuple[int, int]:
 def _read_request_bytes(keys: KeyReader) -> int:
     """Returns the size limit of a request.
 
-    A bad value only gets a warning, because Apache's server starts with its default if it cannot read the value.
+    A bad value only gets a warning, because Apache ZooKeeper starts with its default if it cannot read the value.
     """
     key = "jute.maxbuffer"
     text = keys.read_text(key)
@@ -258,7 +258,7 @@ def _read_required_schemes(keys: KeyReader, offered: frozenset[str], *, has_user
 def _report_missing_users(keys: KeyReader, key: str, *, has_provider: bool) -> None:
     """Reports that SASL is required, but no client can authenticate.
 
-    Like Apache's server, the member starts all the same if a key names the SASL provider and there is no JAAS file.
+    Like Apache ZooKeeper, the member starts all the same if a key names the SASL provider and there is no JAAS file.
     """
     remedy = f"Set {JAAS_FILE} to a file whose Server section has users"
     if has_provider and not keys.is_given(JAAS_FILE):

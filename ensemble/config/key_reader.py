@@ -1,12 +1,12 @@
 """Reads and parses the keys of a zoo.cfg, and collects their problems and warnings (shell).
 
 A bad value does not raise an error. It is noted as a problem, and the caller gets its default and goes on. So the
-operator sees all problems at once. The reader also notes each key that was asked for. No list of the known keys is
-needed: a key that nobody has asked for by the end has no effect, and `judge_unused_keys` reports it.
+operator sees all problems at once. The reader also marks each key that is read as used. No list of the known keys is
+needed: a key that nobody has read by the end has no effect, and `judge_unused_keys` reports it.
 
-Apache's server turns the keys that it does not know into system properties with the prefix `zookeeper.`. So both are
+Apache ZooKeeper turns the keys that it does not know into system properties with the prefix `zookeeper.`. So both are
 one set of keys here, with or without the prefix. The properties in the JVM's flags are keys too. Where a key is given
-in several places, the command line overrides zoo.cfg, and zoo.cfg overrides the flags, as in Apache's server.
+in several places, the command line overrides zoo.cfg, and zoo.cfg overrides the flags, as in Apache ZooKeeper.
 """
 
 import os

@@ -16,7 +16,7 @@ from quorate.metadata.server.config.settings import InvalidSettings, Problem
 
 _SERVER_KEYS: Final = r"server\..*"
 _NO_ID: Final = "-1"
-"""Apache's server reads this in `myid` as if the file were missing."""
+"""Apache ZooKeeper reads this in `myid` as if the file were missing."""
 
 
 def read_servers(keys: KeyReader) -> tuple[dict[NodeId, Server], dict[NodeId, Address]]:
@@ -48,7 +48,7 @@ def read_servers(keys: KeyReader) -> tuple[dict[NodeId, Server], dict[NodeId, Ad
 
 
 def _add_dynamic_file(keys: KeyReader) -> None:
-    """Adds the keys of the separate file in which Apache's server may keep its server lines."""
+    """Adds the keys of the separate file in which Apache ZooKeeper may keep its server lines."""
     path = keys.read("dynamicConfigFile", parse_path, None)
     if path is None:
         return
@@ -128,7 +128,7 @@ def check_server_lines(keys: KeyReader, config: MemberConfig) -> None:
 
 
 def warn_of_quorum_port(keys: KeyReader, config: MemberConfig, *, has_tls: bool) -> None:
-    """Warns that a single server line opens a port. Apache's server ignores that line, so no firewall may cover it."""
+    """Warns that a single server line opens a port. Apache ZooKeeper ignores that line, so no firewall may cover it."""
     apache_ignores_single_line = keys.read_switch("standaloneEnabled", default=True)
     if apache_ignores_single_line and len(config.settings.servers) == 1:
         key = keys.matching(_SERVER_KEYS)[0]

@@ -122,7 +122,7 @@ def checked_key(entry: jaas.LoginEntry, section: str, service: str) -> library.S
 
 
 def _is_exactly_true(keys: KeyReader, key: str) -> bool:
-    """Reads a switch as Apache's server does, because existing ACLs name the identities that it has given."""
+    """Reads a switch as Apache ZooKeeper does, because existing ACLs name the identities that it has given."""
     if not keys.read_switch(key):
         return False
     if keys.read_text(key) != "true":

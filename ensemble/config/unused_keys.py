@@ -1,4 +1,4 @@
-"""The keys of Apache's server that have no effect here, each with the reason that the operator is given (pure).
+"""The keys of Apache ZooKeeper that have no effect here, each with the reason that the operator is given (pure).
 
 Most of them tune that server, and are ignored with a warning. A key about security or voting is refused, so the member
 does not start: ignoring it would admit clients, or count votes, against the operator's will.
@@ -86,7 +86,7 @@ ONLY_IN_FILE: Final = re.compile(
     r"|dynamicConfigFile|quorumListenOnAllIPs|standaloneEnabled|sslQuorum|metricsProvider\..*"
     r"|quorum\.auth\..*|quorum\.cnxn\.threads\.size"
 )
-"""Matches the keys that Apache's server reads only from zoo.cfg, and not from system properties."""
+"""Matches the keys that Apache ZooKeeper reads only from zoo.cfg, and not from system properties."""
 
 ABOUT_SECURITY: Final = re.compile(
     r"ssl|sasl|auth|acl|secur|super|jaas|kerberos|passw|^server\b", re.IGNORECASE

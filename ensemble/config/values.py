@@ -9,7 +9,7 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address, parse_bind_address
 
 MAX_INT: Final = 2**31 - 1
-"""Apache's server reads most numbers as Java's int."""
+"""Apache ZooKeeper reads most numbers as Java's int."""
 
 _JAVA_NUMBER: Final = re.compile(
     r"(?P<sign>[+-]?)"

@@ -92,7 +92,7 @@ def read_zoo_cfg(
 
 
 def _read_directory(keys: KeyReader, data_dir: pathlib.Path) -> pathlib.Path:
-    """Returns the directory of the log and its snapshots. Unlike Apache's server, a member keeps them together."""
+    """Returns the directory of the log and its snapshots. Unlike Apache ZooKeeper, a member keeps them together."""
     directory: pathlib.Path = keys.read("dataLogDir", parse_path, data_dir)
     # If dataLogDir is added to the file of a member that has run, the member would start empty beside its data.
     with contextlib.suppress(OSError):

@@ -33,7 +33,7 @@ class AdminServer(HttpServer):
         name = _path(request).removeprefix(self._prefix).removeprefix("/")
         if not name:
             return self._index()
-        # Scripts search the text for `"error" : null`, so the spaces are those of Apache's server. So is the status
+        # Scripts search the text for `"error" : null`, so the spaces are those of Apache ZooKeeper. So is the status
         # 200 for a command that has failed.
         text = json.dumps(await self._run(name), indent=2, separators=(",", " : "), default=str)
         return HttpResponse(status=http.HTTPStatus.OK, body=text.encode(), content_type=_JSON)

@@ -32,7 +32,7 @@ def dump(status: Status) -> str:
 
 
 def watches_by_session(status: Status) -> str:
-    """Returns the response to `wchc`. Like Apache's server, it leaves out the watches of children."""
+    """Returns the response to `wchc`. Like Apache ZooKeeper, it leaves out the watches of children."""
     paths_by_session: dict[str, list[str]] = {}
     for path, session in _first_watches(status):
         paths_by_session.setdefault(session, []).append(path)

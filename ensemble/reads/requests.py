@@ -221,7 +221,7 @@ class Reads:
     def _set_watches(self, connection: Connection, xid: int, request: SetWatches) -> Steps[list[bytes]]:
         """Sets the watches of a client that has reconnected, and sends the events that it has missed.
 
-        Above the limit it closes the connection, because clients ignore an error here, and would wait for ever.
+        Above the limit it closes the connection, because clients ignore an error here, and would wait forever.
         """
         state = self._state
         lists = (request.data, request.exist, request.child, request.persistent, request.recursive)

@@ -5,7 +5,7 @@ Read `conversion.py` first.
 
     conversion.py                                             writes that directory, and refuses a doubtful one
     source.py                                                 what the readers below return
-    old_journal.py, old_format.py                             read the server of releases 0.1, at a member's start
+    old_journal.py, old_format.py                             read the server of release 0.1, at a member's start
     apache_directory.py, apache_format.py, apache_replay.py   read Apache's version-2/, for `quorate zookeeper import`
     compression.py                                            unpacks Apache's snapshots
     new_ensemble.py                                           replaces a lost ensemble, for a restore or a recovery

@@ -45,7 +45,7 @@ _OPEN_ACL_NUMBER: Final = -1
 _END_OF_ZNODES: Final = "/"
 """The path that marks the end of the znodes in a snapshot, where the root's own path is empty."""
 _CONTAINER_OWNER: Final = -(2**63)
-"""Apache's server marks containers and TTL nodes by special values in the field for the owning session."""
+"""Apache ZooKeeper marks containers and TTL nodes by special values in the field for the owning session."""
 _TTL_MARKS: Final = (0xFF0000, 0x800000)
 """The upper 24 bits of a TTL node's owner. Release 3.5.3 wrote the second."""
 
@@ -132,7 +132,7 @@ def read_snapshot(data: bytes) -> Snapshot:
 
 
 def _read_acl(reader: Reader) -> tuple[Acl, ...]:
-    """Reads an ACL. An empty one becomes the open ACL, because Apache's server lets everybody use such a znode."""
+    """Reads an ACL. An empty one becomes the open ACL, because Apache ZooKeeper lets everybody use such a znode."""
     return reader.acl() or OPEN
 
 

@@ -65,7 +65,7 @@ class Replay:
         self._check_tree()
         tree = self._tree
         state: ServerState[Any] = ServerState(tree, last_zxid=max(last_zxid, newest_zxid(tree)))
-        # Apache's server deletes ephemerals without a session when it starts. Here they get one that soon expires.
+        # Apache ZooKeeper deletes ephemerals without a session when it starts. Here they get one that soon expires.
         timeouts_ms = dict.fromkeys(tree.owned, MIN_TIMEOUT_TICKS * TICK_MS)
         timeouts_ms.update(self._timeouts_ms)
         for session, timeout_ms in timeouts_ms.items():

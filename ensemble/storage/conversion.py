@@ -69,7 +69,7 @@ from quorate.metadata.zookeeper.state import ServerState
 from quorate.metadata.zookeeper.znodes import path_bytes, shortened
 
 ASIDE: Final = "before-conversion"
-"""The subdirectory that keeps the files of releases 0.1. It gets this name only once it has all of them."""
+"""The subdirectory that keeps the files of release 0.1. It gets this name only once it has all of them."""
 _MOVING: Final = f"{ASIDE}.incomplete"
 """The name of that subdirectory while the files are being moved."""
 _FENCE_TEXT: Final = (
@@ -86,7 +86,7 @@ MAX_ZXID: Final = 2**62
 def prepare_directory(
     config: MemberConfig, files: Files | None = None, *, may_be_empty: bool = False
 ) -> tuple[str, ...]:
-    """Checks the directory before a start, and converts the files of releases 0.1. Returns lines for the operator.
+    """Checks the directory before a start, and converts the files of release 0.1. Returns lines for the operator.
 
     With `may_be_empty`, it accepts a member that has run before and has no log now.
 
@@ -160,7 +160,7 @@ def _prepare_locked(config: MemberConfig, files: Files) -> tuple[str, ...]:
 
 
 def _apache_directories(config: MemberConfig) -> list[Path]:
-    """Returns the version-2/ directories that Apache's server would use with the same zoo.cfg."""
+    """Returns the version-2/ directories that Apache ZooKeeper would use with the same zoo.cfg."""
     parents = [config.directory]
     if config.data_dir is not None and config.data_dir != config.directory:
         parents.insert(0, config.data_dir)
@@ -168,7 +168,7 @@ def _apache_directories(config: MemberConfig) -> list[Path]:
 
 
 def _check_apache_has_not_written(config: MemberConfig, files: Files) -> None:
-    """Refuses the start if Apache's server has a log here that differs from the one that was imported."""
+    """Refuses the start if Apache ZooKeeper has a log here that differs from the one that was imported."""
     imported_fingerprints = b""
     if _IMPORTED in files.names(config.directory):
         imported_fingerprints = read_whole(files, config.directory / _IMPORTED)
@@ -185,7 +185,7 @@ def _check_apache_has_not_written(config: MemberConfig, files: Files) -> None:
 
 
 def _check_nothing_to_import(config: MemberConfig, files: Files) -> None:
-    """Refuses an empty start beside the data of Apache's server."""
+    """Refuses an empty start beside the data of Apache ZooKeeper."""
     _check_is_not_version_2(files, config.directory)
     for apache_directory in _apache_directories(config):
         if has_apache_data(files, apache_directory):
@@ -284,7 +284,7 @@ def _convert(config: MemberConfig, read: Callable[[], Source], files: Files) -> 
             why="the member with the data becomes the first voter",
             remedy="give the data to a voter, and start this member on an empty directory",
         )
-    # The fingerprints come first. If Apache's server writes during `read`, the next start then finds them outdated.
+    # The fingerprints come first. If Apache ZooKeeper writes during `read`, the next start then finds them outdated.
     fingerprints = b"".join(log_fingerprint(files, path) for path in _apache_directories(config))
     source = read()
     endpoint = NO_ENDPOINT if config.has_wildcard_host else config.endpoint(config.member_id)
@@ -399,7 +399,7 @@ def _write_snapshot(files: Files, path: Path, batches: Iterable[RecordBatch]) ->
 
 
 def _move_aside(files: Files, directory: Path) -> None:
-    """Moves the files of releases 0.1 to `ASIDE` (step 4), or finishes that after a crash."""
+    """Moves the files of release 0.1 to `ASIDE` (step 4), or finishes that after a crash."""
     names = files.names(directory)
     staging_dir = directory / _MOVING
     if not old_files(names) and _MOVING not in names:

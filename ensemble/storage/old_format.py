@@ -1,4 +1,4 @@
-"""Reads the journal and snapshot files of releases 0.1, which are sequences of frames with a checksum (pure).
+"""Reads the journal and snapshot files of release 0.1, which are sequences of frames with a checksum (pure).
 
     frame              magic u32 · length u32 · crc32c of the payload u32 · payload
     journal payload    the last zxid that was on disk before this frame i64 · transactions

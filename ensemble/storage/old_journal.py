@@ -1,4 +1,4 @@
-"""Reads the directory of the ZooKeeper server of releases 0.1, without changing it (shell, synchronous).
+"""Reads the directory of the ZooKeeper server of release 0.1, without changing it (shell, synchronous).
 
     journal.<last zxid before it, 16 hex digits>     frames of transactions
     snapshot.<its zxid, 16 hex digits>               the whole tree
