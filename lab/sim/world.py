@@ -372,7 +372,7 @@ class World:
         except AssertionError as violated:
             violation = f"a check of the simulated disk: {violated}"
         except Exception as problem:  # noqa: BLE001  any exception would have crashed a real node
-            violation = f"a node would have died of {problem!r}"
+            violation = f"a node would have crashed with {problem!r}"
         return Outcome(
             seed=self.seed,
             steps=steps,

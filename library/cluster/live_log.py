@@ -32,7 +32,9 @@ class LeaderSilent(NoResponse):
 
     def __init__(self, last: NoResponse) -> None:
         outcome = (
-            "the login there fails" if last.kind is Kind.REFUSED else "it does not respond to this client"
+            "authentication there fails"
+            if last.kind is Kind.REFUSED
+            else "it does not respond to this client"
         )
         summary = f"Only the leader's controller listener serves the metadata log, and {outcome}"
         super().__init__(summary, last.reasons, last.kind)

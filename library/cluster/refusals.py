@@ -44,7 +44,7 @@ class NotAuthorized(LogRefused):
 class LeaderUnlisted(LogRefused):
     """The leader's address is unknown. Kafka controllers report their addresses only since release 3.9."""
 
-    library_remedy = "upgrade Kafka's controllers to release 3.9 or later"
+    library_remedy = "upgrade the Kafka controllers to release 3.9 or later"
 
     def __init__(self, leader_id: int) -> None:
         super().__init__(

@@ -68,7 +68,7 @@ class Claim:
                 if error.code is not ErrorCode.QUOTA_EXCEEDED or not waits_for_room:
                     raise
             self._session.warn(
-                "The wait for %s goes on, but the ensemble has no room for its znode or watch (QUOTA_EXCEEDED). "
+                "The wait for %s continues, but the ensemble has no room for its znode or watch (QUOTA_EXCEEDED). "
                 "Free disk space or memory on the members, or raise the quota.",
                 self._path,
             )
