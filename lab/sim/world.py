@@ -387,7 +387,7 @@ class World:
         )
 
     def run_until(self, when_ms: int) -> None:
-        while (following := self.schedule.next_at()) is not None and following <= when_ms:
+        while (next_ms := self.schedule.next_at()) is not None and next_ms <= when_ms:
             self.schedule.run_next()
         self.schedule.now_ms = max(self.schedule.now_ms, when_ms)
 
@@ -437,7 +437,7 @@ class World:
         self.nemesis.heal()
         if self._availability is not None:
             self._availability.run()
-        took = self.run_while(lambda: self.leader() is None, LEADER_WITHIN_MS, "leader")
+        election_ms = self.run_while(lambda: self.leader() is None, LEADER_WITHIN_MS, "leader")
         if self.options.move_every_ms is not None:
             self._restart_lost_observers()
         self._format_stranded_observers()
@@ -456,7 +456,7 @@ class World:
         )
         if self.sessions is not None:
             check_end(self, self.sessions)
-        return took
+        return election_ms
 
     def _restart_lost_observers(self) -> None:
         """Restarts the observers that know no voter's current address."""

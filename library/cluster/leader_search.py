@@ -29,9 +29,9 @@ async def ask_leader(
     """
     deadline = trio.current_time() + timeout_ms / 1000
     while True:
-        left_ms = max(1, int((deadline - trio.current_time()) * 1000))
+        remaining_ms = max(1, int((deadline - trio.current_time()) * 1000))
         try:
-            response = await session.client.call_controller(DESCRIBE_QUORUM, left_ms)
+            response = await session.client.call_controller(DESCRIBE_QUORUM, remaining_ms)
         except RequestRejected as error:
             if error.code is ErrorCode.unsupported_version:
                 raise await _without_quorum(session) from None
@@ -51,6 +51,6 @@ async def ask_leader(
 
 async def _without_quorum(session: Access) -> NoQuorum:
     """Builds the error for a cluster in ZooKeeper mode, whose brokers alone do not support DescribeQuorum."""
-    seen = await session.client.describe(session.timeout_ms)
-    controller_id = None if seen.controller is None else seen.controller.id
+    cluster = await session.client.describe(session.timeout_ms)
+    controller_id = None if cluster.controller is None else cluster.controller.id
     return NoQuorum(", ".join(map(str, session.servers)), controller_id)

@@ -22,9 +22,13 @@ async def with_used_listener_first(
     if leader is None or not leader.listeners:
         return response
     used = leader.listeners[0]
-    given = _given_listener(session, response, leader)
-    if given is not None and given != used and await _is_kafkas(session, given):
-        used = given
+    bootstrap_listener = _given_listener(session, response, leader)
+    if (
+        bootstrap_listener is not None
+        and bootstrap_listener != used
+        and await _is_kafkas(session, bootstrap_listener)
+    ):
+        used = bootstrap_listener
     return attrs.evolve(response, nodes=tuple(_beginning_with(node, used.name) for node in response.nodes))
 
 

@@ -119,7 +119,7 @@ class Leader:
     async def snapshot(self, id: OffsetAndEpoch) -> LoadedSnapshot:
         """Downloads and verifies a snapshot."""
         data = bytearray()
-        kafkas_batches: list[RecordBatch] = []
+        kafka_batches: list[RecordBatch] = []
         position = 0
         size = 1
         with self.session.reporter.progress(f"Fetching snapshot {id}") as progress:
@@ -131,12 +131,12 @@ class Leader:
                 if self.is_kafka:
                     # Kafka's snapshots are several times as large as Quorate's, so they must not be in memory
                     # twice.
-                    kafkas_batches += _take_whole_batches(data)
+                    kafka_batches += _take_whole_batches(data)
                 progress(position)
         if not self.is_kafka:
             return await trio.to_thread.run_sync(_decode_snapshot, id, data, abandon_on_cancel=True)
-        kafkas_batches += kafka_format.read_batches(bytes(data))
-        return LoadedSnapshot(id, tuple(kafka_format.checked_snapshot(kafkas_batches)))
+        kafka_batches += kafka_format.read_batches(bytes(data))
+        return LoadedSnapshot(id, tuple(kafka_format.checked_snapshot(kafka_batches)))
 
     async def _snapshot_chunk(self, id: OffsetAndEpoch, position: int) -> raft.FetchSnapshotResponse:
         request = raft.FetchSnapshotRequest(
@@ -203,12 +203,18 @@ async def find_leader(session: Access) -> Leader:
 
 def _address_of(session: Access, quorum: wire.DescribeQuorumResponse, node_id: int) -> Address | None:
     """Returns a node's address, preferably on a listener of the bootstrap servers, which the client's settings fit."""
-    known = [listener for node in quorum.nodes for listener in node.listeners]
-    named = {listener.name for listener in known if Address(listener.host, listener.port) in session.servers}
-    own = [listener for node in quorum.nodes if node.node_id == node_id for listener in node.listeners]
-    if not own:
+    listeners = [listener for node in quorum.nodes for listener in node.listeners]
+    bootstrap_names = {
+        listener.name for listener in listeners if Address(listener.host, listener.port) in session.servers
+    }
+    node_listeners = [
+        listener for node in quorum.nodes if node.node_id == node_id for listener in node.listeners
+    ]
+    if not node_listeners:
         return None
-    chosen = next((listener for listener in own if listener.name in named), own[0])
+    chosen = next(
+        (listener for listener in node_listeners if listener.name in bootstrap_names), node_listeners[0]
+    )
     return Address(chosen.host, chosen.port)
 
 

@@ -96,11 +96,11 @@ class Attempt:
     def interrupt(self, why: str) -> None:
         """Ends the wait or the tenure. A holder keeps its znode, because it may still work."""
         self.acquired.set_exception(Closed(f"The lock {self.path} was not acquired.", why=why))
-        held = self.held
-        if held is None:
+        lock = self.held
+        if lock is None:
             self.give_up()
         else:
-            held.deadline.end(why, is_loss=False)
+            lock.deadline.end(why, is_loss=False)
 
     def finish(self, failure: BaseException | None) -> None:
         """Ends the caller's waits. `failure` is the reason why the lock was not acquired."""
@@ -133,5 +133,5 @@ class Attempts:
 
     def holding(self) -> dict[Attempt, Held]:
         """Returns the attempts whose lock is still in use by a holder or shielded work, even after a loss."""
-        wanted = [attempt for attempt in self._unfinished.copy() if not attempt.unused.done()]
-        return {attempt: attempt.held for attempt in wanted if attempt.held is not None}
+        in_use = [attempt for attempt in self._unfinished.copy() if not attempt.unused.done()]
+        return {attempt: attempt.held for attempt in in_use if attempt.held is not None}

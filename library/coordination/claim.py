@@ -76,11 +76,11 @@ class Claim:
 
     async def _look(self) -> Place | None:
         began = self._session.clock()
-        former_place = self._contender.place
+        former_entry = self._contender.place
         try:
             return await self._contender.look()
         finally:
-            if self._contender.place is not former_place:
+            if self._contender.place is not former_entry:
                 self.proof = began if self._proofs.trusts_write(began) else -math.inf
 
     async def first_proof(self, entry: Place) -> float:
