@@ -1,4 +1,4 @@
-"""Everything that determines what the page shows, and its form as one short text."""
+"""The lab's state: everything that determines what the page shows, and its encoding as one short string."""
 
 import base64
 import importlib.metadata

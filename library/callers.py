@@ -51,7 +51,7 @@ class Ending(Protocol):
 
 
 async def until_done(outcome: Pending[Any]) -> None:
-    """Waits without blocking the caller's event loop."""
+    """Waits for `outcome` without blocking the caller's event loop."""
     is_done = trio.Event() if _asyncio_task() is None else asyncio.Event()
     call_soon = _caller_of_this_loop()
     outcome.when_done(lambda: call_soon(is_done.set))
@@ -59,7 +59,7 @@ async def until_done(outcome: Pending[Any]) -> None:
 
 
 async def until_done_shielded(outcome: Pending[Any], within_s: float) -> None:
-    """Waits for at most that time. A cancellation takes effect only afterwards."""
+    """Waits for `outcome`, for at most `within_s`. A cancellation takes effect only afterwards."""
     if _asyncio_task() is None:
         with trio.move_on_after(within_s, shield=True):
             await until_done(outcome)
@@ -140,7 +140,7 @@ def _asyncio_task() -> "asyncio.Task[Any] | None":
 
 
 def _caller_of_this_loop() -> Callable[[Callable[[], object]], None]:
-    """Returns a function with which any thread has the running loop call something."""
+    """Returns a thread-safe function that schedules a callback on the running event loop."""
     schedule: Callable[[Callable[[], object]], object]
     if _asyncio_task() is None:
         schedule = trio.lowlevel.current_trio_token().run_sync_soon
@@ -192,7 +192,7 @@ def _cancelling_trio(ending: Ending) -> Iterator[None]:
 
 
 class _AsyncioWatch:
-    """Cancels a task until it has left its block.
+    """Cancels an asyncio task when its lease ends, and repeats that until the task has left its block.
 
     `asyncio.timeout` cannot ask whether its deadline has moved before it cancels. It also cancels only once, and a
     `TaskGroup` replaces that cancellation by the error of a child, which the block may catch.
@@ -237,7 +237,7 @@ class _AsyncioWatch:
         self._look_in(remaining_s or _CANCEL_AGAIN_S)
 
     def has_caused(self, error: asyncio.CancelledError) -> bool:
-        """Tells whether nobody else wants the task to end."""
+        """Whether this watch is the only cause of the cancellation."""
         if not self._cancellations or self._task.cancelling() > self._foreign_at_end + self._cancellations:
             return False
         if self._foreign_at_end <= self._foreign_at_start:
@@ -247,7 +247,7 @@ class _AsyncioWatch:
 
 
 def _has_foreign_cancellation(error: BaseException | None) -> bool:
-    """Tells whether this is another's cancellation, or has interrupted the cleanup after one."""
+    """Whether the error is a cancellation from elsewhere, or has interrupted the cleanup after one."""
     while error is not None:
         if isinstance(error, asyncio.CancelledError) and error.args != (_OUR_CANCELLATION,):
             return True

@@ -72,7 +72,10 @@ class Outcome:
 
 
 class World:
-    """Builds the cluster of a seed and runs it."""
+    """Builds the cluster of a seed and runs it.
+
+    `marks` counts the notable situations that the run reaches, so that tests can check the simulator's coverage.
+    """
 
     trace_class = Trace
 
@@ -206,6 +209,7 @@ class World:
         return FailoverScenario(self)
 
     def _fork(self) -> random.Random:
+        """Returns an independent random generator that is seeded from this world's."""
         return random.Random(self.rng.getrandbits(64))
 
     def _rivals(self) -> Rivals:
@@ -477,9 +481,8 @@ class World:
     def _format_stranded_observers(self) -> None:
         """Reformats each observer whose log lists no other existing voter, as in docs/recovery.md.
 
-        It trusts no server.
-
-        The log may name the observer itself, which then has not learnt of its removal from the voters.
+        Such an observer trusts no server. Its log may list the observer itself, if it has not learned of its
+        removal from the voters.
         """
         leader = self.leader()
         for node in self.nodes:

@@ -56,7 +56,7 @@ class ClientSettings:
 
 @attrs.frozen(kw_only=True)
 class Access:
-    """The cluster's client, the timeout, and where warnings go."""
+    """What a command or a feed needs to reach a cluster: its servers, client, credentials, timeout and reporter."""
 
     servers: tuple[Address, ...]
     timeout_ms: int

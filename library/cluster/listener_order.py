@@ -35,7 +35,7 @@ async def with_used_listener_first(
 def _given_listener(
     session: Access, response: DescribeQuorumResponse, leader: DescribeQuorumNode
 ) -> Listener | None:
-    """Returns the leader's listener with the name of one that is among the client's servers."""
+    """Returns the leader's listener that has the same name as a bootstrap server's listener, if any."""
     names = {
         listener.name
         for node in response.nodes

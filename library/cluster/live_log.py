@@ -26,7 +26,7 @@ _RETRY_INTERVAL_S: Final = 0.1
 
 
 class LeaderSilent(NoResponse):
-    """The cluster names a leader, which this client does not reach."""
+    """Raised when the cluster has a leader, but this client cannot reach it."""
 
     library_remedy = "make that listener reachable, and pass its client settings as `config`"
 
@@ -73,7 +73,7 @@ class LiveLog:
         self._end: Offset | None = None
         self.high_watermark: Offset | None = None
         self.identity: LogIdentity | None = None
-        """The log identity in the last response, from which all pieces that `next` has yet to return come."""
+        """The log identity in the last response. Everything that `next` has buffered comes from that log."""
         self.is_kafka = self.is_ensemble = False
 
     @property
@@ -93,12 +93,14 @@ class LiveLog:
         self._leader = None
 
     def follow(self, leader: Leader) -> None:
-        """Reads on from this leader. The former one may still respond although it is deposed, or may hang."""
+        """Switches to this leader and cancels the current read. The former leader may hang, or respond while
+        deposed.
+        """
         self._leader = leader
         self._reading.cancel()
 
     async def next(self, *, wait: bool) -> LoadedSnapshot | RecordBatch | None:
-        """The next piece: a batch, or a snapshot that replaces the log before it.
+        """Returns the next batch, or a snapshot that replaces the log before it. Returns None at the end.
 
         Without `wait` the log ends with the first known high watermark: a busy leader always has more.
 

@@ -78,11 +78,10 @@ class Leader:
         return len(agreed) >= majority
 
     async def _is_in_epoch(self, voter: Address) -> bool:
-        """Returns whether a voter is in this epoch. Every replica checks a Fetch's epoch before checking that it
-        leads.
+        """Whether a voter is in this epoch.
 
-        In a mixed quorum a voter may run another product than its leader, and Kafka knows only its own metadata
-        topic.
+        Followers can answer too, because every replica checks a Fetch's epoch before it checks that it leads. In a
+        mixed quorum a voter may run another product than its leader, and Kafka knows only its own metadata topic.
         """
         try:
             versions = await _call(self.session, voter, API_VERSIONS)
@@ -94,7 +93,7 @@ class Leader:
         return is_accepted and response.leader.epoch == self.epoch
 
     async def fetch(self, start: OffsetAndEpoch, max_bytes: int = MAX_BATCH_BYTES) -> raft.FetchResponse:
-        """The response to a replica whose log ends at `start`, with committed batches only."""
+        """Fetches the committed batches that follow `start`."""
         result = await self._fetch(start, max_bytes)
         self._check(result.error)
         return result
@@ -235,7 +234,7 @@ def _decode_snapshot(id: OffsetAndEpoch, data: bytearray) -> LoadedSnapshot:
 
 
 def _take_whole_batches(data: bytearray) -> list[RecordBatch]:
-    """Removes Kafka's batches from the beginning of `data`, and returns them. A batch that is cut off stays."""
+    """Removes the complete Kafka batches from the beginning of `data`, and returns them."""
     batches: list[RecordBatch] = []
     while True:
         try:

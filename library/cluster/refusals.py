@@ -5,7 +5,7 @@ from quorate.metadata.ids import Offset
 
 
 class LogRefused(ExplainedError):
-    """The cluster has responded, and this client cannot read on."""
+    """The base class for errors where the cluster responds, but this client cannot read the log."""
 
 
 class NoQuorum(LogRefused):

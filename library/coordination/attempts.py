@@ -32,7 +32,7 @@ class Held(NamedTuple):
 
 
 class Attempt:
-    """One wait for a lock, and the tenure that follows. `Holder.contend` gives the results."""
+    """One wait for a lock, and the period of holding it. `Holder.contend` completes its futures."""
 
     def __init__(
         self,

@@ -84,7 +84,7 @@ class Claim:
                 self.proof = began if self._proofs.trusts_write(began) else -math.inf
 
     async def first_proof(self, entry: Place) -> float:
-        """Returns a proof with which the lock may be used. Raises as `next_proof`."""
+        """Returns a proof that is recent enough to start using the lock. Raises the same errors as `next_proof`."""
         outdated = self._session.clock() - CHECK_SHARE * self._session.timeout_s
         if self.proof <= outdated:
             self.proof = await self._proofs.after(entry, outdated, is_urgent=True)
