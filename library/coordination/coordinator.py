@@ -311,7 +311,7 @@ def kazoo_client_of(coordinator: Coordinator) -> Client:
 
 def _settings(hosts: object, config: Config | None) -> ConnectSettings:
     if not isinstance(hosts, str):
-        raise InvalidArgument(f"hosts must be a text such as 'zk1:2181,zk2:2181', not {hosts!r}.")
+        raise InvalidArgument(f"hosts must be a string such as 'zk1:2181,zk2:2181', not {hosts!r}.")
     why = why_invalid_hosts(hosts)
     if why is not None:
         raise InvalidArgument(f"Invalid hosts: {hosts!r}.", why=why)
@@ -343,7 +343,7 @@ def _check_flag(name: str, value: object) -> None:
 
 def _checked_path(path: object) -> str:
     if not isinstance(path, str):
-        raise InvalidArgument(f"path must be a text such as '/locks/backup', not {path!r}.")
+        raise InvalidArgument(f"path must be a string such as '/locks/backup', not {path!r}.")
     why = why_invalid(path)
     if why is None and is_reserved(path):
         why = "it belongs to ZooKeeper itself"
@@ -358,5 +358,5 @@ def _checked_name(name: object) -> str | None:
     if name is None:
         return None
     if not isinstance(name, str) or len(name.encode(errors="replace")) > _MAX_NAME_BYTES:
-        raise InvalidArgument(f"name must be a text of at most {_MAX_NAME_BYTES} bytes.")
+        raise InvalidArgument(f"name must be a string of at most {_MAX_NAME_BYTES} bytes.")
     return name

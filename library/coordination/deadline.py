@@ -16,7 +16,7 @@ the request: a follower reports its clients every half tick, which is up to T/4.
 idle for T/3. So there the session lasts for 5T/12.
 """
 _NO_PROOF: Final = (
-    "no check of the lock succeeded in time: the ensemble was silent, or this process was paused"
+    "no check of the lock succeeded in time: the ensemble did not respond, or this process was paused"
 )
 
 

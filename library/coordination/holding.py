@@ -31,7 +31,7 @@ from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
 _REMEDIES: Final = {
-    ErrorCode.NO_AUTH: "log in as a user who may create, read and delete znodes there",
+    ErrorCode.NO_AUTH: "authenticate as a user who may create, read and delete znodes there",
     ErrorCode.AUTH_FAILED: "check user, password and mechanism, and make a new Coordinator",
     ErrorCode.NO_CHILDREN_FOR_EPHEMERALS: "choose a path that is not an ephemeral znode, or below one",
     ErrorCode.QUOTA_EXCEEDED: "free disk space or memory on the ensemble's members",

@@ -66,7 +66,7 @@ class Lock:
         try:
             return self._unused.pop()  # in one step, since two threads may try
         except IndexError:
-            raise RuntimeError("A Lock serves one block. Call lock() again for each.") from None
+            raise RuntimeError("A Lock can be used for only one block. Call lock() again for each.") from None
 
 
 class Election:

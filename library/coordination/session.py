@@ -34,7 +34,9 @@ class TokensWentBack(ZooKeeperError):
     def __init__(self, why: str) -> None:
         super().__init__(ErrorCode.RUNTIME_INCONSISTENCY)
         self.what, self.why = "Fencing tokens would go back.", why
-        self.remedy = "check the servers; if they have begun afresh, reset the stored tokens, and restart"
+        self.remedy = (
+            "check the servers; if they have started with empty data, reset the stored tokens, and restart"
+        )
 
 
 class Session:

@@ -59,9 +59,9 @@ def zookeeper_settings(
     for key in texts:
         if key in _UNSUPPORTED and key not in _KNOWN:
             if texts[key].lower() not in ("", "false"):
-                reject(key, "Quorate does not support this setting of TLS; remove it")
+                reject(key, "Quorate does not support this TLS setting; remove it")
         elif key.startswith(_PREFIXES) and key not in _KNOWN:
-            check_unknown(reader, key, _KNOWN | _UNSUPPORTED, _PROTECTIVE, "client of ZooKeeper")
+            check_unknown(reader, key, _KNOWN | _UNSUPPORTED, _PROTECTIVE, "ZooKeeper client")
     settings = connect_settings(hosts, texts, reject, reader.warn)
     if problems or reader.problems:
         raise InvalidSettings([*reader.problems, *problems])
@@ -77,7 +77,7 @@ def zookeeper_settings(
 def require_credentials_for_acls(settings: ConnectSettings, given: RawSettings) -> None:
     """Raises `InvalidSettings` if new znodes are to be restricted to the client, but it has no credentials."""
     if settings.acl == KafkaAcls(set_acl=True) and not authenticates(settings):
-        why = "it requires a login or a client certificate; add one, or remove this key"
+        why = "it requires SASL credentials or a client certificate; add one, or remove this key"
         raise InvalidSettings([Problem(origin=given.file, key=SET_ACL, value="true", why=why)])
 
 

@@ -188,7 +188,9 @@ class Feed:
 
 def _checked_servers(bootstrap: object) -> tuple[Address, ...]:
     if not isinstance(bootstrap, str):
-        raise InvalidArgument(f"bootstrap must be a text such as 'host1:9093,host2:9093', not {bootstrap!r}.")
+        raise InvalidArgument(
+            f"bootstrap must be a string such as 'host1:9093,host2:9093', not {bootstrap!r}."
+        )
     try:
         servers = parse_servers(bootstrap)
     except ValueError as error:
