@@ -265,10 +265,10 @@ class Coordinator:
         self._warn_of_other_timeout(holder)
 
     def _warn_of_other_timeout(self, holder: Holder) -> None:
-        wanted_s, granted_s = self._wanted_timeout_s, holder.session.timeout_s
-        if wanted_s is not None and not math.isclose(wanted_s, granted_s, abs_tol=0.01):
+        requested_s, granted_s = self._wanted_timeout_s, holder.session.timeout_s
+        if requested_s is not None and not math.isclose(requested_s, granted_s, abs_tol=0.01):
             log.warning(
-                "The ensemble has granted a session timeout of %g s in place of %g s.", granted_s, wanted_s
+                "The ensemble has granted a session timeout of %g s in place of %g s.", granted_s, requested_s
             )
 
     def _closing_wait(self) -> ClosingWait:

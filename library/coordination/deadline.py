@@ -69,10 +69,10 @@ class Deadline:
         """Blocks until it has ended, and returns whether it has. It relies on no other thread."""
         give_up_at = math.inf if timeout_s is None else system.elapsed_s() + timeout_s
         while remaining_s := self.remaining_s():
-            patience_s = give_up_at - system.elapsed_s()
-            if patience_s <= 0:
+            wait_s = give_up_at - system.elapsed_s()
+            if wait_s <= 0:
                 return False
-            self._end.wait(min(remaining_s, patience_s))
+            self._end.wait(min(remaining_s, wait_s))
         return True
 
     def on_end(self, callback: Callable[[], None]) -> None:

@@ -125,12 +125,12 @@ class Holder:
         with attempt.wanted:
             try:
                 await trio.lowlevel.checkpoint_if_cancelled()
-                held = await self._acquire(claim, attempt)
+                lock = await self._acquire(claim, attempt)
             except Exception as error:  # noqa: BLE001
                 return error
             self._holding.add(attempt)
-            attempt.acquired.set_result(held)
-            await self._keeper.keep(claim, held)
+            attempt.acquired.set_result(lock)
+            await self._keeper.keep(claim, lock)
         self._discard(self._holding, attempt)
         return None
 

@@ -55,7 +55,7 @@ class Keeper:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._keep_renewing)
             while True:
-                remaining = [held.deadline.remaining_s() for held in self._unreported]
+                remaining = [lock.deadline.remaining_s() for lock in self._unreported]
                 if not all(remaining):
                     self.report_losses()
                 await trio.sleep(min([_LOOK_EVERY_S, *filter(None, remaining)]))
@@ -63,12 +63,12 @@ class Keeper:
     def report_losses(self) -> None:
         """Logs the newly lost locks, in one line per reason. One line per lock would stall the loop."""
         lost: dict[str, list[str]] = {}
-        for held in list(self._unreported):
-            why = held.deadline.why_ended()
+        for lock in list(self._unreported):
+            why = lock.deadline.why_ended()
             if why is not None:
-                self._unreported.remove(held)
-                if held.deadline.is_lost:
-                    lost.setdefault(why, []).append(parent_of(held.place.znode))
+                self._unreported.remove(lock)
+                if lock.deadline.is_lost:
+                    lost.setdefault(why, []).append(parent_of(lock.place.znode))
         for why, paths in lost.items():
             log.warning("This process has lost %s: %s.", locks_text(paths), why)
 
@@ -89,17 +89,17 @@ class Keeper:
             self._drop(oldest, gone)
         newest = self._proofs.newest
         until = self.lasts_until(newest.sent)
-        present_session = self._session.zookeeper.session_id
-        for held, proof in list(self._proven.items()):
-            if present_session not in (0, held.place.session):
-                self._drop(held, expired())
-            elif held.place.session == newest.session and newest.sent > proof:
-                self._proven[held] = newest.sent
-                held.deadline.move_to(until)
+        current_session_id = self._session.zookeeper.session_id
+        for lock, proof in list(self._proven.items()):
+            if current_session_id not in (0, lock.place.session):
+                self._drop(lock, expired())
+            elif lock.place.session == newest.session and newest.sent > proof:
+                self._proven[lock] = newest.sent
+                lock.deadline.move_to(until)
 
-    def _drop(self, held: Held, gone: PlaceGone) -> None:
-        held.deadline.end(str(gone))
-        self._proven.pop(held, None)
+    def _drop(self, lock: Held, gone: PlaceGone) -> None:
+        lock.deadline.end(str(gone))
+        self._proven.pop(lock, None)
 
 
 def locks_text(paths: Sequence[str]) -> str:

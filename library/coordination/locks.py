@@ -43,9 +43,9 @@ class Lock:
         self._async_exits = contextlib.AsyncExitStack()
 
     def __enter__(self) -> Tenure:
-        ticket, held = self._use().acquire()
-        self._exits.enter_context(ticket.block(held))
-        return Tenure(ticket, held, is_in_block=True)
+        ticket, lock = self._use().acquire()
+        self._exits.enter_context(ticket.block(lock))
+        return Tenure(ticket, lock, is_in_block=True)
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
@@ -53,9 +53,9 @@ class Lock:
         self._exits.__exit__(kind, error, traceback)
 
     async def __aenter__(self) -> Tenure:
-        ticket, held = await self._use().acquire_async()
-        await self._async_exits.enter_async_context(ticket.async_block(held))
-        return Tenure(ticket, held, is_in_block=True)
+        ticket, lock = await self._use().acquire_async()
+        await self._async_exits.enter_async_context(ticket.async_block(lock))
+        return Tenure(ticket, lock, is_in_block=True)
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
@@ -95,7 +95,7 @@ class Election:
     @property
     def is_leader(self) -> bool:
         """Whether this candidate is currently the leader. It sends no request, and any thread may read it."""
-        return any(held.deadline.remaining_s() for held in self._attempts.holding().values())
+        return any(lock.deadline.remaining_s() for lock in self._attempts.holding().values())
 
     def close(self) -> None:
         """Withdraws from the election, which ends the current wait or tenure, and the loop.
@@ -132,18 +132,18 @@ class _Tenures:
     def __next__(self) -> Tenure:
         self._resign()
         try:
-            self._ticket, held = self._candidate.acquire()
+            self._ticket, lock = self._candidate.acquire()
         except Closed:
             raise StopIteration from None
-        return Tenure(self._ticket, held)
+        return Tenure(self._ticket, lock)
 
     async def __anext__(self) -> Tenure:
         self._resign()
         try:
-            self._ticket, held = await self._candidate.acquire_async()
+            self._ticket, lock = await self._candidate.acquire_async()
         except Closed:
             raise StopAsyncIteration from None
-        return Tenure(self._ticket, held, needs_block=True)
+        return Tenure(self._ticket, lock, needs_block=True)
 
     def __del__(self) -> None:
         self._resign()

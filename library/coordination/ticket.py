@@ -162,10 +162,10 @@ class Ticket:
             finally:
                 self._begin_release(held)
 
-    def _enter(self, held: Held) -> None:
+    def _enter(self, lock: Held) -> None:
         self._outer_error = sys.exception()
         self._attempt.take_over()
-        self.check(held)
+        self.check(lock)
 
     async def _release_after_work(self, *, waits: bool, has_failed: bool) -> None:
         await self._attempt.work.drain(expects_cleanup=has_failed)
@@ -186,10 +186,10 @@ class Ticket:
             if others is not None:
                 raise
 
-    def _begin_release(self, held: Held) -> bool:
+    def _begin_release(self, lock: Held) -> bool:
         """Returns whether to wait for the release. After a loss the caller must learn of it without delay."""
-        was_held = held.deadline.why_ended() is None
-        held.deadline.release()
+        was_held = lock.deadline.why_ended() is None
+        lock.deadline.release()
         self.release_soon()
         return was_held and self._attempt.unused.done() and not sys.is_finalizing()
 
@@ -211,17 +211,17 @@ class Candidate:
         tickets = self._tickets()
         while True:
             ticket = next(tickets)
-            held = ticket.queue().result()
-            if held.deadline.remaining_s():
-                return ticket, held
+            lock = ticket.queue().result()
+            if lock.deadline.remaining_s():
+                return ticket, lock
 
     async def acquire_async(self) -> tuple[Ticket, Held]:
         tickets = self._tickets()
         while True:
             ticket = next(tickets)
-            held = await ticket.queue().awaited()
-            if held.deadline.remaining_s():
-                return ticket, held
+            lock = await ticket.queue().awaited()
+            if lock.deadline.remaining_s():
+                return ticket, lock
 
     def _tickets(self) -> Iterator[Ticket]:
         """Yields a ticket for each attempt. Each gives up the previous one, and gets the rest of the timeout."""

@@ -90,8 +90,10 @@ def reject_foreign_keys(given: RawSettings) -> None:
     problems = []
     for key in given.texts:
         if not key.startswith(_PREFIXES):
-            meant = closest_key(f"zookeeper.{key}", KEYS)
-            advice = "the keys begin with `zookeeper.`" if meant is None else f"did you mean {meant}?"
+            suggestion = closest_key(f"zookeeper.{key}", KEYS)
+            advice = (
+                "the keys begin with `zookeeper.`" if suggestion is None else f"did you mean {suggestion}?"
+            )
             problems.append(Problem(origin=given.file, key=key, why=f"it is unknown; {advice}"))
     if problems:
         raise InvalidSettings(problems)

@@ -61,8 +61,8 @@ def unreadable_log(why: str) -> Error:
 def fault_in(location: str, failure: Exception) -> str:
     """Returns where a record cannot be read, and its type if the failure names that."""
     record_type = _RECORD_TYPE.search(str(failure))
-    fault = f"{location} has a record that is damaged, unknown, or does not fit"
-    return fault if record_type is None else f"{fault} ({record_type[0]})"
+    description = f"{location} has a record that is damaged, unknown, or does not fit"
+    return description if record_type is None else f"{description} ({record_type[0]})"
 
 
 def trace_of(bug: BaseException) -> str:
