@@ -36,7 +36,7 @@ class Deadline:
 
     @property
     def is_lost(self) -> bool:
-        """Whether it has ended against the program's will."""
+        """Whether the lock was lost, as opposed to released or closed by the program."""
         return self._end.done() and self._end.result().is_loss
 
     def why_ended(self) -> str | None:
@@ -66,7 +66,9 @@ class Deadline:
         self.end("it was released", is_loss=False)
 
     def wait(self, timeout_s: float | None) -> bool:
-        """Blocks until it has ended, and returns whether it has. It relies on no other thread."""
+        """Blocks until the deadline ends or the timeout passes, and returns whether it has ended. It needs no other
+        thread.
+        """
         give_up_at = math.inf if timeout_s is None else system.elapsed_s() + timeout_s
         while remaining_s := self.remaining_s():
             wait_s = give_up_at - system.elapsed_s()

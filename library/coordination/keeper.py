@@ -17,7 +17,7 @@ from quorate.library.settings import log
 from quorate.metadata.zookeeper.paths import parent_of
 
 _LOOK_EVERY_S: Final = 0.1
-"""Timers stand still while the machine is suspended, so the deadlines' clock is read this often."""
+"""How often the deadlines are checked. One long timer would not advance while the machine is suspended."""
 _MAX_NAMED: Final = 10
 
 
@@ -31,7 +31,7 @@ class Keeper:
         """The newest proof of each lock that still has its znode, the oldest lock first."""
         self._has_locks = trio.Event()
         self._unreported: Final[set[Held]] = set()
-        """The tenures that were live at the latest look."""
+        """The locks that were still held at the last check for losses."""
 
     def lasts_until(self, proof: float) -> float:
         return proof + SHARE * self._session.timeout_s

@@ -25,11 +25,11 @@ _REPORT_SHARE: Final = 1 / 4
 
 
 class PlaceGone(Exception):
-    """The contender has no place in the queue any more. The text says why."""
+    """Raised when the contender's znode is no longer in the lock's queue. The message says why."""
 
 
 def gone(entry: Place, error: ZooKeeperError) -> PlaceGone:
-    """Explains the refusal of a request for the contender's own znode."""
+    """Returns the error for a rejected request for the contender's own znode."""
     if error.code is ErrorCode.NO_NODE:
         return PlaceGone(f"{entry.znode} is gone: it was deleted, or the session has expired")
     return PlaceGone(f"the check of its znode failed: {error}")

@@ -15,7 +15,7 @@ from quorate.metadata.zookeeper.znodes import ErrorCode, SessionState, ZooKeeper
 T = TypeVar("T")
 
 SILENCE_SHARE: Final = 1 / 8
-"""A server that is silent for this share of the session timeout is left for another."""
+"""The client switches servers after waiting for a response for this fraction of the session timeout."""
 _RETRY_S: Final = 0.02
 _STEPS_AT_ONCE: Final = 16
 """Limits concurrent requests. Responses arrive in order, so a burst would delay a holder's check."""

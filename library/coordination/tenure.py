@@ -21,7 +21,7 @@ _NOT_ENTERED: Final = error_text(
 
 
 class _EndEvent(threading.Event):
-    """Shows a deadline as an event. It reads the clock itself, and cannot be changed."""
+    """A read-only `threading.Event` that is set when a deadline ends. It reads the clock itself."""
 
     def __init__(self, deadline: Deadline) -> None:
         super().__init__()

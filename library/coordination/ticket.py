@@ -240,5 +240,5 @@ class Candidate:
 
 
 def default_name() -> str:
-    """Returns what others see of a holder that has given no name."""
+    """Returns the default name of a lock holder, `HOST:PID`."""
     return f"{socket.gethostname()}:{os.getpid()}"
