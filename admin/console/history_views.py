@@ -168,7 +168,7 @@ def _election(before: Step, epoch: Sequence[Step]) -> Document:
     elif old.leader in votes:
         reason = f"Leader {old.leader} was running and voted: it had resigned or lost its majority."
     else:
-        reason = f"Leader {old.leader} is not among the votes: it had stopped, resigned or was cut off."
+        reason = f"Leader {old.leader} is not among the votes: it had stopped, resigned or was unreachable."
     if old.epoch and new.epoch and new.epoch > old.epoch + 1:
         reason += f" {plural(new.epoch - old.epoch - 1, 'epoch')} before this one left no record."
     return {
