@@ -95,14 +95,14 @@ def plan(values: Mapping[str, Any], image: MetadataImage = MetadataImage.EMPTY) 
 
 def _config(form: _Form) -> Plan:
     key, value = form.text("key", r"[\w.-]+"), form.text("value", r"[^\[\]\0]{0,10000}")
-    of_topic = "topic" in form.values
-    if value and is_sensitive(TOPIC if of_topic else BROKER, key):
+    is_topic_config = "topic" in form.values
+    if value and is_sensitive(TOPIC if is_topic_config else BROKER, key):
         raise Refused(
             f"The console does not set {key}.",
             why="the key is sensitive or unknown, and the console handles no secrets",
             remedy="check its spelling, or use `quorate configs alter --add-config-file`",
         )
-    entity = [f"--topic={form.topic}"] if of_topic else form.options("broker") or ["--broker-defaults"]
+    entity = [f"--topic={form.topic}"] if is_topic_config else form.options("broker") or ["--broker-defaults"]
     value = f"[{value}]" if "," in value else value
     return Plan(
         ["configs", "alter", *entity, f"--add-config={key}={value}" if value else f"--delete-config={key}"]
@@ -127,11 +127,11 @@ def _reassignment(form: _Form, image: MetadataImage, *, cancel: bool) -> Plan:
 
 def _dropped_replicas(form: _Form, replicas: Sequence[int], image: MetadataImage) -> str:
     topic = image.topics.by_name(form.topic)
-    now = None if topic is None else topic.partition(form.partition)
-    before = 0 if now is None else len(now.replicas) - len(now.adding_replicas)
-    if now is None or len(replicas) >= before:
+    partition = None if topic is None else topic.partition(form.partition)
+    before = 0 if partition is None else len(partition.replicas) - len(partition.adding_replicas)
+    if partition is None or len(replicas) >= before:
         return ""
-    dropped = [str(broker) for broker in now.replicas if broker not in replicas]
+    dropped = [str(broker) for broker in partition.replicas if broker not in replicas]
     required = min_isr(image, form.topic)
     return (
         f"This drops {plural(before - len(replicas), 'replica')}: the partition will have {len(replicas)} instead of "

@@ -70,8 +70,10 @@ def _change(before: State, after: State, kind: str, key: Any) -> Change | None:
     match kind:
         case "broker":
             brokers = frozenset({key})
-            if (was := before.image.cluster.broker(key)) and (now := after.image.cluster.broker(key)):
-                verb, tone = _broker_change(was, now)
+            if (old_broker := before.image.cluster.broker(key)) and (
+                new_broker := after.image.cluster.broker(key)
+            ):
+                verb, tone = _broker_change(old_broker, new_broker)
         case "topic" if old and old["id"] != new.get("id"):
             verb, tone = "deleted and created again" if new else verb, "warn"
         case "config" if key[0] == BROKER and key[1].isdecimal():
@@ -115,11 +117,20 @@ def _partitions_change(before: State, after: State, name: str) -> Change | None:
         return None
     brokers: set[int] = set()
     verb, tone = "changed", _health_tone(before, after, name)
-    for _, a, b in changed_partitions(old, new):
-        brokers |= _moved_brokers(a, b)
-        if a and b and b.leader_recovery_state > a.leader_recovery_state:
+    for _, old_partition, new_partition in changed_partitions(old, new):
+        brokers |= _moved_brokers(old_partition, new_partition)
+        if (
+            old_partition
+            and new_partition
+            and new_partition.leader_recovery_state > old_partition.leader_recovery_state
+        ):
             verb, tone = "had an unclean election", "bad"
-        elif a and b and tone != "bad" and len(b.replicas) < len(a.replicas) - len(a.adding_replicas):
+        elif (
+            old_partition
+            and new_partition
+            and tone != "bad"
+            and len(new_partition.replicas) < len(old_partition.replicas) - len(old_partition.adding_replicas)
+        ):
             verb, tone = "now have fewer replicas", "warn"
     return Change("partition", name, verb, tone, frozenset(brokers))
 

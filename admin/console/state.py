@@ -80,14 +80,14 @@ def min_isr(image: MetadataImage, topic: str) -> int:
 
 def partition_health(partition: PartitionRegistration, required: int) -> Health:
     """Classifies a partition by its worst condition. Like Kafka, this never requires more than all replicas."""
-    in_sync, moving = len(partition.isr), int(partition.is_reassigning)
+    in_sync, reassigning = len(partition.isr), int(partition.is_reassigning)
     if partition.leader < 0:
-        return Health(leaderless=1, reassigning=moving)
+        return Health(leaderless=1, reassigning=reassigning)
     if in_sync < min(required, len(partition.replicas)):
-        return Health(below_min_isr=1, reassigning=moving)
+        return Health(below_min_isr=1, reassigning=reassigning)
     if in_sync < len(partition.replicas) - len(partition.adding_replicas):
-        return Health(under_replicated=1, reassigning=moving)
-    return Health(reassigning=1) if moving else HEALTHY
+        return Health(under_replicated=1, reassigning=reassigning)
+    return Health(reassigning=1) if reassigning else HEALTHY
 
 
 def changed_partitions(

@@ -147,15 +147,15 @@ def _onsets(query: Query, name: str) -> Iterator[Document]:
 
 
 def _topic_configs(state: State, name: str) -> Iterator[Document]:
-    own = dict(state.image.configs.of(TOPIC, name))
+    topic_configs = dict(state.image.configs.of(TOPIC, name))
     node = NodeConfigs(
         cluster_dynamic=dict(state.image.configs.of(BROKER, "")), release=state.image.cluster.kafka_release
     )
-    for config in effective_topic_configs(own, node):
+    for config in effective_topic_configs(topic_configs, node):
         overridden = (synonym for synonym in config.synonyms[1:] if synonym.source is not config.source)
         yield {
             "key": config.name,
-            "value": own.get(config.name, config.value),
+            "value": topic_configs.get(config.name, config.value),
             "source": _SOURCES[config.source],
             "is_default": config.is_default,
             "overrides": next(
