@@ -24,7 +24,7 @@ from quorate.metadata.server.config.files import read_properties
 
 FOLDER: Final = "security"
 PROTOCOL: Final = "SASL_SSL"
-"""Also the name of the brokers' listener."""
+"""The security protocol, which is also the name of the brokers' listener."""
 MECHANISM: Final = "SCRAM-SHA-256"
 ADMIN: Final = "admin"
 """A super user."""

@@ -72,7 +72,7 @@ class ServerProcess(QuorateProcess[ServerFiles]):
 
 
 def start_command(role: str, config: pathlib.Path, launcher: Sequence[str] = QUORATE) -> list[str]:
-    """Returns the command of a controller, broker or zookeeper of Quorate that ends with its parent."""
+    """Returns the command that starts a Quorate controller, broker or ZooKeeper member that exits with its parent."""
     return [*launcher, role, "start", str(config), STOP_AT_EOF]
 
 

@@ -34,13 +34,15 @@ class Plan:
     effect: str = ""
     """A description of the command's effect. If it is empty, the preview runs --validate-only instead."""
     confirmation: str = ""
-    """What must be typed: the topic's name where messages may be lost."""
+    """The text that the user must type to confirm: the topic's name if messages may be lost, and otherwise empty."""
     stdin: str = ""
     warning: str = ""
 
 
 @attrs.frozen
 class _Form:
+    """The fields of a submitted form, which are validated as they are read."""
+
     values: Mapping[str, Any]
 
     def text(self, name: str, pattern: str = r"[^\0]{0,10000}") -> str:
@@ -66,7 +68,7 @@ class _Form:
 
 
 def plan(values: Mapping[str, Any], image: MetadataImage = MetadataImage.EMPTY) -> Plan:
-    """The command for a form of the page. `image`: the cluster now, for warnings."""
+    """Builds the command for a submitted form. `image` is the current metadata, which is used for warnings."""
     form = _Form(values)
     match action := form.text("action"):
         case "create" | "alter":
@@ -126,6 +128,7 @@ def _reassignment(form: _Form, image: MetadataImage, *, cancel: bool) -> Plan:
 
 
 def _dropped_replicas(form: _Form, replicas: Sequence[int], image: MetadataImage) -> str:
+    """Returns a warning if the reassignment lowers the partition's replication factor, or else an empty string."""
     topic = image.topics.by_name(form.topic)
     partition = None if topic is None else topic.partition(form.partition)
     before = 0 if partition is None else len(partition.replicas) - len(partition.adding_replicas)

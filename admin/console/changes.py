@@ -142,7 +142,7 @@ def _moved_brokers(old: PartitionRegistration | None, new: PartitionRegistration
 
 
 def describe(change: Change, before: State, after: State, limit: int) -> dict[str, Any]:
-    """A change with the values before and after it. Of a topic's partitions, only the worst `limit` are included."""
+    """Describes a change with its old and new values. It includes only a topic's `limit` least healthy partitions."""
     kind, key, topic = change.kind, change.key, change.topic
     if kind == "partition":
         changed = list(changed_partitions(before.image.topics.by_name(key), after.image.topics.by_name(key)))

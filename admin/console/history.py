@@ -53,7 +53,7 @@ class Step:
 
 @attrs.frozen(slots=False)
 class Window:
-    """The history at one moment. The first step is only a state: its changes are no longer known."""
+    """An immutable view of the history. The first step is only a state, because its changes are no longer known."""
 
     steps: Sequence[Step]
     end_offset: int
@@ -77,7 +77,7 @@ class Window:
         return self._by_time[position - 1][1] if position else -1
 
     def index_at(self, moment: str) -> int:
-        """The step in force at an offset ("120"), at a time ("t" and ms), or at the end ("")."""
+        """Returns the index of the step in effect at an offset ("120"), a time ("t" and ms), or the log's end ("")."""
         if not moment:
             return len(self.steps) - 1
         is_time = moment.startswith("t")
@@ -117,7 +117,7 @@ class History:
         self.trimmed = False
 
     def window(self) -> Window:
-        """The whole history. It copies the list of steps, so the event loop does not call it."""
+        """Returns the whole history. This copies the list of steps, so do not call it on the event loop."""
         return self._window(self._steps.copy())
 
     def ends(self) -> Window:
@@ -248,6 +248,7 @@ def _runs(records: _Run) -> Iterator[_Run]:
 
 
 def _target(record: r.AnyRecord) -> Hashable:
+    """Returns a key for the value that a record writes, such as a partition or a config."""
     match record:
         case r.PartitionRecord() | r.PartitionChangeRecord():
             return record.topic_id, record.partition_id

@@ -57,7 +57,9 @@ class Filter:
         )
 
     def select(self, changes: Sequence[Change]) -> list[Change]:
-        """The accepted changes of a batch, after the changes of brokers that explain them."""
+        """Returns the changes of a batch that match. A topic filter puts the broker changes that explain them
+        first.
+        """
         selected = list(filter(self.accepts, changes))
         if not selected or not self.topic or self.kind:
             return selected

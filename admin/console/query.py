@@ -32,7 +32,7 @@ class Query:
 
     @functools.cached_property
     def index(self) -> int:
-        """The step that the page looks at."""
+        """The index of the step at the requested moment."""
         return self.window.index_at(self.text("at"))
 
     @property
@@ -40,6 +40,6 @@ class Query:
         return self.window.steps[self.index].state
 
     def page(self, items: Sequence[T], size: int = 50) -> tuple[Sequence[T], Document]:
-        """The requested part of a list, and its place in the list."""
+        """Returns the requested page of a list, and the page's position in the list."""
         start = min(self.number("start") or 0, max(0, len(items) - 1) // size * size)
         return items[start : start + size], {"start": start, "size": size, "total": len(items)}

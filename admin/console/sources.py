@@ -192,7 +192,7 @@ class LiveSource(Source):
                 await trio.sleep(1 if self._error else _FETCH_INTERVAL_S)
 
     async def _fetch(self) -> tuple[list[LoadedSnapshot | RecordBatch], bool]:
-        """The next pieces, and whether they reach the high watermark."""
+        """Fetches the next batches or snapshot. Also returns whether the high watermark was reached."""
         pieces: list[LoadedSnapshot | RecordBatch] = []
         size = 0
         while size < _BYTES_OF_A_REPLAY:

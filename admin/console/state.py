@@ -103,7 +103,7 @@ def changed_partitions(
 
 
 def advance(state: State, image: MetadataImage, topics: Iterable[str]) -> State:
-    """The state of a later image, in which only these topics have other partitions or configs."""
+    """Returns the state for a later image. `topics` names all topics whose partitions or configs have changed."""
     if min_isr(state.image, "") != min_isr(image, ""):
         topics = {*topics, *state.unhealthy}
     load: Counter[tuple[int, str]] = Counter()

@@ -1,4 +1,4 @@
-"""The things that a metadata log changes, each as a name and readable fields (pure).
+"""Gives each kind of metadata (topics, brokers, ACLs and so on) a display name and readable fields (pure).
 
 The tables show these fields, and a change is the difference between the fields at two offsets.
 """
