@@ -28,7 +28,7 @@ from quorate.metadata.server.config import files as config_files
 _SETTINGS: Final = "server.properties"
 _LISTENER: Final = "PLAINTEXT"
 _LOG4J_2: Final = """\
-# What this broker writes to broker.log, if it is of 4.x.
+# What this broker writes to broker.log, if it runs Kafka 4.x.
 appender.console.type=Console
 appender.console.name=console
 appender.console.layout.type=PatternLayout
@@ -37,7 +37,7 @@ rootLogger.level=INFO
 rootLogger.appenderRef.console.ref=console
 """
 _RELOAD4J: Final = """\
-# What this broker writes to broker.log, if it is of 3.9.
+# What this broker writes to broker.log, if it runs Kafka 3.9.
 log4j.rootLogger=INFO, console
 log4j.appender.console=org.apache.log4j.ConsoleAppender
 log4j.appender.console.layout=org.apache.log4j.PatternLayout
@@ -127,7 +127,7 @@ def lay_out_broker(plan: KafkaBrokerPlan, rng: random.Random) -> KafkaBrokerFile
         write_meta(log_dir, cluster_id=plan.cluster_id, broker_id=plan.id, rng=rng)
     values = _values(plan, data) | dict(plan.settings)
     comments = [
-        f"{files.name}: one of Apache Kafka's own brokers on a quorum of Quorate's controllers.",
+        f"{files.name}: an Apache Kafka broker that uses Quorate controllers.",
         "To change settings, edit this file and restart the broker. Keep id, ports and directories.",
     ]
     files.config.write_text(properties_text(values, comments))

@@ -68,7 +68,7 @@ def _broker_id(config: pathlib.Path, values: dict[str, str]) -> int:
     roles, id = values.get("process.roles", ""), values.get("node.id", "")
     if roles != "broker" or not id.isdecimal():
         raise Refused(
-            "This is not the configuration of one of Kafka's brokers.",
+            "This is not the configuration of a Kafka broker.",
             where=str(config),
             why=f"it has process.roles={roles or '(nothing)'} and node.id={id or '(nothing)'}",
             remedy="set process.roles=broker and a unique node.id",

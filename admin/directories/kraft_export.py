@@ -209,8 +209,8 @@ def _read_source(directory: pathlib.Path) -> _Source:
         raise Refused(
             "The recovery of this quorum is not finished.",
             where=str(directory),
-            why="Kafka's controllers would not complete it, so the brokers could lose messages",
-            remedy="run the cluster on Quorate's controllers until `quorate quorum check-recovery` passes",
+            why="Kafka controllers would not complete it, so the brokers could lose messages",
+            remedy="run the cluster on Quorate controllers until `quorate quorum check-recovery` passes",
         )
     newest = next((snapshot_id for snapshot_id in reversed(files.snapshots) if snapshot_id.offset > 0), None)
     end = newest or LOG_START
@@ -306,11 +306,11 @@ def lines(exported: Exported) -> list[str]:
         return [
             *summary,
             "Repeat this for each of its controllers. Start them, then the brokers, with",
-            "controller.quorum.bootstrap.servers naming them. Never start Quorate's controllers again.",
+            "controller.quorum.bootstrap.servers naming them. Never start the Quorate controllers again.",
         ]
     return [
         *summary,
         "Repeat this for each of its controllers. Start them with controller.quorum.voters, then the brokers.",
         "Each broker's __cluster_metadata-0 has kraft.version 1: move it out of the log directory before",
-        "the broker starts. It then reads the new log from the beginning. Never start Quorate's controllers again.",
+        "the broker starts. It then reads the new log from the beginning. Never start the Quorate controllers again.",
     ]
