@@ -155,10 +155,10 @@ def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> I
             key="process.roles",
             why="It must be controller. This image stores no messages: run the brokers from Kafka's image.",
         )
-    known = ControllerConfig.known_keys()
+    known_keys = ControllerConfig.known_keys()
     for name, value in kafka_variables(environment).items():
         key = key_of(name)
-        if not value or name in _STORE_FILES | _PASSWORD_FILES or base_name(key) in known:
+        if not value or name in _STORE_FILES | _PASSWORD_FILES or base_name(key) in known_keys:
             continue
         if name.startswith("KAFKA_CFG_"):
             yield rejected(

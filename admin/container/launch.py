@@ -115,11 +115,11 @@ def _reject_kafka_data(settings: RawSettings, root: Path) -> None:
     beside it.
     """
     texts = settings.texts
-    named = [
+    configured = [
         Path(path.strip()) for key in DIRECTORY_KEYS if key in texts for path in texts[key].value.split(",")
     ]
     defaults = [root / path for path in ("var/lib/kafka/data", "tmp/kafka-logs", "tmp/kraft-combined-logs")]
-    for directory in (*named, *defaults):
+    for directory in (*configured, *defaults):
         if is_kafkas(directory):
             raise Refused(
                 "This container has the data of an Apache Kafka node.",

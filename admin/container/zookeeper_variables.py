@@ -89,13 +89,13 @@ def id_to_store(environment: Mapping[str, str], texts: Mapping[str, Text], store
     Raises:
         InvalidSettings: ZOO_MY_ID is missing or invalid, or the volume belongs to another member.
     """
-    listed = [key.removeprefix("server.") for key in texts if key.startswith("server.")]
-    given = environment.get(MY_ID, "").strip()
-    if not given and (stored is not None or len(listed) <= 1):
+    server_ids = [key.removeprefix("server.") for key in texts if key.startswith("server.")]
+    id_text = environment.get(MY_ID, "").strip()
+    if not id_text and (stored is not None or len(server_ids) <= 1):
         return None
-    member_id = _parsed_id(given)
-    if member_id is None or (listed and member_id not in map(_parsed_id, listed)):
-        choices = f"one of {', '.join(listed)}" if listed else "a whole number"
+    member_id = _parsed_id(id_text)
+    if member_id is None or (server_ids and member_id not in map(_parsed_id, server_ids)):
+        choices = f"one of {', '.join(server_ids)}" if server_ids else "a whole number"
         raise InvalidSettings([rejected(MY_ID, f"It must be this member's id: {choices}.")])
     if stored is not None and _parsed_id(stored) != member_id:
         why = f"It is {member_id}, but the file myid says {stored.strip()[:20]!r}. Mount this member's own volume."

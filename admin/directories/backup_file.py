@@ -83,7 +83,7 @@ def backup_content(
     pieces, sha256 = [batch.data for batch in batches], hashlib.sha256()
     for piece in pieces:
         sha256.update(piece)
-    head: dict[str, Any] = {
+    header: dict[str, Any] = {
         _HEAD: _FORMAT,
         "cluster_id": cluster_id,
         "snapshot_id": {"end_offset": snapshot_id.offset, "epoch": snapshot_id.epoch},
@@ -93,7 +93,7 @@ def backup_content(
         **({} if leader_confirmed is None else {_CONFIRMED: leader_confirmed}),
         **({_UNCOMMITTED: True} if may_have_uncommitted else {}),
     }
-    return b"".join([json.dumps(head).encode(), b"\n", *pieces])
+    return b"".join([json.dumps(header).encode(), b"\n", *pieces])
 
 
 def check_is_new(path: pathlib.Path) -> None:
@@ -152,12 +152,12 @@ def read_backup_header(path: pathlib.Path) -> BackupHeader:
 
 def _parse_header(path: pathlib.Path, line: bytes) -> BackupHeader:
     try:
-        head = json.loads(line)
-        if head[_HEAD] != _FORMAT:
-            raise _bad(path, f"it has format {head[_HEAD]}, this release reads {_FORMAT}")
-        point = head["snapshot_id"]
+        header = json.loads(line)
+        if header[_HEAD] != _FORMAT:
+            raise _bad(path, f"it has format {header[_HEAD]}, this release reads {_FORMAT}")
+        point = header["snapshot_id"]
         snapshot_id = OffsetAndEpoch(Offset(point["end_offset"]), Epoch(point["epoch"]))
-        cluster_id, sha256, digest = head["cluster_id"], head["sha256"], head["image_digest"]
+        cluster_id, sha256, digest = header["cluster_id"], header["sha256"], header["image_digest"]
     except (ValueError, KeyError, TypeError, RecursionError) as error:
         raise _bad(path, "it does not begin with a backup's header line") from error
     if not (type(cluster_id) is str and cluster_id.isprintable()):
@@ -169,9 +169,9 @@ def _parse_header(path: pathlib.Path, line: bytes) -> BackupHeader:
         snapshot_id=snapshot_id,
         sha256=sha256,
         image_digest=digest,
-        is_of_ensemble=head.get(_STATE) == _OF_ENSEMBLE,
-        leader_confirmed=head[_CONFIRMED] is True if _CONFIRMED in head else None,
-        may_have_uncommitted=head.get(_UNCOMMITTED) is True,
+        is_of_ensemble=header.get(_STATE) == _OF_ENSEMBLE,
+        leader_confirmed=header[_CONFIRMED] is True if _CONFIRMED in header else None,
+        may_have_uncommitted=header.get(_UNCOMMITTED) is True,
     )
 
 

@@ -211,9 +211,9 @@ class TopicChanges:
     """The names of the topics that exist only in the new image, by topic id."""
 
 
-def topic_changes(kept: MetadataImage, replaced: MetadataImage) -> TopicChanges:
+def topic_changes(replacement: MetadataImage, replaced: MetadataImage) -> TopicChanges:
     """Compares the topics by id, so a topic that was recreated with the same name is in both `lost` and `back`."""
-    changes = difference(replaced, kept)
+    changes = difference(replaced, replacement)
     return TopicChanges(
         lost={uuid_to_text(topic.id): topic.name for topic in changes.deleted_topics.values()},
         back={uuid_to_text(topic_id): name for topic_id, name in changes.created_topics.items()},

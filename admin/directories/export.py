@@ -61,7 +61,7 @@ def exported(
             count += 1
             yield {"kind": "record", **placed_record_document(batch, offset, record, reveal=reveal)}
     if isinstance(builder, TreeBuilder):
-        last, hashed = builder.end.offset - 1, builder.digest()
+        image_offset, image_digest = builder.end.offset - 1, builder.digest()
     else:
-        last, hashed = (image := builder.image()).offset, digest(image).hex()
-    yield {"kind": "end", "records": count, "image_offset": last, "image_digest": hashed}
+        image_offset, image_digest = (image := builder.image()).offset, digest(image).hex()
+    yield {"kind": "end", "records": count, "image_offset": image_offset, "image_digest": image_digest}

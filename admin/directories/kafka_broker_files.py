@@ -121,11 +121,11 @@ def lay_out_broker(plan: KafkaBrokerPlan, rng: random.Random) -> KafkaBrokerFile
             why="log.dirs is a comma-separated list of directories",
             remedy="use another --dir",
         )
-    data = [plan.directory / f"data-{number}" for number in range(plan.log_dirs)]
-    for log_dir in data:
+    log_dirs = [plan.directory / f"data-{number}" for number in range(plan.log_dirs)]
+    for log_dir in log_dirs:
         RealFiles().make_directory(log_dir)
         write_meta(log_dir, cluster_id=plan.cluster_id, broker_id=plan.id, rng=rng)
-    values = _values(plan, data) | dict(plan.settings)
+    values = _values(plan, log_dirs) | dict(plan.settings)
     comments = [
         f"{files.name}: an Apache Kafka broker that uses Quorate controllers.",
         "To change settings, edit this file and restart the broker. Keep id, ports and directories.",
@@ -184,7 +184,7 @@ def write_meta(directory: pathlib.Path, *, cluster_id: str, broker_id: int, rng:
     return directory_id
 
 
-def _values(plan: KafkaBrokerPlan, data: list[pathlib.Path]) -> dict[str, str]:
+def _values(plan: KafkaBrokerPlan, log_dirs: list[pathlib.Path]) -> dict[str, str]:
     controller = plan.controller_listener
     return {
         "node.id": str(plan.id),
@@ -193,7 +193,7 @@ def _values(plan: KafkaBrokerPlan, data: list[pathlib.Path]) -> dict[str, str]:
         "controller.listener.names": controller,
         "listener.security.protocol.map": f"{controller}:PLAINTEXT,{_LISTENER}:PLAINTEXT",
         "controller.quorum.bootstrap.servers": plan.controllers,
-        "log.dirs": ",".join(map(str, data)),
+        "log.dirs": ",".join(map(str, log_dirs)),
         **small_broker_settings(plan.replication),
     }
 

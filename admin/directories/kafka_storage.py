@@ -77,8 +77,10 @@ def _broker_id(config: pathlib.Path, values: dict[str, str]) -> int:
 
 
 def _directories(config: pathlib.Path, values: dict[str, str]) -> list[pathlib.Path]:
-    named = next((values[key] for key in _KEYS_OF_DIRECTORIES if values.get(key)), "")
-    paths = [part.strip() for part in (*named.split(","), values.get("metadata.log.dir", "")) if part.strip()]
+    configured = next((values[key] for key in _KEYS_OF_DIRECTORIES if values.get(key)), "")
+    paths = [
+        part.strip() for part in (*configured.split(","), values.get("metadata.log.dir", "")) if part.strip()
+    ]
     if not paths:
         raise Refused(
             "The configuration has no log directory.",
@@ -90,7 +92,7 @@ def _directories(config: pathlib.Path, values: dict[str, str]) -> list[pathlib.P
         return [parse_path(path) for path in dict.fromkeys(paths)]
     except ValueError as error:
         raise Refused(
-            "The configuration has no log directory.", where=str(config), why=f"{named}: {error}"
+            "The configuration has no log directory.", where=str(config), why=f"{configured}: {error}"
         ) from None
 
 
