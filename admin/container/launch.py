@@ -55,7 +55,9 @@ def prepare_command(arguments: Sequence[str], root: Path = Path("/")) -> list[st
     elif args[:2] == _MEMBER_START and any(arg.startswith(("--directory", "-d")) for arg in args):
         zookeeper.check_standalone(os.environ)
         if not any(arg.startswith("--listen") for arg in args):
-            warn([_ONLY_LOOPBACK])  # not opened for the user: such a server has no authentication
+            warn(
+                [_ONLY_LOOPBACK]
+            )  # the address is not widened automatically, because this server has no authentication
     return args
 
 

@@ -1,4 +1,4 @@
-"""The backups of a cluster's metadata: written by `snapshot save`, read by `storage restore`."""
+"""Writes and reads backups of a cluster's metadata, for `snapshot save` and `storage restore`."""
 
 import pathlib
 from typing import Any
@@ -73,7 +73,7 @@ def write_backup(
     *,
     may_have_uncommitted: bool = False,
 ) -> Backup:
-    """Writes the backup of an image, reads it again, and compares.
+    """Writes the backup of an image, then reads it back and verifies it.
 
     Raises:
         Refused: the file exists, or the written file differs from the image.

@@ -101,7 +101,9 @@ class Divergence:
 
     @property
     def diverge(self) -> bool:
-        """Both logs have more records: those of one of them were never committed, or were truncated elsewhere."""
+        """Whether both logs have records after `at`. Those of one log were never committed, or were truncated
+        elsewhere.
+        """
         return bool(self.left.count and self.right.count)
 
     def document(self, *, reveal: bool = False) -> dict[str, Any]:

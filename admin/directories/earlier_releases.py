@@ -29,7 +29,10 @@ RECORDS_SINCE: Final[Mapping[tuple[int, int], ReleaseNumber]] = {
 
 @attrs.frozen
 class Release:
-    """An earlier release. `highest` has its highest level of each feature that the current release supports further."""
+    """An earlier Quorate release.
+
+    `highest` has its maximum level of each feature for which the current release supports a higher level.
+    """
 
     title: str
     number: ReleaseNumber

@@ -18,7 +18,7 @@ class ImageBuilder:
         self._committed.load(start, Offset(start.offset + 1))
 
     def load_snapshot(self, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]) -> SnapshotLoad:
-        """Starts again from a snapshot. Returns the finished load.
+        """Replaces the image by that of a snapshot, and returns the completed `SnapshotLoad`.
 
         Raises:
             InvariantViolated: an unreadable or inconsistent record.

@@ -17,7 +17,7 @@ _RESOURCES: Final = {int(kind): kind.name.lower().replace("_", " ") for kind in 
 
 
 def image_differences(log: MetadataImage, snapshot: MetadataImage) -> Iterator[str]:
-    """One line for each entry that differs, computed lazily."""
+    """Yields one line for each entry that differs."""
     yield from _differences_outside_topics(log, snapshot)
     for topic in log.topics:
         other = snapshot.topics.by_name(topic.name)

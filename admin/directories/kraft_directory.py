@@ -65,7 +65,7 @@ class KraftDirectory:
     known_epoch: Epoch
     """The highest known epoch, including that of the quorum-state file."""
     torn: str | None
-    """What was omitted at the end of its last segment, and why."""
+    """Describes the torn write at the end of the last segment, which is ignored, or None if there is none."""
 
     def snapshot_batches(self) -> Iterator[KafkaBatch]:
         """Yields the batches of the newest snapshot, if there is one, including its header and footer."""

@@ -61,6 +61,8 @@ class Exported:
 
 @attrs.frozen(kw_only=True)
 class _Source:
+    """The log and image of the Quorate directory that is exported."""
+
     meta: MetaProperties
     files: LogFiles
     image: MetadataImage
