@@ -273,10 +273,13 @@ async def _start_node(
 
 def _watch_other_voters(nursery: trio.Nursery, services: _Services) -> None:
     supervise(
-        nursery, "comparing its id with those of Kafka's voters", services.identity.run, services.parts.login
+        nursery,
+        "comparing its id with those of the Kafka voters",
+        services.identity.run,
+        services.parts.login,
     )
-    supervise(nursery, "comparing its settings with those of Kafka's voters", services.mixed.run)
-    supervise(nursery, "judging whether it is fit to lead", services.fitness.run, services.parts.login)
+    supervise(nursery, "comparing its settings with those of the Kafka voters", services.mixed.run)
+    supervise(nursery, "checking for configuration drift", services.fitness.run, services.parts.login)
     supervise(
         nursery,
         "testing its new addresses",
@@ -291,7 +294,7 @@ def _start_background_work(nursery: trio.Nursery, services: _Services) -> None:
     prober = PortProber(services.machine.observe)
     services.machine.start_probe = prober.submit
     supervise(nursery, "probing the ports of brokers", prober.run)
-    supervise(nursery, "serving Kafka's brokers", services.kafka.run)
+    supervise(nursery, "serving Kafka brokers", services.kafka.run)
     supervise(nursery, "converting snapshots for earlier releases", services.older_readers.run)
     supervise(nursery, "collecting garbage", freeze_as_topics_change, services.machine.complete_image)
     supervise(nursery, "checking brokers and ACLs", services.watch.run)
@@ -439,7 +442,7 @@ def _start_sampling(nursery: trio.Nursery, config: ControllerConfig, services: _
     isrs = IsrCounter(config, lambda: services.machine.image)
     supervise(nursery, "counting in-sync replicas", isrs.run)
     voters = VoterMetrics(config, services.machine)
-    supervise(nursery, "asking Kafka's leader about the voters", voters.run, services.parts.login)
+    supervise(nursery, "asking the Kafka leader about the voters", voters.run, services.parts.login)
     return lambda: chain(
         controller_samples(active),
         health_samples(services.machine.image.topics.table),

@@ -296,7 +296,7 @@ def _check_order_of_silence(
     if other is not None:
         reject(
             ErrorCode.duplicate_broker_registration,
-            f"Broker {existing.id} has to wait, because broker {other} has been silent for longer and must not inherit "
+            f"Broker {existing.id} has to wait, because broker {other} stopped responding earlier and must not inherit "
             f"its partitions. It can register when broker {other} has sent a heartbeat or is fenced.",
         )
 
@@ -363,8 +363,8 @@ def _check_voters(context: Context, request: BrokerRegistrationRequest) -> None:
     if kafka_voters:
         reject(
             ErrorCode.broker_id_not_registered,
-            f"Broker {request.broker_id} is lightweight, and voter {listed(kafka_voters)} is Apache Kafka's. "
-            "Lightweight brokers can join once all voters are Quorate's.",
+            f"Broker {request.broker_id} is lightweight, and voter {listed(kafka_voters)} is a Kafka controller. "
+            "Lightweight brokers can join once all voters run Quorate.",
         )
 
 
@@ -513,7 +513,7 @@ def unregister_controller(
         # A leader of Kafka would take the substitute as that voter's support for every level.
         reject(
             ErrorCode.unsupported_version,
-            f"Controller {controller_id} is a voter of a quorum with controllers of Apache Kafka, which need its "
+            f"Controller {controller_id} is a voter of a quorum with Kafka controllers, which need its "
             "registration to check feature levels. Remove it from the voters first.",
         )
     if not has_record:
