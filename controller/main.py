@@ -124,7 +124,7 @@ async def run_controller(
                 services = _services(config, policies, certificates, zookeeper, directory, audit, bound)
                 await _serve(config, services, certificates, bound, metrics, stop, report_started)
 
-    prepare_codecs(*[kind.api_key for kind in _FAILOVER_REQUESTS])
+    prepare_codecs(*[request_type.api_key for request_type in _FAILOVER_REQUESTS])
     with (
         explaining_second_bootstrap(config.metadata_log_dir),
         explaining_replacement(config.metadata_log_dir),
@@ -265,9 +265,9 @@ async def _start_node(
     await nursery.start(parts.links.run, parts.node.submit)
     await nursery.start(parts.node.run)
     supervise(nursery, "looking for a successor", succession.run)
-    founder = SecondQuorumCheck(config, parts, [listener.advertised for listener in bound])
-    await founder.check_once()
-    supervise(nursery, "looking for an earlier quorum", founder.run)
+    quorum_check = SecondQuorumCheck(config, parts, [listener.advertised for listener in bound])
+    await quorum_check.check_once()
+    supervise(nursery, "looking for an earlier quorum", quorum_check.run)
     supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
 
 
@@ -374,8 +374,8 @@ def _kafka_broker_service(
     def refusal(request: FetchRequest | FetchSnapshotRequest) -> str | None:
         if not succession.has_asked and not parts.node.voters.last.contains(request.replica):
             return "This controller is still asking whether its quorum has been replaced."
-        why = guard.judge(machine.image, request, parts.node.now_ms()) or refused.judge(request)
-        return machine.on_kafka_format_fetch(request.replica) if why is None else why
+        reason = guard.judge(machine.image, request, parts.node.now_ms()) or refused.judge(request)
+        return machine.on_kafka_format_fetch(request.replica) if reason is None else reason
 
     snapshots = KafkaSnapshots(parts.directory.log, config.metadata_log_dir, parts.node.space)
     service = KafkaBrokerService(

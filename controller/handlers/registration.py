@@ -91,8 +91,8 @@ def register_broker(
     _check_cluster(context, request)
     if recovery.holds_kafka_brokers(context.image) and not _is_lightweight(request):
         reject(ErrorCode.broker_id_not_registered, recovery.HELD)
-    if why := absence.refusal_of_registration(context.image, request.broker_id, request.log_dirs):
-        reject(ErrorCode.broker_id_not_registered, why)
+    if reason := absence.refusal_of_registration(context.image, request.broker_id, request.log_dirs):
+        reject(ErrorCode.broker_id_not_registered, reason)
     _check_incarnation(context, request, existing)
     _check_order_of_silence(context, request, existing)
     warning = _check_controllers(context, request, existing)
@@ -120,20 +120,20 @@ def _restart(request: BrokerRegistrationRequest, existing: BrokerRegistration | 
 def _register_new_process(
     context: Context, request: BrokerRegistrationRequest, warning: str | None
 ) -> ControllerResult[BrokerRegistrationResponse]:
-    former = _former_process_removed(context, request, context.broker(request.broker_id))
-    if former is None:
+    removal = _former_process_removed(context, request, context.broker(request.broker_id))
+    if removal is None:
         return _not_yet(context, request.broker_id)
-    return isr.conclude(context, former, partial(_registered, request, warning))
+    return isr.conclude(context, removal, partial(_registered, request, warning))
 
 
 def _registered(
-    request: BrokerRegistrationRequest, warning: str | None, context: Context, former: isr.BrokerChange
+    request: BrokerRegistrationRequest, warning: str | None, context: Context, removal: isr.BrokerChange
 ) -> ControllerResult[BrokerRegistrationResponse]:
     """Writes the registration after the last changes for the former process."""
     existing = context.broker(request.broker_id)
     same_process = existing is not None and existing.incarnation_id == request.incarnation_id
     # After the partition changes: the epoch follows from the offset of the registration record.
-    new_epoch = recovery.broker_epoch_at(context.image, context.next_offset + len(former.records))
+    new_epoch = recovery.broker_epoch_at(context.image, context.next_offset + len(removal.records))
     epoch = existing.epoch if same_process and existing is not None else new_epoch
     record = RegisterBrokerRecord(
         version=context.version_of(RegisterBrokerRecord),
@@ -151,10 +151,10 @@ def _registered(
     )
     # Not atomic: any first part of the partition changes is valid by itself, and the broker registers again.
     return ControllerResult(
-        Records(former.records, [record]),
+        Records(removal.records, [record]),
         BrokerRegistrationResponse(broker_epoch=epoch),
         atomic=False,
-        more_partitions_of=former.more_partitions_of,
+        more_partitions_of=removal.more_partitions_of,
         warning=warning,
     )
 
@@ -224,16 +224,18 @@ def _unregister(
     context: Context, request: UnregisterBrokerRequest
 ) -> ControllerResult[UnregisterBrokerResponse]:
     existing = context.broker(request.broker_id)
-    given_up = recovery.stop_awaiting(context.image, request.broker_id)
-    if existing is None and given_up:
-        return ControllerResult(given_up, UnregisterBrokerResponse())
+    recovery_records = recovery.stop_awaiting(context.image, request.broker_id)
+    if existing is None and recovery_records:
+        return ControllerResult(recovery_records, UnregisterBrokerResponse())
     if existing is None:
         reject(
             ErrorCode.broker_id_not_registered, f"Broker ID {request.broker_id} is not currently registered."
         )
 
     def finish(_context: Context, last: isr.BrokerChange) -> ControllerResult[UnregisterBrokerResponse]:
-        return attrs.evolve(last, records=Records(last.records, given_up)).result(UnregisterBrokerResponse())
+        return attrs.evolve(last, records=Records(last.records, recovery_records)).result(
+            UnregisterBrokerResponse()
+        )
 
     return isr.conclude(context, isr.unregister(context, existing), finish)
 
@@ -261,21 +263,21 @@ def _check_incarnation(
     if same_directories and context.sessions.is_disconnected(existing.id, same_address=same_address):
         return  # Kafka waits for the end of the session (KAFKA-19047)
     if not context.sessions.has_duplicate(existing.id, same_address=same_address):
-        more = (
+        advice = (
             f"If that process was killed, the registration succeeds when its session of "
             f"{context.config.broker_session_timeout_ms} ms expires."
         )
     elif same_directories:
-        more = (
+        advice = (
             "Both processes are running, on copies of the same directories. Stop this one, or give it another node.id "
             "and new directories."
         )
     else:
-        more = "Both processes are running. Stop one of them, or give this one another node.id and new directories."
+        advice = "Both processes are running. Stop one of them, or give this one another node.id and new directories."
     reject(
         ErrorCode.duplicate_broker_registration,
         f"Broker {existing.id} at {first_address(request.listeners)} is rejected: broker {existing.id} at "
-        f"{first_address(existing.listeners)} is alive. {more}",
+        f"{first_address(existing.listeners)} is alive. {advice}",
     )
 
 

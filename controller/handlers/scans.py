@@ -32,10 +32,10 @@ _WIDE_PAGE_BYTES: Final = 2_048
 """Searching so many bytes of brokers counts as a further page."""
 
 
-def replicas_on(newest: Newest, broker_id: int, wanted: Wanted, size: int) -> Iterator[Slice]:
+def replicas_on(newest: Newest, broker_id: int, matches: Wanted, size: int) -> Iterator[Slice]:
     """Finds the wanted rows with a replica on the broker, in slices of at most `size`."""
     pages = (
-        ([row for row, pattern, position in replicas if wanted(pattern, position)], work)
+        ([row for row, pattern, position in replicas if matches(pattern, position)], work)
         for replicas, work in _search(newest, broker_id)
     )
     return _limited(pages, size)

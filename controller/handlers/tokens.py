@@ -157,25 +157,25 @@ def _own_spelling(context: Context) -> str:
 
     A client that authenticates with the token has only this spelling, and must not escape a DENY ACL.
     """
-    both, own = all_spellings(context.principal), spellings(context.principal)
-    if len(both) == 1:
+    all_names, own_names = all_spellings(context.principal), spellings(context.principal)
+    if len(all_names) == 1:
         return context.principal
-    acls = [acl for acl in context.image.acls.by_id.values() if acl.principal in both]
+    acls = [acl for acl in context.image.acls.by_id.values() if acl.principal in all_names]
     denied = {acl.principal for acl in acls if acl.permission_type == Permission.DENY}
     if len(denied) > 1:
         reject(
             ErrorCode.delegation_token_authorization_failed,
-            f"DENY ACLs name both {both[0]} and its former spelling {both[1]}, and a token has only one owner. "
+            f"DENY ACLs name both {all_names[0]} and its former spelling {all_names[1]}, and a token has only one owner. "
             "Write all of them in the new spelling.",
         )
-    if not denied <= set(own):
+    if not denied <= set(own_names):
         reject(
             ErrorCode.delegation_token_authorization_failed,
-            f"A DENY ACL names {both[1]}, the former spelling of {both[0]}, and would not apply to a token. "
+            f"A DENY ACL names {all_names[1]}, the former spelling of {all_names[0]}, and would not apply to a token. "
             f"Write it in the new spelling, or set {FORMER_SPELLING_KEY} until then.",
         )
     named = denied or {acl.principal for acl in acls} | context.config.super_users
-    return next((spelling for spelling in own if spelling in named), both[0])
+    return next((spelling for spelling in own_names if spelling in named), all_names[0])
 
 
 def _owner(context: Context, request: CreateDelegationTokenRequest) -> str:

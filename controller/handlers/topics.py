@@ -135,13 +135,13 @@ def _check_policy(
     assignments: Sequence[tuple[int, ...]],
 ) -> None:
     """Calls the create topic policy with the counts, including defaults, or with the request's manual assignment."""
-    chosen = bool(topic.assignments)
+    is_manual = bool(topic.assignments)
     context.policies.check_topic(
         TopicToCreate(
             name=topic.name,
-            num_partitions=None if chosen else len(assignments),
-            replication_factor=None if chosen else len(assignments[0]),
-            replicas_assignments=dict(enumerate(assignments)) if chosen else None,
+            num_partitions=None if is_manual else len(assignments),
+            replication_factor=None if is_manual else len(assignments[0]),
+            replicas_assignments=dict(enumerate(assignments)) if is_manual else None,
             configs=overrides,
         )
     )
@@ -249,13 +249,13 @@ def colliding_topic(topics: TopicsImage, name: str) -> str | None:
     first, *parts = _collision_form(name).split("_")
     if not parts or not topics.has_name_with_prefix(first):
         return None
-    beginnings = [first]
+    prefixes = [first]
     for part in parts:  # only beginnings of existing names are continued
-        longer = [beginning + separator + part for beginning in beginnings for separator in "._"]
-        beginnings = [*filter(topics.has_name_with_prefix, longer)]
-        if not beginnings:
+        longer = [beginning + separator + part for beginning in prefixes for separator in "._"]
+        prefixes = [*filter(topics.has_name_with_prefix, longer)]
+        if not prefixes:
             return None
-    return next((start for start in beginnings if start != name and topics.by_name(start) is not None), None)
+    return next((start for start in prefixes if start != name and topics.by_name(start) is not None), None)
 
 
 def _assignments(creation: _Creation, topic: CreatableTopic, config_count: int) -> list[tuple[int, ...]]:
@@ -340,17 +340,17 @@ def delete_topics(context: Context, request: DeleteTopicsRequest) -> ControllerR
         reject(code, "Topic deletion is disabled: delete.topic.enable is false on the controller.")
     by_name = Counter(state.name for state in request.topics if state.topic_id == ZERO_UUID)
     by_id = Counter(state.topic_id for state in request.topics if state.name is None)
-    everything = context.permits(Operation.DELETE, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False)
+    may_delete_any = context.permits(Operation.DELETE, Resource.CLUSTER, CLUSTER_NAME, log_if_denied=False)
     results: list[DeletableTopicResult] = []
     for state in dict.fromkeys(request.topics):
         try:
             _check_deletion(state, by_name, by_id)
-            topic = _deletable(context, state, everything)
+            topic = _deletable(context, state, may_delete_any)
         except RequestRejected as rejection:
             results.append(_not_deleted(_shown_name(context, state, rejection), state.topic_id, rejection))
             continue
         is_named_twice = by_name[topic.name] == 1 and topic.id in by_id
-        if is_named_twice and not everything:
+        if is_named_twice and not may_delete_any:
             is_named_twice = _may_describe(
                 context, topic
             )  # else the name is refused, and the id stands alone
@@ -409,14 +409,14 @@ def _check_deletion(state: DeleteTopicState, by_name: Counter[str | None], by_id
         reject(ErrorCode.invalid_request, "Duplicate topic id.")
 
 
-def _deletable(context: Context, state: DeleteTopicState, everything: bool) -> TopicImage:
+def _deletable(context: Context, state: DeleteTopicState, may_delete_any: bool) -> TopicImage:
     """The topic, if the caller may delete it; without DESCRIBE the caller cannot find out whether a name exists."""
     topics = context.image.topics
     topic = topics.by_id(state.topic_id) if state.name is None else topics.by_name(state.name)
     name = state.name if topic is None else topic.name
     if topic is None and state.name is None:
         reject(ErrorCode.unknown_topic_id, "This server does not host this topic ID.")
-    if name is not None and not everything:
+    if name is not None and not may_delete_any:
         # DESCRIBE is checked only for a request by name: a request by id has no name to probe.
         needed = [] if state.name is None else [Operation.DESCRIBE]
         needed += [] if topic is None else [Operation.DELETE]
