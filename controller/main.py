@@ -426,7 +426,9 @@ def _findings(
     watches: list[FindingsWatch | RefusedLogs | FitnessWatch],
     mixed: MixedQuorumWatch,
 ) -> list[Finding]:
-    """Returns the lines for `quorum status`. Kafka's leader reports none, so its followers judge the brokers."""
+    """Returns the lines for `quorum status`. A Kafka leader reports none, so its followers check for unserved
+    partitions.
+    """
     findings = [finding for watch in watches for finding in watch.findings()]
     findings += mixed.status_findings()
     if machine.caught_up_image is not None and follows_kafka(machine):

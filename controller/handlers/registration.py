@@ -286,9 +286,10 @@ def _check_order_of_silence(
 ) -> None:
     """Lets a new process replace an active one only when no other session would expire first.
 
-    Safety rule: brokers leave their ISRs in the order in which they fell silent. Otherwise a leader that restarts
-    quickly would leave its dead follower as the last member, which is elected even if it returns with an empty disk.
-    While the other brokers are alive, this costs one interval of their heartbeats at most.
+    Safety rule: brokers leave their ISRs in the order in which they stopped sending heartbeats. Otherwise a leader
+    that restarts quickly would leave its dead follower as the last member, which is elected even if it returns with
+    an empty disk. While the other brokers are alive, this delays the registration by at most one heartbeat
+    interval.
     """
     if existing is None or existing.incarnation_id == request.incarnation_id:
         return
@@ -313,7 +314,7 @@ def _check_controllers(
 ) -> str | None:
     """Rejects a broker that has a controller's id, or returns a warning if it must be accepted anyway.
 
-    Kafka's brokers retry after any error code; they log it, and end after `initial.broker.registration.timeout.ms`.
+    Kafka brokers log any error code and retry. They exit after `initial.broker.registration.timeout.ms`.
     """
     controller = controller_with(
         request.broker_id,
@@ -343,7 +344,8 @@ def _check_mode(context: Context, request: BrokerRegistrationRequest) -> None:
             f"Broker {request.broker_id} registers as a ZooKeeper-mode broker in migration, and this cluster is "
             "not migrating. Start it in KRaft mode.",
         )
-    # Before `migrate run` it is accepted and blocks that command: Kafka ends a broker that cannot register.
+    # Before `migrate run`, such a broker is accepted and blocks that command, because a Kafka broker exits if it
+    # cannot register.
     if request.is_migrating_zk_broker and not _is_lightweight(request) and is_claiming(context.image):
         reject(
             ErrorCode.broker_id_not_registered,
@@ -485,7 +487,7 @@ def register_controller(
 
 
 def _may_be_one_process(controller: ControllerRegistration, broker: BrokerRegistration) -> bool:
-    """Tells whether both are Kafka's, as in its combined mode."""
+    """Tells whether both registrations come from Kafka nodes, which may be one process in combined mode."""
     return not controller.is_quorate and not broker.is_lightweight
 
 
@@ -512,7 +514,7 @@ def unregister_controller(
             f"Controller ID {controller_id} is not currently registered.",
         )
     if not has_record and controller_id in context.voters.last.voters and context.kafkas_voters():
-        # A leader of Kafka would take the substitute as that voter's support for every level.
+        # A Kafka leader would take the empty registration as that voter's support for every level.
         reject(
             ErrorCode.unsupported_version,
             f"Controller {controller_id} is a voter of a quorum with Kafka controllers, which need its "

@@ -121,7 +121,7 @@ class _Assignment:
         return ErrorCode.none
 
     def _is_replaced(self, partition: PartitionRegistration) -> bool:
-        """Tells whether the partition's lists still speak of a replica that is gone with its directory."""
+        """Tells whether the partition's ISR and ELR may still refer to a replica that was lost with its directory."""
         old_directory = partition.directories[partition.replicas.index(self._broker.id)]
         if awaits_any_member(partition) or recovery.awaits_first_leader(self._context.image, partition):
             # These lists are older than the broker's registration, which has left them alone.

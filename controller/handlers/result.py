@@ -86,7 +86,7 @@ class ControllerResult(Generic[Response]):
     warning: str | None = None
     """A warning for the log about a successful operation."""
     lowers_min_isr: bool = False
-    """Writes need fewer replicas from now on, although nobody asked for that."""
+    """Whether the operation lowers min.insync.replicas as a side effect."""
 
 
 Step: TypeAlias = Callable[[Any], ControllerResult[Any]]

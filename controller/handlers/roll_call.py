@@ -5,11 +5,13 @@ from typing import Final
 from quorate.metadata.image.image import MetadataImage
 
 ROLL_CALL_MS: Final = 15_000
-"""The other brokers have this long after the first one. It outlasts Kafka's attempt to connect to a dead host."""
+"""How long the other brokers have to report after the first one. This outlasts a Kafka broker's attempt to connect
+to a dead host.
+"""
 
 
 def called_brokers(image: MetadataImage) -> tuple[int, ...]:
-    """Returns the running brokers, as long as the new quorum has changed nothing."""
+    """Returns the running brokers that the roll call waits for, or none once the new epochs are chosen."""
     state = image.recovery_state
     return () if state is None or state.is_decided else state.running_brokers
 

@@ -33,7 +33,7 @@ _WIDE_PAGE_BYTES: Final = 2_048
 
 
 def replicas_on(newest: Newest, broker_id: int, matches: Wanted, size: int) -> Iterator[Slice]:
-    """Finds the wanted rows with a replica on the broker, in slices of at most `size`."""
+    """Finds the matching rows with a replica on the broker, in slices of at most `size`."""
     pages = (
         ([row for row, pattern, position in replicas if matches(pattern, position)], work)
         for replicas, work in _search(newest, broker_id)
@@ -112,7 +112,7 @@ def partitions_in(
 
 
 def in_slices(rows: Sequence[int], size: int) -> Iterator[Slice]:
-    """Cuts rows that are already known into slices."""
+    """Splits a known list of rows into slices."""
     for begin in range(0, len(rows), size):
         yield rows[begin : begin + size]
 
@@ -143,7 +143,7 @@ def _with_trait_by_page(table: Table, trait: Trait) -> Iterator[tuple[list[int],
 
 
 def _limited(pages: Iterable[tuple[list[_Found], int]], size: int) -> Iterator[list[_Found]]:
-    """Takes what was found in each page, with the work of finding it, and cuts it into slices.
+    """Regroups each page's matches, which come with the cost of finding them, into slices.
 
     A slice ends when it has `size` entries, or after `WORK_PER_SLICE`. It reads no page before it needs it.
     """
