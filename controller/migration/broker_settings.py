@@ -105,7 +105,9 @@ def _unchecked(
         if settings is None:
             message = f"Not checked: controller {node_id} did not describe its settings"
             yield _warning(
-                _NOT_CHECKED, message, "Run `quorate migrate plan` with its file in --controller-config"
+                _NOT_CHECKED,
+                message,
+                "Run `quorate migrate plan` with its configuration in --controller-config",
             )
 
 

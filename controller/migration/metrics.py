@@ -50,5 +50,5 @@ def migration_findings(status: MigrationStatus, image: MetadataImage, wall_ms: i
     """
     problem = status.problem(image, wall_ms)
     if problem is not None:
-        text = f"The migration is held up in {status.state}: {problem}. Run `quorate migrate status`."
+        text = f"The migration is stalled in {status.state}: {problem}. Run `quorate migrate status`."
         yield Finding("migration", text, is_outage=needs_dual_write(image))

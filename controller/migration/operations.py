@@ -217,8 +217,8 @@ def give_order(
         ):
             reject(
                 ErrorCode.invalid_request,
-                f"Voter {listed(kafka_voters)} is Apache Kafka's, and would not write to ZooKeeper as the leader. The "
-                "migration can begin once all voters are Quorate's.",
+                f"Voter {listed(kafka_voters)} is a Kafka controller, and would not write to ZooKeeper as the leader. The "
+                "migration can begin once all voters run Quorate.",
             )
         record = MigrationOrderRecord(
             order=order.value, attempt=attempt, forced=forced, time_ms=context.wall_ms, operator=operator
