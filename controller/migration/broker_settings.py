@@ -50,8 +50,8 @@ def settings_issues(
         findings = settings_findings(controller, brokers, Handover.MIGRATION, accepted)
         if has_acls and all(node.values[keys.AUTHORIZER] == "" for node in (controller, *brokers)):
             unenforced = _unenforced_acls(controller.node_id)
-            every = {*accepted, *controller.accepted}
-            findings.append(unless_accepted(unenforced, keys.AUTHORIZER, every, Handover.MIGRATION))
+            all_accepted = {*accepted, *controller.accepted}
+            findings.append(unless_accepted(unenforced, keys.AUTHORIZER, all_accepted, Handover.MIGRATION))
         issues += map(_as_issue, findings)
     return list(dict.fromkeys(issues))
 
@@ -94,11 +94,9 @@ def _unchecked(
     brokers: Collection[ComparedSettings],
     controllers: Mapping[int, ComparedSettings | None],
 ) -> Iterator[Issue]:
-    silent = sorted({*reading.brokers, *reading.assigned} - {broker.node_id for broker in brokers})
-    if silent:
-        message = (
-            f"Not checked against the brokers that show no settings in {paths.BROKER_IDS}: {listed(silent)}"
-        )
+    unchecked_ids = sorted({*reading.brokers, *reading.assigned} - {broker.node_id for broker in brokers})
+    if unchecked_ids:
+        message = f"Not checked against the brokers that show no settings in {paths.BROKER_IDS}: {listed(unchecked_ids)}"
         remedy = "Run `quorate migrate plan` with --server-properties and --controller-config"
         yield _warning(_NOT_CHECKED, message, remedy)
     for node_id, settings in controllers.items():

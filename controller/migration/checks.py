@@ -86,15 +86,15 @@ class Facts:
 def all_checks(
     tree: Tree,
     image: MetadataImage,
-    left: Model,
-    right: Model,
+    zookeeper_model: Model,
+    log_model: Model,
     differences: Sequence[Difference],
     facts: Facts,
     just_copied: bool,
 ) -> Iterator[Check]:
     """All checks, by number."""
     yield from sorted(
-        _Checks(tree, image, left, right, differences, facts, just_copied).all(),
+        _Checks(tree, image, zookeeper_model, log_model, differences, facts, just_copied).all(),
         key=lambda check: check.number,
     )
 
@@ -220,9 +220,9 @@ class _Checks:
             zookeeper_row.fields["next id"],
             None if log_row is None else log_row.fields["next id"],
         )
-        enough = isinstance(in_zookeeper, int) and isinstance(in_log, int) and in_log >= in_zookeeper
+        is_high_enough = isinstance(in_zookeeper, int) and isinstance(in_log, int) and in_log >= in_zookeeper
         detail = f"the next id is {in_zookeeper} in ZooKeeper and {'missing' if in_log is None else in_log} in the log"
-        return Check(number=24, about=about, outcome=_outcome(enough), words=detail)
+        return Check(number=24, about=about, outcome=_outcome(is_high_enough), words=detail)
 
     def _cluster(self) -> Iterator[Check]:
         about = "the id of the cluster"

@@ -156,9 +156,9 @@ class Claim:
         Raises:
             FenceLost, ZooKeeperError
         """
-        above = max(self.epoch, highest_state_epoch, self._owner.epoch) + 1
+        next_epoch = max(self.epoch, highest_state_epoch, self._owner.epoch) + 1
         ops = (
-            self._fence.raise_to(above),
+            self._fence.raise_to(next_epoch),
             Delete(paths.MIGRATION, self._version),
             Delete(paths.CONTROLLER),
         )
@@ -227,7 +227,7 @@ async def claim(
     if is_signed and znodes.controller_content is not None:
         _require_older(znodes.controller_content, owner)
     epoch = max(zk_epoch, owner.epoch, above) + 1
-    taken = ControllerZnode(broker_id=owner.node_id, timestamp_ms=wall_ms, kraft_epoch=owner.epoch)
+    controller_znode = ControllerZnode(broker_id=owner.node_id, timestamp_ms=wall_ms, kraft_epoch=owner.epoch)
     before = znodes.migration_content or MigrationZnode()
     migration = _signed(owner, *((before.offset, before.epoch) if is_signed else (-1, -1)))
     if finished is not None:
@@ -235,7 +235,7 @@ async def claim(
     ops: list[Op] = []
     if znodes.controller is not None:
         ops.append(Delete(paths.CONTROLLER, znodes.controller.stat.version))
-    ops.append(Create(paths.CONTROLLER, encode_controller(taken)))
+    ops.append(Create(paths.CONTROLLER, encode_controller(controller_znode)))
     data, version = encode_migration(migration), 0
     if znodes.migration is None:
         ops.append(Create(paths.MIGRATION, data))

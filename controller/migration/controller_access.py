@@ -98,8 +98,8 @@ class MachineAccess:
         return self._machine.node.voters.last.ids
 
     def notify(self) -> None:
-        news, self._news = self._news, trio.Event()
-        news.set()
+        event, self._news = self._news, trio.Event()
+        event.set()
 
     async def write(
         self, epoch: Epoch, name: str, operation: Operation, *, changes_partitions: bool = False

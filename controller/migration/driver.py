@@ -207,11 +207,11 @@ class MigrationDriver:
             await self._stay_in(_S.ROLLED_BACK, "the cluster was rolled back to ZooKeeper")
         tree = None
         if self._controller.image.migration is MigrationState.PRE_MIGRATION:
-            taken = await self._take_over(epoch, zk)
-            if taken is None:
+            takeover = await self._take_over(epoch, zk)
+            if takeover is None:
                 await self._roll_back_uncopied(epoch, zk)
                 return
-            zk_claim, tree = taken
+            zk_claim, tree = takeover
         else:
             zk_claim = await self._claim_again(epoch, zk)
         if order_of(self._controller.image) is not MigrationOrder.HAND_BACK:
@@ -484,12 +484,14 @@ class MigrationDriver:
         size = 0
         for write in changes:
             progress = self.status.begin(write.category.value, 1, self._now_ms())
-            bulk = write.size_bytes
-            if gathered and (len(gathered) + len(write.ops) > MAX_WRITE_OPS or size + bulk > MAX_WRITE_BYTES):
+            write_bytes = write.size_bytes
+            if gathered and (
+                len(gathered) + len(write.ops) > MAX_WRITE_OPS or size + write_bytes > MAX_WRITE_BYTES
+            ):
                 await self._transact(zk_claim, gathered)
                 gathered, size = [], 0
             gathered += write.ops
-            size += bulk
+            size += write_bytes
             progress.done += 1
             progress.last_ms = self._now_ms()
         if gathered:
@@ -652,8 +654,8 @@ class MigrationDriver:
     def _move(self, to: DriverState, why: str, waiting_for: Iterable[str] = ()) -> None:
         if self.status.move(to, why, self._wall_ms(), waiting_for):
             _log.info("migration", state=to.value, why=why)
-            notify, self._moved = self._moved, trio.Event()
-            notify.set()
+            event, self._moved = self._moved, trio.Event()
+            event.set()
 
 
 def _reason(image: MetadataImage) -> str:

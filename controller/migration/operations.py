@@ -44,16 +44,16 @@ def order_of(image: MetadataImage) -> MigrationOrder:
 
 def gathered(batches: Iterable[Batch], records: int) -> Iterator[list[Batch]]:
     """Groups batches until each group has at least `records` records; no batch is split."""
-    waiting: list[Batch] = []
+    group: list[Batch] = []
     count = 0
     for batch in batches:
-        waiting.append(batch)
+        group.append(batch)
         count += len(batch.records)
         if count >= records:
-            yield waiting
-            waiting, count = [], 0
-    if waiting:
-        yield waiting
+            yield group
+            group, count = [], 0
+    if group:
+        yield group
 
 
 def try_copy(batches: Iterable[Batch], image: MetadataImage) -> tuple[MetadataImage, list[Issue]]:
@@ -70,9 +70,9 @@ def try_copy(batches: Iterable[Batch], image: MetadataImage) -> tuple[MetadataIm
             message = f"The znode contradicts other metadata: {error}"
             blockers.append(_blocker(batch, "contradiction", batch.path, message))
         except (MalformedRecord, RequestRejected) as error:
-            path, what = _without_form(batch)
+            path, subject = _without_form(batch)
             blockers.append(
-                _blocker(batch, "malformed-record", path, f"The log cannot store {what}: {error}")
+                _blocker(batch, "malformed-record", path, f"The log cannot store {subject}: {error}")
             )
         else:
             image = trial.image
@@ -104,8 +104,8 @@ def _without_form(batch: Batch) -> tuple[str, str]:
         try:
             encode_records([record])
         except MalformedRecord:
-            of_topic = record.resource_type == ResourceType.TOPIC
-            return (topic_config if of_topic else broker_config)(record.resource_name), record.name
+            is_topic = record.resource_type == ResourceType.TOPIC
+            return (topic_config if is_topic else broker_config)(record.resource_name), record.name
     return batch.path, "the znode"
 
 
@@ -174,11 +174,13 @@ def finish() -> Operation:
 
     def run(context: Context) -> ControllerResult[None]:
         _require(context, MigrationState.MIGRATION, MigrationOrder.RUN, None)
-        old = [
+        zookeeper_brokers = [
             broker.id for broker in context.image.cluster.brokers.values() if broker.is_migrating_zk_broker
         ]
-        if old:
-            reject(ErrorCode.invalid_request, f"Brokers {sorted(old)} still run in ZooKeeper mode.")
+        if zookeeper_brokers:
+            reject(
+                ErrorCode.invalid_request, f"Brokers {sorted(zookeeper_brokers)} still run in ZooKeeper mode."
+            )
         return ControllerResult(
             [ZkMigrationStateRecord(zk_migration_state=MigrationState.POST_MIGRATION.value)], None
         )
