@@ -75,6 +75,7 @@ def _brokers(reading: Reading, files: Mapping[int, Texts]) -> list[ComparedSetti
 
 
 def _needed(brokers: Collection[ComparedSettings]) -> Iterator[Issue]:
+    """Warns about the broker settings that the controllers will need."""
     needed = set()
     for broker in brokers:
         # Super users are compared only between two authorizers.

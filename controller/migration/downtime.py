@@ -12,7 +12,7 @@ import attrs
 
 _READINGS_OF_A_COPY: Final = 1
 _DECODINGS_OF_A_COPY: Final = 3
-"""Writing the records to the log, on leader and followers, takes as long as so many decodings."""
+"""Writing the records to the log, on leader and followers, takes as long as decoding the znodes this many times."""
 _READINGS_OF_A_ROLLBACK: Final = 4
 _DECODINGS_OF_A_ROLLBACK: Final = 7
 """Three decodings and two comparisons. Measured with 29,000 znodes and three controllers."""

@@ -219,7 +219,7 @@ class MigrationDriver:
             await self._dual_write(epoch, zk, zk_claim)
             self._move(_S.ROLLBACK_HAND_BACK, _REJECTS_WRITES)
             await self._begin_hand_back(epoch)
-            # As changes: a synchronization would refuse them if they delete most topics.
+            # Write incrementally, because a full synchronization would refuse to delete most topics.
             await self._write_changes(zk_claim, self._controller.image)
         await self._hand_back(epoch, zk, zk_claim)
 
@@ -574,6 +574,7 @@ class MigrationDriver:
     # ---- rollback ------------------------------------------------------------------------------------
 
     async def _hand_back(self, epoch: Epoch, zk: ZooKeeper, zk_claim: Claim) -> None:
+        """Completes a rollback: makes ZooKeeper equal to the log, verifies that, and releases the claim."""
         self._move(_S.ROLLBACK_HAND_BACK, _REJECTS_WRITES)
         image = self._controller.image
         tree, reading = await self._read(zk)

@@ -18,7 +18,7 @@ _REFRESH_TIMEOUT_S: Final = 1.0
 
 
 class LiveBrokers:
-    """Reads /brokers/ids, and records in the status which of the brokers are Apache Kafka's."""
+    """Reads /brokers/ids, and records in the status which of them are Kafka brokers."""
 
     def __init__(self, status: MigrationStatus, now_ms: Callable[[], int]) -> None:
         self._status = status

@@ -38,7 +38,7 @@ _NOTHING_YET = MigrationOrder.WAIT
 
 
 def order_of(image: MetadataImage) -> MigrationOrder:
-    """The current order."""
+    """Returns the current migration order, which is the last decision in the log to wait, run or roll back."""
     return _NOTHING_YET if image.migration_order is None else MigrationOrder(image.migration_order.order)
 
 
