@@ -161,10 +161,13 @@ class RaftCore(CoreState):
                 if self.may_stand:
                     deadlines += [role.fetch_deadline_ms, role.suspect_at_ms]
             case Resigned():
-                waits = (
+                has_election_timer = (
                     self.may_stand or not self.is_electable or (self.shutting_down and not self.handed_over)
                 )
-                deadlines += [role.election_deadline_ms if waits else None, *role.resend_at_ms.values()]
+                deadlines += [
+                    role.election_deadline_ms if has_election_timer else None,
+                    *role.resend_at_ms.values(),
+                ]
             case _:
                 assert_never(role)
         earliest: int | None = None

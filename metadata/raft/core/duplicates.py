@@ -114,5 +114,5 @@ def released(core: CoreState, now_ms: int) -> list[RequestReceived]:
         search.asked = None
     if search.asked is not None:
         return []
-    held, search.held = search.held, []
-    return held
+    deferred_requests, search.held = search.held, []
+    return deferred_requests

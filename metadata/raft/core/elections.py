@@ -152,15 +152,15 @@ def _poll_leader(core: CoreState, role: Leader, now_ms: int) -> None:
 
 
 def _poll_resigned(core: CoreState, role: Resigned, now_ms: int) -> None:
-    over = role.election_deadline_ms <= now_ms
+    is_expired = role.election_deadline_ms <= now_ms
     if core.shutting_down:
-        core.handed_over = core.handed_over or over or not role.unacknowledged
-    if over and core.election.epoch == MAX_EPOCH:
+        core.handed_over = core.handed_over or is_expired or not role.unacknowledged
+    if is_expired and core.election.epoch == MAX_EPOCH:
         role.election_deadline_ms = now_ms + core.election_timeout()
-    elif over and not core.is_electable:
+    elif is_expired and not core.is_electable:
         # With a new epoch, this replica is no longer reported as its leader.
         _to_unattached(core, Why.NO_LONGER_VOTER, core.next_epoch(), now_ms)
-    elif over and core.may_stand:
+    elif is_expired and core.may_stand:
         _ask_for_pre_votes(core, Why.ELECTION_TIMEOUT, now_ms)
     else:
         for peer in _due(core, role.resend_at_ms, now_ms):

@@ -50,11 +50,11 @@ class EpochHistory:
         """
         if start >= log_end:
             return EpochHistory()
-        kept = [entry for entry in self.starts if entry.offset >= start]
+        retained = [entry for entry in self.starts if entry.offset >= start]
         older = [entry for entry in self.starts if entry.offset < start]
-        if older and (not kept or kept[0].offset > start):
-            kept.insert(0, EpochStart(older[-1].epoch, start))
-        return EpochHistory(tuple(kept))
+        if older and (not retained or retained[0].offset > start):
+            retained.insert(0, EpochStart(older[-1].epoch, start))
+        return EpochHistory(tuple(retained))
 
     def end_for(self, epoch: Epoch, log_end: Offset) -> OffsetAndEpoch | None:
         """The largest known epoch ≤ `epoch` and its end offset; None: every known epoch is larger."""

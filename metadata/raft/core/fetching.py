@@ -263,9 +263,9 @@ def _loss_of_commits(core: CoreState, response: FetchResponse) -> str | None:
     Truncating might then destroy the last copy of those records, so the follower objects (`set_back`).
     """
     if response.diverging is not None:
-        committed, cut = set_back.committed_end(core), _cut(core, response.diverging)
-        if cut < committed:
-            return f"the leader lacks its committed records from offset {cut} on, below the high watermark {committed}"
+        committed, truncation_offset = set_back.committed_end(core), _cut(core, response.diverging)
+        if truncation_offset < committed:
+            return f"the leader lacks its committed records from offset {truncation_offset} on, below the high watermark {committed}"
         if committed == core.log.end.offset > 0:
             return f"the leader lacks its last committed record, which ends at {core.log.end}"
     elif (offered := response.snapshot_id) is not None:
@@ -294,17 +294,17 @@ def _cut(core: CoreState, diverging: OffsetAndEpoch) -> Offset:
 
 def _truncate(core: CoreState, diverging: OffsetAndEpoch) -> None:
     """Truncates a log that diverges from the leader's. Can take several rounds."""
-    log, cut = core.log, _cut(core, diverging)
-    if cut >= log.end.offset:
+    log, truncation_offset = core.log, _cut(core, diverging)
+    if truncation_offset >= log.end.offset:
         return
     was_voter = core.is_voter
-    core.note(f"truncates its log from {log.end} to {cut}: it diverges from the leader's")
-    log.epochs = log.epochs.truncated_to(cut)
-    log.voters = log.voters.truncated_to(cut)
-    log.end = OffsetAndEpoch(cut, core.log.epoch_before(cut))
-    log.flushed_end = min(log.flushed_end, cut)
+    core.note(f"truncates its log from {log.end} to {truncation_offset}: it diverges from the leader's")
+    log.epochs = log.epochs.truncated_to(truncation_offset)
+    log.voters = log.voters.truncated_to(truncation_offset)
+    log.end = OffsetAndEpoch(truncation_offset, core.log.epoch_before(truncation_offset))
+    log.flushed_end = min(log.flushed_end, truncation_offset)
     log.generation += 1
-    core.effects.truncate_to = cut
+    core.effects.truncate_to = truncation_offset
     if was_voter and not core.is_voter:
         joining.forget(core)
 
