@@ -1,4 +1,4 @@
-"""The entry to the Raft algorithm: it passes each event to the module that has the rules for it (pure).
+"""The entry point of the Raft algorithm, which dispatches each event to the module with its rules (pure).
 
 "Pure" means without I/O and without a clock: the time is an argument.
 

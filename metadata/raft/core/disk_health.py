@@ -28,6 +28,7 @@ _REASON: Final = "its disk is almost full, another voter has room"
 
 
 def on_space_changed(core: CoreState, event: SpaceChanged, now_ms: int) -> None:
+    """Records the new state of the disk space, and resets the handover backoff once there is enough."""
     core.short_of_space = event.low or event.short
     if not core.short_of_space:
         core.space_handover = HandoverBackoff(not_before_ms=now_ms)
@@ -61,7 +62,7 @@ def _can_others_serve(core: CoreState, role: Leader, now_ms: int) -> bool:
 
 
 def _hand_over(core: CoreState, role: Leader, now_ms: int) -> None:
-    """Resigns for a voter with room, or lets one catch up.
+    """Resigns in favor of a voter with free disk space, or pauses writes so that one can catch up.
 
     That voter may be unable to win or to stay the leader. Repeated handovers therefore back off exponentially.
     """
@@ -77,10 +78,12 @@ def _hand_over(core: CoreState, role: Leader, now_ms: int) -> None:
 
 
 def is_draining(core: CoreState, now_ms: int) -> bool:
+    """Whether this leader is pausing writes so that a successor can fetch the whole log."""
     return core.short_of_space and isinstance(core.role, Leader) and now_ms < core.role.drains_until_ms
 
 
 def _may_succeed(role: Leader, voter_id: NodeId) -> bool:
+    """Whether a voter could take over: it is reachable, has disk space, and would become active at once."""
     has_room = role.short_of_space.get(voter_id) is False
     would_serve = not role.replaying.get(voter_id) and not role.unfit.get(voter_id)
     return has_room and would_serve and voter_id not in role.undialable
@@ -117,7 +120,7 @@ def poll_flush(core: CoreState, now_ms: int) -> None:
 
 
 def _voters_since(core: CoreState, role: Leader, since_ms: int) -> list[Progress]:
-    """The other voters that have fetched since then."""
+    """Returns the progress of the other voters that have fetched since `since_ms`."""
     voters = (role.progress.get(key) for key in core.voters.keys.values())
     return [
         voter

@@ -91,7 +91,7 @@ def on_copy_reported(core: CoreState, token: Token, request: UpdateVoterRequest,
 
 
 def copies(core: CoreState, now_ms: int) -> tuple[str, ...]:
-    """The message for operators while a copy of this replica reports itself."""
+    """Returns a warning if a copy of this replica has reported itself recently, and otherwise an empty tuple."""
     search = core.duplicate
     if search.copy_at is None or now_ms > search.copy_heard_ms + 2 * _REPORT_EVERY_MS:
         return ()

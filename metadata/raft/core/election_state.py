@@ -31,7 +31,7 @@ class ElectionState:
     Comparisons ignore it, because it is not part of an election.
     """
     origin: Offset | None = attrs.field(default=None, eq=False)
-    """Where the log of a first voter ended when its directory was created (`history_ids`)."""
+    """The log end offset of an initial voter when its directory was created (`history_ids`)."""
     history_id: int | None = attrs.field(default=None, eq=False)
     participants: frozenset[uuid.UUID] = attrs.field(default=frozenset(), eq=False)
     """The directory ids of the voters that are known to have stored a committed record (`participants`)."""
@@ -47,5 +47,5 @@ class ElectionState:
 
     @classmethod
     def primordial(cls) -> "ElectionState":
-        """Epoch 0, which never has a leader or records."""
+        """Returns the state of a new directory: epoch 0, which never has a leader or records."""
         return cls(Epoch(0))

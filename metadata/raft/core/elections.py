@@ -168,7 +168,7 @@ def _poll_resigned(core: CoreState, role: Resigned, now_ms: int) -> None:
 
 
 def _due(core: CoreState, resend_at_ms: dict[NodeId, int], now_ms: int) -> list[Peer]:
-    """The peers whose retry is due; removes them from `resend_at_ms`."""
+    """Returns the peers whose retry is due, and removes them from `resend_at_ms`."""
     due = [peer for peer in addresses.other_voters(core) if resend_at_ms.get(peer.id, now_ms + 1) <= now_ms]
     for peer in due:
         del resend_at_ms[peer.id]
@@ -536,7 +536,7 @@ def on_begin_quorum_epoch(
 
 
 def _return_to_leader(core: CoreState, leader: ReplicaKey, reported: Endpoint | None, now_ms: int) -> None:
-    """A Prospective returns to its leader when that leader sends a request."""
+    """Makes a Prospective follow its former leader again, after a request from that leader."""
     role = core.role
     if isinstance(role, Prospective) and role.leader is not None and role.leader.leader_id == leader.id:
         endpoint = reported or role.leader.endpoint

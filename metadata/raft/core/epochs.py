@@ -57,7 +57,7 @@ class EpochHistory:
         return EpochHistory(tuple(retained))
 
     def end_for(self, epoch: Epoch, log_end: Offset) -> OffsetAndEpoch | None:
-        """The largest known epoch ≤ `epoch` and its end offset; None: every known epoch is larger."""
+        """Returns the largest known epoch ≤ `epoch` with its end offset, or None if every known epoch is larger."""
         index = bisect_right(self.starts, epoch, key=lambda start: start.epoch)
         if index == 0:
             return None

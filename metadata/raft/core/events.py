@@ -1,4 +1,4 @@
-"""The events of a replica. `RaftCore.step` takes one of them and the time."""
+"""The events that drive the Raft core. `RaftCore.step` takes one of them and the current time."""
 
 import enum
 from typing import NewType
@@ -43,7 +43,7 @@ class Started:
 
 @attrs.frozen
 class TimePassed:
-    """A deadline may be due. Always harmless."""
+    """A timer may have expired. It is safe to send this event at any time."""
 
 
 @value_class
@@ -123,9 +123,7 @@ class RetentionReached:
 
 @attrs.frozen
 class ResignRequested:
-    """The controller cannot continue as leader of this epoch, after an error following an append or with a full
-    disk.
-    """
+    """The controller must give up this epoch's leadership, because of an error after an append or a full disk."""
 
     epoch: Epoch
     reason: str
@@ -133,7 +131,7 @@ class ResignRequested:
 
 @attrs.frozen
 class SpaceChanged:
-    """Free disk space crossed the floor or the reserve. Both are reached before ENOSPC, which ends the process."""
+    """Free disk space crossed the floor or the reserve. Both come before ENOSPC, which makes the process exit."""
 
     low: bool
     """Only the reserve is left, so the replica must neither fetch nor stand for election."""
@@ -162,6 +160,8 @@ class Fitness(enum.Enum):
 
 @attrs.frozen
 class FitnessChanged:
+    """The state machine has changed whether this replica should lead, or which voters it prefers (`fitness`)."""
+
     fitness: Fitness
     preferred_voters: frozenset[NodeId] = frozenset()
     """The voters that should lead instead of this one."""

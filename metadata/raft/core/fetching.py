@@ -257,7 +257,7 @@ def _follow_high_watermark(core: CoreState, reported: Offset | None) -> None:
 
 
 def _loss_of_commits(core: CoreState, response: FetchResponse) -> str | None:
-    """How the response contradicts records that are committed here; None if it does not.
+    """Describes how the response contradicts locally committed records, or returns None if it does not.
 
     Raft rules this out while disks keep their data. It happens when voters return to older copies of their disks.
     Truncating might then destroy the last copy of those records, so the follower objects (`set_back`).
