@@ -79,7 +79,7 @@ def snapshot_covers_the_deleted_log(core: CoreState) -> None:
     log = core.log
     check(
         log.start == 0 or any(snapshot.offset >= log.start for snapshot in log.snapshots),
-        "the log has lost its beginning and no snapshot stands for it",
+        "no snapshot covers the deleted start of the log",
     )
 
 
@@ -189,13 +189,13 @@ def high_watermark_never_decreases(before: Summary, after: Summary) -> None:
 def leader_never_truncates(before: Summary, after: Summary) -> None:
     """Checks that a leader only appends to its log (Raft paper, 5.3)."""
     led_on = before.role is RoleName.LEADER and after.role is RoleName.LEADER and _same_epoch(before, after)
-    check(not led_on or after.generation == before.generation, "a leader cut its own log")
+    check(not led_on or after.generation == before.generation, "a leader truncated its own log")
 
 
 def truncation_invalidates_running_flushes(before: Summary, after: Summary) -> None:
     check(
         after.end.offset >= before.end.offset or after.generation > before.generation,
-        "the log was cut and old flushes are still believed",
+        "the log was truncated and earlier flushes still count",
     )
 
 

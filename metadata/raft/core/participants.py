@@ -79,7 +79,7 @@ def poll_lost_log(core: CoreState) -> None:
     core.warn_once(
         "has lost its log: another voter knows that this directory id has acknowledged records, so the directory was "
         "created a second time. This voter does not vote until it has caught up with a leader. Start all other "
-        'voters. If too many are gone for good, see "A voter that lost its disk" in docs/recovery.md'
+        'voters. If too many are permanently lost, see "A voter that lost its disk" in docs/recovery.md'
     )
 
 
