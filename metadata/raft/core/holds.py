@@ -137,8 +137,8 @@ class SnapshotHolds:
             for snapshot in older
             if snapshot in read and now_ms - self._began_ms[snapshot] < READER_LIMIT_MS
         ]
-        kept = sorted(in_use, key=lambda snapshot: snapshot not in by_voters)[:MAX_HELD]
-        return [snapshot for snapshot in in_use if snapshot in kept]
+        within_limit = sorted(in_use, key=lambda snapshot: snapshot not in by_voters)[:MAX_HELD]
+        return [snapshot for snapshot in in_use if snapshot in within_limit]
 
     def _lasts(self, key: ReplicaKey | OffsetAndEpoch, now_ms: int) -> bool:
         hold = self._holds.get(key)

@@ -188,8 +188,10 @@ def high_watermark_never_decreases(before: Summary, after: Summary) -> None:
 
 def leader_never_truncates(before: Summary, after: Summary) -> None:
     """Checks that a leader only appends to its log (Raft paper, 5.3)."""
-    led_on = before.role is RoleName.LEADER and after.role is RoleName.LEADER and _same_epoch(before, after)
-    check(not led_on or after.generation == before.generation, "a leader truncated its own log")
+    is_same_leadership = (
+        before.role is RoleName.LEADER and after.role is RoleName.LEADER and _same_epoch(before, after)
+    )
+    check(not is_same_leadership or after.generation == before.generation, "a leader truncated its own log")
 
 
 def truncation_invalidates_running_flushes(before: Summary, after: Summary) -> None:

@@ -372,8 +372,8 @@ def poll(core: CoreState, now_ms: int) -> None:
         }
         if role.change is not None and role.change.deadline_ms <= now_ms:
             appended = role.change.offset is not None
-            done = "is in the log and may still be committed" if appended else "was not started"
-            why = f"The change {done}: there was no {'majority' if appended else 'response'} in time."
+            outcome = "is in the log and may still be committed" if appended else "was not started"
+            why = f"The change {outcome}: there was no {'majority' if appended else 'response'} in time."
             core.end_voter_change(role, ErrorCode.request_timed_out, why)
         if core.entry_is_old and _cannot_change_now(core) is None:
             entry = core.own_entry()
@@ -392,8 +392,8 @@ def deadline(core: CoreState) -> int | None:
     """When `poll` has work, if nothing else happens."""
     role = core.role
     if isinstance(role, Leader):
-        ends = [duplicates.until_ms for duplicates in role.duplicates.values()]
-        return min([*ends, *([] if role.change is None else [role.change.deadline_ms])], default=None)
+        expiry_times = [duplicates.until_ms for duplicates in role.duplicates.values()]
+        return min([*expiry_times, *([] if role.change is None else [role.change.deadline_ms])], default=None)
     if isinstance(role, Follower) and core.entry_is_old:
         return role.update_at_ms
     return None

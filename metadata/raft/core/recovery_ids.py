@@ -49,31 +49,33 @@ _ASK_AGAIN_MS: Final = 1_000
 
 def is_for_this_log(core: CoreState, event: RequestReceived) -> bool:
     """Whether the request is for this log."""
-    named, history_id = event.cluster_id, history_ids.of_request(event.request)
+    requested_quorum, history_id = event.cluster_id, history_ids.of_request(event.request)
     if history_id != core.election.history_id and (
         history_ids.differs(core, history_id)
         or (isinstance(event.request, FetchRequest) and history_ids.cannot_vouch_for(core, history_id))
     ):
         return False
-    if named is None or named == core.quorum_name:
+    if requested_quorum is None or requested_quorum == core.quorum_name:
         return True
     match event.request:
         case AddVoterRequest() | RemoveVoterRequest():
-            return named == core.config.cluster_id
+            return requested_quorum == core.config.cluster_id
         case FetchRequest(replica=replica) | FetchSnapshotRequest(replica=replica):
-            return replica.id < 0 and named == core.config.cluster_id
+            return replica.id < 0 and requested_quorum == core.config.cluster_id
         case _:
             return False
 
 
 def reject(core: CoreState, event: RequestReceived) -> None:
     """Rejects a request. A replica of another log of this cluster gets this log's recovery id in the response."""
-    named, own = event.cluster_id or core.quorum_name, core.election.history_id
-    if named != core.quorum_name:
-        core.warn_once(f"rejects requests for {_named(named)}: this is {_named(core.quorum_name)}")
-    elif own is not None:
+    requested_quorum, own_history = event.cluster_id or core.quorum_name, core.election.history_id
+    if requested_quorum != core.quorum_name:
+        core.warn_once(f"rejects requests for {_named(requested_quorum)}: this is {_named(core.quorum_name)}")
+    elif own_history is not None:
         peer_history = history_ids.of_request(event.request)
-        core.warn_once(f"rejects requests for history {peer_history} of this cluster: this is history {own}")
+        core.warn_once(
+            f"rejects requests for history {peer_history} of this cluster: this is history {own_history}"
+        )
     else:  # see `history_ids.cannot_vouch_for`
         unknown = LeaderAndEpoch(Epoch(0))
         error = ErrorCode.not_leader_or_follower
@@ -81,7 +83,7 @@ def reject(core: CoreState, event: RequestReceived) -> None:
             event.token, FetchResponse(leader=unknown, error=error, recovery_id=core.config.recovery_id)
         )
         return
-    if isinstance(event.request, FetchRequest) and is_quorum_of(named, core.config.cluster_id):
+    if isinstance(event.request, FetchRequest) and is_quorum_of(requested_quorum, core.config.cluster_id):
         core.respond(event.token, core.fetch_error(ErrorCode.inconsistent_topic_id))
     else:
         core.effects.send.append(RejectClusterId(event.token))
@@ -158,12 +160,12 @@ def first_epoch(reported_epochs: Iterable[int]) -> Epoch:
 
 def unelected_epoch(end: OffsetAndEpoch, epoch: Epoch, voters: VotersRecord, time_ms: int) -> RecordBatch:
     """The batch that begins an epoch with voters that an operator chose. It names the lowest id as the leader."""
-    named = tuple(
+    voter_entries = tuple(
         LeaderChangeVoter(voter_id=voter.voter_id, voter_directory_id=voter.voter_directory_id)
         for voter in voters.voters
     )
-    leader_id = min(voter.voter_id for voter in named)
-    change = LeaderChangeRecord(version=1, leader_id=leader_id, voters=named, granting_voters=())
+    leader_id = min(voter.voter_id for voter in voter_entries)
+    change = LeaderChangeRecord(version=1, leader_id=leader_id, voters=voter_entries, granting_voters=())
     records = (change, KRaftVersionRecord(k_raft_version=1), voters)
     return RecordBatch.seal(
         records, base_offset=end.offset, epoch=epoch, append_time_ms=time_ms, is_control=True
