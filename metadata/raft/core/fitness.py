@@ -26,6 +26,7 @@ _REASON: Final = "another voter is better suited to be the active controller"
 
 
 def on_changed(core: CoreState, event: FitnessChanged, now_ms: int) -> None:
+    """Applies a new leadership preference. An active leader resigns if it may no longer serve."""
     if event.fitness is not core.fitness:
         core.fitness = event.fitness
         core.handover.stands_aside_until_ms = now_ms + _head_start_ms(core) if _head_start_ms(core) else None

@@ -1,4 +1,4 @@
-"""The history id: tells apart two logs that began from equal directories.
+"""The history id, which distinguishes two logs that started from identical directories.
 
 Two restores of one backup with one list of voters give equal directories, since voters that are restored separately
 must form one quorum. So do two formats or two imports. Their logs then have other records at equal offsets and epochs.

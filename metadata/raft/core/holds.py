@@ -1,4 +1,4 @@
-"""The snapshots that a leader keeps for their readers, in spite of the limits of retention (pure).
+"""Protects the snapshots that replicas are still fetching from deletion by retention (pure).
 
 A reader whose snapshot is deleted starts again, and on a slow link it might never finish. So it holds that snapshot and
 the log after it, from the offer until it has caught up. If it passes the newest snapshot, it holds that instead.
@@ -47,7 +47,7 @@ class SnapshotHolds:
     def standing_offer(
         self, reader: ReplicaKey | None, snapshots: Sequence[OffsetAndEpoch], now_ms: int
     ) -> OffsetAndEpoch | None:
-        """The snapshot whose conversion this reader has asked for.
+        """Returns the snapshot to offer this reader again because it has requested its conversion, or None.
 
         A Kafka broker starts again with a Fetch if the conversion outlasts its timeout. If it were offered the newest
         snapshot each time, it would never get one from a busy leader.

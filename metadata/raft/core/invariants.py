@@ -44,7 +44,7 @@ def summarize(core: CoreState) -> Summary:
 
 
 def check_state(core: CoreState) -> None:
-    """Checks the state.
+    """Checks every invariant of a replica's current state.
 
     Raises:
         InvariantViolated: an invariant is violated.
@@ -54,7 +54,7 @@ def check_state(core: CoreState) -> None:
 
 
 def check_step(before: Summary, after: Summary) -> None:
-    """Checks a step.
+    """Checks every invariant that relates the states before and after a step.
 
     Raises:
         InvariantViolated: an invariant is violated.

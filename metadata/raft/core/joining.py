@@ -28,9 +28,12 @@ from quorate.metadata.raft.core.roles import Follower
 from quorate.metadata.raft.core.state import CoreState
 
 ASK_EVERY = 3
-"""Fetch timeouts between two requests, as for updates of a voter's entry."""
+"""The interval between requests to join, in fetch timeouts. Updates of a voter's entry use the same interval."""
 _BUSY_BACKOFFS: Final = 10
-"""Retry backoffs after the leader's first "try again", since replicas that start together collide. The wait doubles."""
+"""The first wait after a busy leader's response, in retry backoffs. It then doubles.
+
+Replicas that start together collide, because the leader accepts one change at a time.
+"""
 
 
 def remember(core: CoreState) -> None:

@@ -100,11 +100,13 @@ class SnapshotWriter(Protocol):
         ...
 
     def flush(self) -> None:
-        """Flushes the batches so far, so that little is left for `finish`. Worker thread."""
+        """Flushes the batches so far, so that little is left for `finish`. Runs in a worker thread."""
         ...
 
     def finish(self) -> None:
-        """Flushes, renames, flushes the directory; then the snapshot exists. Worker thread."""
+        """Completes the snapshot: flushes and renames the file, then flushes the directory. Runs in a worker
+        thread.
+        """
         ...
 
     def abort(self) -> None:
@@ -120,7 +122,7 @@ class Log(Protocol):
     """The metadata log of one node, with its snapshots."""
 
     def summary(self) -> LogSummary:
-        """The current state; exact after every other method."""
+        """Returns the log's current offsets, epochs and snapshots, which reflect every earlier call."""
         ...
 
     def append(self, batches: Sequence[RecordBatch], flushed_to: Offset) -> None:
@@ -131,7 +133,7 @@ class Log(Protocol):
         ...
 
     def flush(self, durable: Callable[[], None] = nothing_more) -> None:
-        """Makes everything durable that was appended before the call. Worker thread.
+        """Makes everything durable that was appended before the call. Runs in a worker thread.
 
         `durable` is called as soon as it is; the rest of the call only serves the next start.
 
@@ -147,7 +149,7 @@ class Log(Protocol):
     def read(
         self, start: Offset, end: Offset, max_bytes: int, max_batches: int = ANY_COUNT
     ) -> list[RecordBatch]:
-        """Whole batches below `end`, from the one that contains `start`: at least one, then as many as fit.
+        """Reads whole batches below `end`, from the one that contains `start`: at least one, then as many as fit.
 
         Replicas fetch from a batch boundary. Other offsets return the whole batch, as in Kafka: an unusual Fetch must
         not crash the leader.

@@ -44,9 +44,9 @@ from quorate.metadata.records.control import Voter
 Rejection = tuple[ErrorCode, str]
 
 _UPDATE_EVERY: Final = 3
-"""Fetch timeouts between two requests of a follower to update its own entry (as in Kafka)."""
+"""The interval between a follower's requests to update its own entry, in fetch timeouts (as in Kafka)."""
 _DUPLICATES_FOR: Final = 3 * _UPDATE_EVERY
-"""Fetch timeouts for which a detected pair of duplicates is remembered: within this time one of them asks again."""
+"""How long detected duplicates are remembered, in fetch timeouts. One of them asks again within this time."""
 
 
 # ---- requests ----------------------------------------------------------------------------------------
@@ -229,7 +229,7 @@ def on_begin_response(core: CoreState, response: Response, now_ms: int) -> None:
 
 
 def _cannot_change_now(core: CoreState, own: VoterChange | None = None) -> Rejection | None:
-    """Why no change of the voters is possible now; None if one is."""
+    """Returns why the voter set cannot be changed now, or None if it can."""
     role = core.role
     if not isinstance(role, Leader):
         return (

@@ -1,4 +1,4 @@
-"""The Raft requests and responses of KIP-595, 630, 853 and 996, flat.
+"""The Raft requests and responses of KIP-595, 630, 853 and 996, without Kafka's nesting by topic.
 
 `protocol.raft` has the same messages in Kafka's nested shape; `messages_codec` converts. A response with log or
 snapshot bytes says what to read (`LogRead`, `SnapshotRead`): the core never holds record data. The shell reads it when
@@ -30,9 +30,7 @@ class LeaderAndEpoch:
     """The leader's directory id, if the sender knows it."""
 
     def for_kafka(self, receiver_id: NodeId | None) -> "LeaderAndEpoch":
-        """Omits a leader that has no endpoint or is the receiver itself, because either would make a Kafka node
-        exit.
-        """
+        """Omits a leader that has no endpoint or is the receiver itself. Either would make a Kafka node exit."""
         if self.endpoint is None or self.leader_id == receiver_id:
             return LeaderAndEpoch(self.epoch)
         return self
@@ -132,7 +130,7 @@ class FetchRequest:
     last_append_ms: int | None = None
     """The append time of the batch before `offset`. The shell fills it in while `accepted_by` is None."""
     objects: bool = False
-    """The leader's last response would have removed committed records."""
+    """Whether the replica rejected the leader's last response, which would have removed committed records."""
     read_round: int = 0
     """The round number from the leader's last response, which confirms its leadership (`read_index`)."""
 
@@ -211,7 +209,7 @@ class FetchSnapshotResponse:
 
 @attrs.frozen(kw_only=True)
 class AddVoterRequest:
-    """An operator adds a voter (KIP-853). `timeout_ms` 0: the quorum's request timeout."""
+    """A request to add a voter (KIP-853). A `timeout_ms` of 0 means the quorum's request timeout."""
 
     voter: ReplicaKey
     endpoints: tuple[Endpoint, ...]
@@ -225,12 +223,12 @@ class AddVoterResponse:
     error: ErrorCode = ErrorCode.none
     message: str | None = None
     offset: Offset | None = attrs.field(default=None, eq=False, repr=False)
-    """Where the leader appended the change, if it did. That may be so despite an error. It is not sent."""
+    """The offset at which the leader appended the change, which may be set despite an error. It is not sent."""
 
 
 @attrs.frozen(kw_only=True)
 class RemoveVoterRequest:
-    """An operator removes a voter. The directory id ensures that no replacement is removed."""
+    """A request to remove a voter. The directory id ensures that no replacement is removed."""
 
     voter: ReplicaKey
     timeout_ms: int = 0
@@ -242,7 +240,7 @@ class RemoveVoterResponse:
     error: ErrorCode = ErrorCode.none
     message: str | None = None
     offset: Offset | None = attrs.field(default=None, eq=False, repr=False)
-    """Where the leader appended the change, if it did. That may be so despite an error. It is not sent."""
+    """The offset at which the leader appended the change, which may be set despite an error. It is not sent."""
 
 
 @attrs.frozen(kw_only=True)

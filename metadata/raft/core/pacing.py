@@ -28,7 +28,7 @@ _FULL_MS: Final = _BURST_MS + 3 * STEP_MS
 
 @attrs.define(eq=False)
 class Pace:
-    """A leaky bucket of commits, and the timer of all paced Fetches: other events do not visit them."""
+    """Tracks the commit rate with a leaky bucket, and holds the single timer that all paced Fetches share."""
 
     empty_at_ms: int = 0
     due_ms: int | None = None

@@ -30,7 +30,7 @@ from quorate.metadata.raft.core.state import CoreState
 
 
 def on_fetch(core: CoreState, request: FetchRequest) -> None:
-    """Lists the sender and the leader once both have stored the committed first record of this epoch."""
+    """Adds the sender and the leader to the participants, once both have this epoch's committed first record."""
     role, listed = core.role, core.election.participants
     if not isinstance(role, Leader) or not role.high_watermark_known or core.election.history_id is None:
         return
@@ -64,6 +64,7 @@ def on_fetched(core: CoreState, response: FetchResponse) -> None:
 
 
 def _on_listed(core: CoreState) -> None:
+    """Marks the log as lost if this replica has no records, although a peer lists it as a participant."""
     origin = core.election.origin
     has_no_record = origin is not None and core.log.end.offset <= origin
     if has_no_record and not core.election.has_lost_log:

@@ -85,7 +85,7 @@ def on_response(
 
 
 def on_failure(core: CoreState, peer_id: NodeId, correlation: Correlation, now_ms: int) -> None:
-    """A BeginQuorumEpoch has failed, so that voter is asked through its Fetch from now on."""
+    """Handles a failed BeginQuorumEpoch, after which that voter confirms the leadership through its Fetches."""
     role = core.role
     if not isinstance(role, Leader):
         return

@@ -48,7 +48,7 @@ _ASK_AGAIN_MS: Final = 1_000
 
 
 def is_for_this_log(core: CoreState, event: RequestReceived) -> bool:
-    """Whether the request is for this log."""
+    """Whether the request's cluster id, recovery id and history id allow this replica to handle it."""
     requested_quorum, history_id = event.cluster_id, history_ids.of_request(event.request)
     if history_id != core.election.history_id and (
         history_ids.differs(core, history_id)

@@ -14,19 +14,19 @@ class Remedies:
     """The advice that one kind of node gives for each problem in Raft's warnings."""
 
     copied_directory: str
-    """For the unwanted one of two processes with one identity, after it has stopped."""
+    """The advice for the unwanted one of two processes with the same identity, after it has stopped."""
     newer_history: str
-    """For a node whose peers have begun another log with the same ids."""
+    """The advice for a node whose peers have begun another log with the same ids."""
     newer_recovery: str
-    """For a voter that a recovery has left out."""
+    """The advice for a voter that a recovery has left out."""
     other_cluster: str
-    """For a node whose peer has another cluster id."""
+    """The advice for a node whose peer has another cluster id."""
     replaced_voters: str
-    """For a node that knows none of the present voters."""
+    """The advice for a node that knows none of the current voters."""
     replaced_peer: str
-    """For a peer with the expected node id and another directory id."""
+    """The advice about a peer with the expected node id and another directory id."""
     wrong_address: str
-    """For a peer with another node id."""
+    """The advice about a peer with another node id."""
 
 
 FOR_KRAFT_NODES: Final = Remedies(
