@@ -106,14 +106,17 @@ def open_epoch(core: CoreState, granting: Sequence[NodeId], now_ms: int) -> None
     """
     voters = core.voters
     directory_id = core.config.replica.directory_id
-    named = tuple(
+    voter_entries = tuple(
         LeaderChangeVoter(voter_id=voter.voter_id, voter_directory_id=voter.voter_directory_id)
         for voter in voters.voters.values()
     )
-    granted = tuple(voter for voter in named if voter.voter_id in granting)
+    granted = tuple(voter for voter in voter_entries if voter.voter_id in granting)
     records = [
         LeaderChangeRecord(
-            version=0 if directory_id is None else 1, leader_id=core.id, voters=named, granting_voters=granted
+            version=0 if directory_id is None else 1,
+            leader_id=core.id,
+            voters=voter_entries,
+            granting_voters=granted,
         ),
         *(core.log.voters.records() if core.log.voters.last_offset == BOOTSTRAP_OFFSET else ()),
     ]
@@ -466,16 +469,20 @@ def _complete_if_ready(core: CoreState, role: Leader, progress: Progress, now_ms
     is_voter = core.voters.contains(request.replica)
     limit = _limit(core, is_voter=is_voter)
     reported = _reported_high_watermark(core, role)
-    known = progress.high_watermark_sent if request.high_watermark is None else request.high_watermark
+    known_watermark = (
+        progress.high_watermark_sent if request.high_watermark is None else request.high_watermark
+    )
     # A high watermark beyond the replica's log end offset is not new to it before the records are.
-    is_new = reported is not None and (known is None or min(reported, request.offset) > known)
+    is_new = reported is not None and (
+        known_watermark is None or min(reported, request.offset) > known_watermark
+    )
     if is_new and is_voter and request.max_wait_ms > pacing.STEP_MS:
         # No client of this voter waits. So the high watermark may travel with the next records, which saves a request.
         parked.deadline_ms = min(parked.deadline_ms, now_ms + _HIGH_WATERMARK_DELAY_MS)
         is_new = False
     read_round = _round_to_confirm(role, progress) if is_voter else 0
-    is_asked = read_round > progress.read_round_sent
-    if request.offset < limit or is_new or is_asked or parked.deadline_ms <= now_ms:
+    has_new_round = read_round > progress.read_round_sent
+    if request.offset < limit or is_new or has_new_round or parked.deadline_ms <= now_ms:
         progress.parked = None
         progress.high_watermark_sent = reported
         max_bytes = response_bytes(core, request.replica, request.max_bytes)

@@ -179,19 +179,19 @@ def delete_before(core: CoreState, oldest_kept: OffsetAndEpoch, now_ms: int) -> 
         return
     first = log.snapshots.index(oldest_kept)
     older, role = log.snapshots[:first], core.role
-    held = role.holds.held(older, [*core.voters.keys.values()], now_ms) if isinstance(role, Leader) else []
-    dropped, kept = (
-        tuple(snapshot for snapshot in older if snapshot not in held),
-        (*held, *log.snapshots[first:]),
+    in_use = role.holds.held(older, [*core.voters.keys.values()], now_ms) if isinstance(role, Leader) else []
+    dropped, retained = (
+        tuple(snapshot for snapshot in older if snapshot not in in_use),
+        (*in_use, *log.snapshots[first:]),
     )
-    if kept[0].offset <= log.start and not dropped:
+    if retained[0].offset <= log.start and not dropped:
         return
-    replication.complete_parked_before(core, kept[0].offset, now_ms)
-    log.snapshots = kept
-    log.start = max(log.start, kept[0].offset)
+    replication.complete_parked_before(core, retained[0].offset, now_ms)
+    log.snapshots = retained
+    log.start = max(log.start, retained[0].offset)
     log.epochs = log.epochs.from_start(log.start, log.end.offset)
     core.effects.drop_prefix = DropPrefix(log.start, dropped)
-    spared = f", except for the readers of {', '.join(map(str, held))}" if held else ""
+    spared = f", except for the readers of {', '.join(map(str, in_use))}" if in_use else ""
     core.note(f"deletes log and snapshots before {oldest_kept}{spared}: its log now starts at {log.start}")
 
 

@@ -150,15 +150,15 @@ class CoreState:
             leader_id, endpoint = self.id, role.endpoint
         elif isinstance(role, Follower):
             leader_id, endpoint = role.leader_id, role.endpoint
-        named = self._named
-        if named.endpoint is not endpoint or named.epoch != epoch or named.leader_id != leader_id:
+        cached = self._named
+        if cached.endpoint is not endpoint or cached.epoch != epoch or cached.leader_id != leader_id:
             directory_id = None
             if isinstance(role, Leader):
                 directory_id = self.config.replica.directory_id
             elif isinstance(role, Follower):
                 directory_id = self.leader_key(role).directory_id
-            named = self._named = LeaderAndEpoch(epoch, leader_id, endpoint, directory_id)
-        return named
+            cached = self._named = LeaderAndEpoch(epoch, leader_id, endpoint, directory_id)
+        return cached
 
     @property
     def voters(self) -> VoterSet:
@@ -377,11 +377,11 @@ class CoreState:
 
     def try_next_address(self, peer: Peer) -> None:
         """Moves on from an address that did not respond. A bootstrap server counts for every voter sought there."""
-        for known in self.addresses.values():
-            used = known.current
+        for addresses in self.addresses.values():
+            used = addresses.current
             if used is peer or (peer.replica is None and used is not None and used.endpoint == peer.endpoint):
-                known.failures += 1
-                known.current, known.just_found = None, False
+                addresses.failures += 1
+                addresses.current, addresses.just_found = None, False
 
     # ---- effects -------------------------------------------------------------------------------------
 
