@@ -246,7 +246,7 @@ def _on_commit(core: CoreState, role: Leader, now_ms: int) -> None:
 
 
 def on_fetch(core: CoreState, token: Token, request: FetchRequest, now_ms: int) -> None:
-    """Responds with an error, a snapshot's id or the place where the logs diverge; otherwise with the next records."""
+    """Responds to a Fetch with an error, a snapshot id, a diverging epoch or the next records."""
     error = core.leadership_error(request.epoch)
     if request.max_wait_ms < 0 or request.offset < 0 or not 0 <= request.last_fetched_epoch <= request.epoch:
         error = ErrorCode.invalid_request
@@ -355,7 +355,8 @@ def _seen(core: CoreState, role: Leader, progress: Progress, now_ms: int) -> Non
 
 
 def _needs_snapshot(core: CoreState, request: FetchRequest) -> OffsetAndEpoch | None:
-    """The newest snapshot if the replica's log ends before the log start, or is empty (cheaper than a replay).
+    """Returns the newest snapshot if the replica's log ends before the log start, or is empty (cheaper than a
+    replay).
 
     Also if its last epoch is older than the record before the log start: then the logs diverge below the start, and no
     diverging epoch could make the replica truncate. After a restart the log may start where no snapshot ends. The

@@ -14,7 +14,7 @@ from quorate.metadata.raft.core.transitions import Why
 
 
 def resign(core: CoreState, now_ms: int, reason: str) -> None:
-    """Ends its leadership of this epoch for good, and names successors, longest log first."""
+    """Gives up the leadership of this epoch permanently, and names successors, longest log first."""
     role = core.role
     if not isinstance(role, Leader):
         return

@@ -35,9 +35,7 @@ from quorate.metadata.raft.core.transitions import RoleName
 
 @attrs.define(eq=False)
 class Unattached:
-    """The role of a replica without a leader. `election_deadline_ms` is None for observers, which are never
-    elected.
-    """
+    """The role of a replica without a leader. Observers are never elected, so they have no election deadline."""
 
     election_deadline_ms: int | None
     name = RoleName.UNATTACHED
@@ -45,7 +43,7 @@ class Unattached:
 
 @attrs.define(eq=False)
 class Prospective:
-    """Asks the voters whether they would vote for it. Only a majority of these pre-votes lets it raise the epoch.
+    """The role of a replica that requests pre-votes. It raises the epoch only if a majority grants them.
 
     Without this role, a voter that is cut off would raise its epoch at each timeout. On its return, that epoch would
     depose a healthy leader (KIP-996).
@@ -57,12 +55,14 @@ class Prospective:
     resend_at_ms: dict[NodeId, int] = attrs.Factory(dict)
     """Peers whose request failed, and the time of the retry."""
     leader: "Follower | None" = None
-    """Its former role: it returns to that leader of this epoch, unless the leader is down."""
+    """The former Follower role, to which the replica returns unless that leader is down."""
     awaits_leader: bool = False
-    """Whether it still waits for its leader's response, whatever votes are granted: until `election_deadline_ms`, which
-    is then set again for the other responses."""
+    """Whether the replica still waits for its leader's response, whatever pre-votes are granted.
+
+    It waits until `election_deadline_ms`, which is then set again for the other responses.
+    """
     granted_equal: bool = False
-    """It granted the pre-vote of a peer with an equal log: both could win and split the vote, so it waits once more."""
+    """Whether it granted a pre-vote to a peer with an equal log. It then waits once more, to avoid a split vote."""
     stand_at_ms: int | None = None
     """When it becomes a candidate, if it has to wait after winning the pre-vote."""
     name = RoleName.PROSPECTIVE
@@ -70,8 +70,9 @@ class Prospective:
 
 @attrs.define(eq=False)
 class Candidate:
-    """The role of a replica that has raised the epoch and requests votes. `retry_at_ms` ends the backoff after a
-    loss.
+    """The role of a replica that has raised the epoch and requests votes.
+
+    After a lost election, it backs off until `retry_at_ms`.
     """
 
     election_deadline_ms: int

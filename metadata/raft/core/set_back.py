@@ -92,7 +92,9 @@ def _has_newer_records(core: CoreState, request: FetchRequest) -> bool:
 
 
 def _rejection(core: CoreState, role: Leader) -> FetchResponse:
-    """Builds the response that rejects a conflicting log. A high watermark in it shows that this leader has a
+    """Builds the response that rejects a conflicting log.
+
+    The response has a high watermark only if this leader has committed a record, which shows that it has a
     majority.
     """
     committed = core.high_watermark if role.high_watermark_known else None

@@ -196,7 +196,8 @@ def delete_before(core: CoreState, oldest_kept: OffsetAndEpoch, now_ms: int) -> 
 
 
 def max_snapshot_end(core: CoreState) -> Offset:
-    """Returns the highest offset for a snapshot. It must be committed and flushed, or a crash could shorten the
-    log.
+    """Returns the highest offset at which a snapshot may end.
+
+    The offset must be committed and flushed, because a crash could otherwise leave a log that ends before it.
     """
     return min(core.high_watermark or Offset(0), core.log.flushed_end)

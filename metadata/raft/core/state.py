@@ -67,7 +67,7 @@ MIN_FLUSH_TIMEOUT_MS: Final = 2_000
 
 
 class CoreState:
-    """All that one replica knows. Four fields are the state of the Raft paper (figure 2):
+    """The complete Raft state of one replica. Four fields are the state of the Raft paper (figure 2):
 
     - `election`: the epoch, its leader, and this replica's vote in it. It is stored in the quorum-state file.
     - `log`: where the log starts and ends, how much of it is flushed, and who the voters are. It holds no records.
@@ -225,7 +225,7 @@ class CoreState:
 
     @property
     def shutdown_complete(self) -> bool:
-        """After ShutdownRequested: whether the process may end without disrupting the quorum."""
+        """Whether a shutdown was requested and the process may now exit without disrupting the quorum."""
         if not self.shutting_down or isinstance(self.role, Leader):
             return False
         return self.handed_over or not isinstance(self.role, Resigned)
@@ -335,7 +335,7 @@ class CoreState:
             self._end_leadership(old)
 
     def _end_leadership(self, role: Leader) -> None:
-        """Fails what waits at a former leader. The next leader's log decides whether a voter change is committed."""
+        """Fails a former leader's pending requests. The next leader's log decides whether a voter change commits."""
         error = ErrorCode.not_leader_or_follower
         for progress in role.progress.values():
             if progress.parked is not None:
@@ -534,7 +534,7 @@ class DuplicateSearch:
     """The search for a second process that runs on a copy of this replica's directory (`duplicates`)."""
 
     asked: Correlation | None = None
-    """The open request."""
+    """The correlation id of the identity request, while the search is running."""
     until_ms: int = 0
     """The end of the search; once a duplicate was found, the time of the next report to it."""
     found_at: Endpoint | None = None

@@ -1,4 +1,4 @@
-"""The sizes of responses with log or snapshot data, so that a slow link carries them too (pure).
+"""Adapts the size of responses with log or snapshot data, so that replication works over slow links (pure).
 
 A response that takes longer than a timeout would fail at every retry. Four rules prevent that:
 
@@ -26,7 +26,7 @@ _RETRY_SHARE: Final = 8
 
 @attrs.define(eq=False)
 class RequestSize:
-    """How much a replica asks for. It depends on the transfer alone, not on the time of a flush or a round trip."""
+    """A replica's adaptive fetch size. It depends on the transfer rate alone, not on flushes or round trips."""
 
     limit: int | None = None
     was_slow: bool = False
@@ -49,13 +49,14 @@ class RequestSize:
 
 @attrs.define(eq=False)
 class ResponseSize:
-    """How much a leader sends to one replica. A position is a log offset, or a byte position in a snapshot."""
+    """A leader's adaptive response size for one replica. A position is a log offset, or a byte in a snapshot."""
 
     limit: int | None = None
     _sent: tuple[bool, int, int, int] | None = None
     """The last response with data: whether it was from a snapshot, its position, its limit and its time."""
 
     def on_request(self, position: int, now_ms: int, timeout_ms: int, *, is_snapshot: bool) -> None:
+        """Lowers the limit if the replica requests the same data again, and raises it after a fast transfer."""
         sent, self._sent = self._sent, None
         if sent is None or sent[0] != is_snapshot:
             return
@@ -66,7 +67,7 @@ class ResponseSize:
             self.limit = 2 * self.limit if self.limit < _NO_LIMIT_FROM else None
 
     def take(self, position: int, allowed_bytes: int, now_ms: int, *, is_snapshot: bool) -> int:
-        """The limit of the response that is sent now."""
+        """Returns the size limit of the response that is about to be sent, and remembers that response."""
         max_bytes = allowed_bytes if self.limit is None else min(allowed_bytes, self.limit)
         self._sent = is_snapshot, position, max_bytes, now_ms
         return max_bytes

@@ -71,7 +71,7 @@ TRANSITIONS: Final[Mapping[tuple[RoleName, Why], RoleName]] = {
 
 
 def next_role(role: RoleName, why: Why) -> RoleName:
-    """The next role.
+    """Returns the role that follows `role` for this reason.
 
     Raises:
         InvariantViolated: the table has no such transition.
