@@ -105,8 +105,8 @@ async def test_a_principal_without_the_host_of_a_server_line_cannot_join(realm, 
         with structlog.testing.capture_logs() as logs:
             m.start(2, keys_of(m, realm, SECOND, learner=entry(realm, principal)))
             why = f"{principal}@{REALM} is not NAME/HOST@REALM with the host of a server line"
-            await until_logged(logs, "member 2 cannot log in to member 1", why)
-            await until_logged(logs, "a peer's login has failed", why)
+            await until_logged(logs, "member 2 cannot authenticate to member 1", why)
+            await until_logged(logs, "a peer failed to authenticate", why)
 
         assert not m.is_formatted(2)
 
@@ -120,7 +120,7 @@ async def test_a_wrong_service_principal_is_named_in_the_log(realm, tmp_path, se
         await m.start_all(keys_of(m, realm, FIRST), 1)
         with structlog.testing.capture_logs() as logs:
             m.start(2, keys_of(m, realm, SECOND, service=service))
-            await until_logged(logs, "member 2 cannot log in to member 1", why, SERVICE_PRINCIPAL)
+            await until_logged(logs, "member 2 cannot authenticate to member 1", why, SERVICE_PRINCIPAL)
 
 
 async def test_a_peer_gets_a_new_ticket_after_a_refusal(realm, tmp_path):

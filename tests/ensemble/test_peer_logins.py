@@ -110,7 +110,7 @@ def test_the_sections_can_have_other_names_and_need_no_section_for_clients(tmp_p
     ("keys", "key", "why"),
     [
         ({"server.1": None, "server.2": None}, ENABLE, "there are no server lines"),
-        ({"quorum.cnxn.threads.size": 30}, "quorum.cnxn.threads.size", "log in by passwords"),
+        ({"quorum.cnxn.threads.size": 30}, "quorum.cnxn.threads.size", "authenticate with passwords"),
     ],
 )
 def test_a_key_of_sasl_without_effect_gets_a_warning(tmp_path, keys, key, why):
@@ -135,7 +135,9 @@ def test_another_misspelt_key_is_only_a_warning_while_sasl_is_off(tmp_path):
     _, (warning,) = read(tmp_path, {"quorum.auth.serverRequiresSasl": "true"})
 
     assert warning.key == "quorum.auth.serverRequiresSasl"
-    assert warning.why.endswith("do not log in to each other. Did you mean quorum.auth.serverRequireSasl?")
+    assert warning.why.endswith(
+        "do not authenticate to each other. Did you mean quorum.auth.serverRequireSasl?"
+    )
 
 
 def test_a_member_warns_if_its_own_file_would_reject_its_login(tmp_path):
@@ -203,7 +205,7 @@ async def test_no_request_reaches_the_member_without_a_login(tmp_path, monkeypat
 
     assert handled == []
     events = [line["event"] for line in logs if line.get("listener") == LISTENER]
-    assert set(events) == {"a peer has not logged in"}
+    assert set(events) == {"a peer has not authenticated"}
     assert len(events) < len(RAFT_REQUESTS)
 
 
@@ -244,13 +246,13 @@ async def test_members_that_log_in_replicate_and_forward(tmp_path, has_tls):
 STRANGERS = {
     "wrong password": (
         lambda directory: sasl_keys(directory, passwords(WRONG)),
-        ("cannot log in to member 1", "rejected the user zk", "section QuorumLearner"),
-        ("a peer's login has failed", "section QuorumLearner"),
+        ("cannot authenticate to member 1", "rejected the user zk", "section QuorumLearner"),
+        ("a peer failed to authenticate", "section QuorumLearner"),
     ),
     "no password": (
         lambda directory: {},
-        ("cannot log in to member 1", "requires a login", f"{LEARNER}=true"),
-        ("member 1 cannot log in to member 2", f"{ENABLE}=true"),
+        ("cannot authenticate to member 1", "requires authentication", f"{LEARNER}=true"),
+        ("member 1 cannot authenticate to member 2", f"{ENABLE}=true"),
     ),
 }
 
@@ -265,7 +267,7 @@ async def test_a_member_without_the_password_cannot_join_and_both_sides_say_why(
             m.start(2, lines | keys_of_stranger(tmp_path))
             await until_logged(logs, *its_warning)
             await until_logged(logs, *their_warning)
-            await until_found(m, 1, "cannot log in to member 2")
+            await until_found(m, 1, "cannot authenticate to member 2")
 
         assert not m.is_formatted(2)
         assert PASSWORD not in str(logs)
@@ -283,8 +285,8 @@ async def test_a_voter_that_has_lost_the_password_gives_no_majority(tmp_path, st
         await m.kill(1, 2)
         m.start(1, keys)
         m.start(2, m.lines([1, 2]) | STRANGERS[stranger][0](tmp_path))
-        await until_found(m, 1, "cannot log in to member 2")
-        await until_found(m, 2, "cannot log in to member 1")
+        await until_found(m, 1, "cannot authenticate to member 2")
+        await until_found(m, 2, "cannot authenticate to member 1")
 
         with trio.move_on_after(3) as several_elections:
             await m.running[1].wait_until_serving()
@@ -344,4 +346,4 @@ async def test_a_backup_logs_in_and_a_restore_warns_of_a_peer_that_rejects_it(tm
         keys = m.lines([1, 2]) | sasl_keys(tmp_path, passwords(WRONG))
         restored = await run("storage", "restore", backup, m.write(2, keys))
 
-    assert "member 2 cannot log in to member 1" in restored.err
+    assert "member 2 cannot authenticate to member 1" in restored.err

@@ -65,7 +65,7 @@ def test_required_sasl_without_users_is_a_warning_if_its_provider_is_named(read)
     config, (warning,) = read(provider + "requireClientAuthScheme=sasl")
 
     assert config.settings.required_schemes == {"sasl"}
-    assert "no client can log in" in warning.why
+    assert "no client can authenticate" in warning.why
 
 
 def test_an_invalid_own_server_line_beside_a_valid_one_is_reported(read):
@@ -176,8 +176,8 @@ def test_a_key_without_effect_gets_a_warning_with_its_line(read, line):
         ("ssl.crl=true", "Revocation"),
         ("ssl.something=1", "no such key"),
         ("authProvider.1=com.example.Provider", "built in"),
-        ("sessionRequireClientSASLAuth=true", "No client could log in"),
-        ("requireClientAuthScheme=sasl", "No client could log in"),
+        ("sessionRequireClientSASLAuth=true", "No client could authenticate"),
+        ("requireClientAuthScheme=sasl", "No client could authenticate"),
         ("DigestAuthenticationProvider.digestAlg=SHA256", "Only SHA1"),
         (f"{JAAS_FILE}=missing", "cannot be read"),
     ],
@@ -397,7 +397,7 @@ def test_flags_that_are_not_used_get_a_warning_without_their_values(read, tmp_pa
 def test_flags_in_the_environment_require_a_login_unless_the_file_overrides_them(read, tmp_path, monkeypatch):
     monkeypatch.setenv("SERVER_JVMFLAGS", "-Xmx1g -Dzookeeper.sessionRequireClientSASLAuth=true")
     (problem,) = problems(read, "")
-    assert (problem.origin, "No client could log in" in problem.why) == ("SERVER_JVMFLAGS", True)
+    assert (problem.origin, "No client could authenticate" in problem.why) == ("SERVER_JVMFLAGS", True)
 
     (tmp_path / "jaas").write_text(
         'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="x"; };'
