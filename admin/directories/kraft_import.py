@@ -72,7 +72,7 @@ class Source:
                 "only one directory was given: if another controller's log is longer, its additional records are lost"
             )
         if self.chosen.torn is not None:
-            warnings.append(f"the log has a torn end, which was omitted: {self.chosen.torn}")
+            warnings.append(f"the log ends with a torn write, which was omitted: {self.chosen.torn}")
         if self.transaction_open:
             warnings.append("a metadata transaction was open at the end of the log; it is aborted")
         return warnings
@@ -154,7 +154,7 @@ def check_levels(source: pathlib.Path, image: MetadataImage) -> None:
             f"The cluster is at metadata.version {describe_level(level)}.",
             where=str(source),
             why=f"the voters are in the log, which requires {describe_level(offered.lowest)} or newer",
-            remedy="start Kafka's controllers again, upgrade metadata.version, and stop them:\n"
+            remedy="start the Kafka controllers again, upgrade metadata.version, and stop them:\n"
             f"kafka-features.sh --bootstrap-server HOST:PORT upgrade --metadata {name}",
         )
     for feature, finalized in sorted(image.features.levels.items()):
@@ -169,7 +169,7 @@ def check_levels(source: pathlib.Path, image: MetadataImage) -> None:
                 f"The cluster has finalized {feature} {finalized}.",
                 where=str(source),
                 why=f"{feature} {what}",
-                remedy="use a later release of Quorate, or downgrade the feature on Kafka's controllers "
+                remedy="use a later release of Quorate, or downgrade the feature on the Kafka controllers "
                 "(kafka-features.sh downgrade). Kafka allows that only if the level did not change the metadata",
             )
 
@@ -382,5 +382,5 @@ def lines(imported: Imported) -> list[str]:
             f"the log continues in epoch {imported.epoch}."
         ),
         f"Voters {voters}: repeat this for each of them. Start them, then the brokers, with",
-        "controller.quorum.bootstrap.servers naming them. Never start Kafka's controllers again.",
+        "controller.quorum.bootstrap.servers naming them. Never start the Kafka controllers again.",
     ]

@@ -158,10 +158,10 @@ def _check_has_no_partitions(directory: Path) -> None:
     for file in directory.glob(f"*/{TOPIC_ID_FILE}"):
         if file.parent.name != METADATA_LOG:
             raise Refused(
-                "This is a log directory of Kafka's broker.",
+                "This is a log directory of a Kafka broker.",
                 where=str(directory),
                 why=f"it has the partition {file.parent.name}, which needs its {META_PROPERTIES}",
-                remedy="name the broker's own file, or give this node another metadata.log.dir",
+                remedy="name the broker's configuration file, or give this node another metadata.log.dir",
             )
 
 
