@@ -249,10 +249,10 @@ def import_kraft(
 def _check_ids(source: Source, voters: VotersRecord) -> None:
     """Rejects voter ids that belong to brokers, as the ids of Kafka nodes in combined mode do."""
     brokers = source.image.cluster.brokers
-    taken = [str(voter.voter_id) for voter in voters.voters if voter.voter_id in brokers]
-    if taken:
+    conflicting_ids = [str(voter.voter_id) for voter in voters.voters if voter.voter_id in brokers]
+    if conflicting_ids:
         raise Refused(
-            f"The new controllers have the node ids of brokers: {', '.join(taken)}.",
+            f"The new controllers have the node ids of brokers: {', '.join(conflicting_ids)}.",
             where=str(source.chosen.path),
             why="a broker and a controller cannot have the same id",
             remedy="the brokers keep their ids: use other ids for the new controllers, in node.id and in "
@@ -297,7 +297,7 @@ def _grouped(batches: Iterable[RecordBatch]) -> Iterator[list[RecordBatch]]:
 def _write_snapshot(files: RealFiles, directory: pathlib.Path, source: KraftDirectory) -> None:
     if source.snapshot_id is None:
         return
-    writer = FileSnapshotWriter(files, directory, source.snapshot_id, lambda held: None, failing_storage)
+    writer = FileSnapshotWriter(files, directory, source.snapshot_id, lambda _snapshot: None, failing_storage)
     composer: SnapshotComposer | None = None
     for batch in source.snapshot_batches():
         first = batch.records[0]

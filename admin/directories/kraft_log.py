@@ -68,8 +68,8 @@ class KraftDamaged(StorageRefused):
 
 def log_directory(path: Path) -> Path:
     """The metadata partition, if the path is one of Kafka's log directories; otherwise the path."""
-    inside = path / PARTITION
-    return inside if inside.is_dir() and not is_quorate_directory(path) else path
+    partition_dir = path / PARTITION
+    return partition_dir if partition_dir.is_dir() and not is_quorate_directory(path) else path
 
 
 def is_quorate_directory(directory: Path) -> bool:
@@ -157,16 +157,16 @@ def position_before(path: Path, offset: int) -> int:
 
     The index has no checksum, so the batch at that position is verified.
     """
-    wanted = offset - (segment_base(path.name) or 0)
+    target_offset = offset - (segment_base(path.name) or 0)
     try:
         entries = struct.iter_unpack(">II", path.with_suffix(".index").read_bytes())
     except (OSError, struct.error):
         return 0
     position: int = 0
-    for relative_offset, at in entries:
-        if not 0 < relative_offset <= wanted:  # zeros are preallocated
+    for relative_offset, entry_position in entries:
+        if not 0 < relative_offset <= target_offset:  # zeros are preallocated
             break
-        position = at
+        position = entry_position
     with path.open("rb") as file:
         piece = next(_pieces(path, file, position, os.fstat(file.fileno()).st_size), None)
     return position if isinstance(piece, Piece) and piece.batch.base_offset <= offset else 0
@@ -274,11 +274,15 @@ def read_election(directory: Path) -> tuple[ElectionState | None, VoterSet]:
     try:
         state = json.loads((directory / QUORUM_STATE).read_bytes())
         leader, voted = NodeId(_int32(state.get("leaderId", -1))), NodeId(_int32(state.get("votedId", -1)))
-        disk = uuid_from_text(state["votedDirectoryId"]) if "votedDirectoryId" in state else ZERO_UUID
+        voted_directory_id = (
+            uuid_from_text(state["votedDirectoryId"]) if "votedDirectoryId" in state else ZERO_UUID
+        )
         election = ElectionState(
             Epoch(_int32(state["leaderEpoch"])),
             None if leader < 0 else leader,
-            None if voted < 0 else ReplicaKey(voted, None if disk == ZERO_UUID else disk),
+            None
+            if voted < 0
+            else ReplicaKey(voted, None if voted_directory_id == ZERO_UUID else voted_directory_id),
         )
         ids = {NodeId(_int32(voter["voterId"])) for voter in state.get("currentVoters") or ()}
     except (FileNotFoundError, ValueError, KeyError, TypeError, AttributeError, RecursionError):
@@ -331,8 +335,10 @@ def _survey(directory: Path) -> tuple[RecoveryReport, VoterHistory]:
         id for name in sorted(os.listdir(directory)) if (id := snapshot_id_of(name)) is not None
     )
     newest = snapshots[-1] if snapshots else LOG_START
-    inside = snapshot_batches(directory, newest) if snapshots else ()
-    control = [record for batch in inside if batch.is_control for record in quorum_records(batch)]
+    newest_snapshot_batches = snapshot_batches(directory, newest) if snapshots else ()
+    control = [
+        record for batch in newest_snapshot_batches if batch.is_control for record in quorum_records(batch)
+    ]
     segments = _segments(directory)
     start, end, count, torn = newest.offset, newest, 0, None
     previous: RecordBatch | None = None

@@ -88,9 +88,9 @@ class ClusterSource:
 
     async def image(self, last: Offset | None) -> MetadataImage:
         builder = ImageBuilder()
-        at, rewound = Offset(-1), False
+        replayed_to, rewound = Offset(-1), False
         while (piece := await self._log.next(wait=False)) is not None:
-            if at < 0:
+            if replayed_to < 0:
                 await self._session.refuse_ensemble()
             if isinstance(piece, LoadedSnapshot):
                 if last is not None and piece.id.offset > last + 1:
@@ -104,39 +104,41 @@ class ClusterSource:
                         remedy="name a later offset",
                     )
                 builder.load_snapshot(piece.id, piece.batches)
-                at = Offset(piece.id.offset - 1)
+                replayed_to = Offset(piece.id.offset - 1)
                 continue
             if last is not None and piece.end_offset > last + 1:
                 break
             builder.add(piece)
-            at = Offset(piece.end_offset - 1)
-        if last is not None and at != last:
+            replayed_to = Offset(piece.end_offset - 1)
+        if last is not None and replayed_to != last:
             raise Refused(
                 f"There is no image at offset {last}.",
-                why=f"a batch ends at offset {at}; the next one does not end at {last}, or is not committed yet",
+                why=f"a batch ends at offset {replayed_to}; the next one does not end at {last}, or is not committed yet",
                 remedy="name the last offset of a batch; `quorate log tail` shows them",
             )
         return builder.image()
 
 
-async def newest(source: LogSource, wanted: int, count: Callable[[RecordBatch], int]) -> list[RecordBatch]:
+async def newest(
+    source: LogSource, min_records: int, count: Callable[[RecordBatch], int]
+) -> list[RecordBatch]:
     """The last batches that together have this many records, or all; `count` counts the records of a batch."""
-    kept = await _last_batches(source, wanted, count)
-    if sum(map(count, kept)) < wanted:
+    batches = await _last_batches(source, min_records, count)
+    if sum(map(count, batches)) < min_records:
         source.rewind()
-        return await _last_batches(source, wanted, count)
-    return kept
+        return await _last_batches(source, min_records, count)
+    return batches
 
 
 async def _last_batches(
-    source: LogSource, wanted: int, count: Callable[[RecordBatch], int]
+    source: LogSource, min_records: int, count: Callable[[RecordBatch], int]
 ) -> list[RecordBatch]:
-    kept: deque[tuple[RecordBatch, int]] = deque()
+    batches: deque[tuple[RecordBatch, int]] = deque()
     record_count = 0
     while (batch := await source.next(wait=False)) is not None:
         if records := count(batch):
-            kept.append((batch, records))
+            batches.append((batch, records))
             record_count += records
-        while kept and record_count - kept[0][1] >= wanted:
-            record_count -= kept.popleft()[1]
-    return [batch for batch, _ in kept]
+        while batches and record_count - batches[0][1] >= min_records:
+            record_count -= batches.popleft()[1]
+    return [batch for batch, _ in batches]

@@ -112,16 +112,16 @@ def refuse_kafka_directory(directory: pathlib.Path) -> None:
 
 def read_consistently(directory: pathlib.Path, read: Callable[[], Read]) -> Read:
     """Calls `read` and returns its result. While the node runs, it retries until the same error occurs twice."""
-    before = None
+    previous_failure = None
     for _ in range(_MAX_READS):
         process = running_on(directory)
         try:
             return read()
         except _TRANSIENT_ERRORS as problem:
             failure = getattr(problem, "what", str(problem)), str(getattr(problem, "where", ""))
-            if failure == before or not (process or running_on(directory)):
+            if failure == previous_failure or not (process or running_on(directory)):
                 raise
-            before = failure
+            previous_failure = failure
     raise KeptChanging(directory)
 
 
@@ -284,10 +284,12 @@ class LogFiles:
     def _built(self, last: Offset | None) -> ImageBuilder:
         target_end = None if last is None else Offset(last + 1)
         builder = ImageBuilder()
-        if (own := snapshot_id_of(self.path.name)) is not None and own.offset > 0:
-            if target_end not in (None, own.offset):
-                raise self._beyond(last, f"the snapshot has only the image at offset {own.offset - 1}")
-            builder.load_snapshot(own, self.snapshot_batches(own))
+        if (file_snapshot_id := snapshot_id_of(self.path.name)) is not None and file_snapshot_id.offset > 0:
+            if target_end not in (None, file_snapshot_id.offset):
+                raise self._beyond(
+                    last, f"the snapshot has only the image at offset {file_snapshot_id.offset - 1}"
+                )
+            builder.load_snapshot(file_snapshot_id, self.snapshot_batches(file_snapshot_id))
             return builder
         usable = [
             snapshot_id

@@ -78,9 +78,9 @@ def set_aside_for_kafka_broker(files: Files, directory: Path, epoch: int) -> Pat
     log = directory / METADATA_LOG
     with failing_storage("Setting the metadata log aside", log), _stopped(files, directory):
         files.make_directory(log)
-        kept = None
+        folder = None
         if _has_records(log) or SETTING_ASIDE in files.names(log):
-            kept = _move_kafka_log(files, log)
+            folder = _move_kafka_log(files, log)
         state = {
             "leaderId": -1,
             "leaderEpoch": epoch,
@@ -89,7 +89,7 @@ def set_aside_for_kafka_broker(files: Files, directory: Path, epoch: int) -> Pat
             "data_version": 1,
         }
         replace_file(files, log / QUORUM_STATE, json.dumps(state).encode())
-        return kept
+        return folder
 
 
 def kept_folders(directory: Path) -> list[Path]:
@@ -204,10 +204,10 @@ def _move(files: Files, names: Iterable[str], source: Path, target: Path) -> Non
 
 
 def _commit(files: Files, directory: Path) -> Path:
-    kept = directory / f"{layout.SET_ASIDE_PREFIX}{max(_numbered(directory), default=0) + 1}"
-    files.rename(directory / SETTING_ASIDE, kept)
+    folder = directory / f"{layout.SET_ASIDE_PREFIX}{max(_numbered(directory), default=0) + 1}"
+    files.rename(directory / SETTING_ASIDE, folder)
     files.sync_directory(directory)
-    return kept
+    return folder
 
 
 def _numbered(directory: Path) -> dict[int, Path]:
