@@ -199,7 +199,7 @@ def import_kraft(
     initial: Sequence[InitialVoter],
     rng: random.Random,
 ) -> Imported:
-    """Creates the directory of one of the new voters, reads it again, and compares.
+    """Creates the directory of one of the new voters, then reads it back and compares it with the source.
 
     Raises:
         AlreadyFormatted, FormatRefused, StorageFailed: see `log.directory` and `new_directory`.
@@ -265,8 +265,8 @@ def opening_batches(
 ) -> Iterator[RecordBatch]:
     """Yields the batches that end an imported log: they start a new epoch without an election, and name its voters.
 
-    That epoch has no leader; a LeaderChange record must name one, though. `abort`: an open transaction is aborted
-    first.
+    That epoch has no leader, although a LeaderChange record must name one. With `abort`, a further batch aborts the
+    open transaction.
     """
     first = unelected_epoch(end, epoch, voters, append_time_ms)
     yield first

@@ -270,7 +270,7 @@ def read_identity(directory: Path) -> MetaProperties:
 
 
 def read_election(directory: Path) -> tuple[ElectionState | None, VoterSet]:
-    """The election state, and the voters of a static quorum. None: the file is missing or invalid."""
+    """Returns the election state (None if its file is missing or invalid), and the voters of a static quorum."""
     try:
         state = json.loads((directory / QUORUM_STATE).read_bytes())
         leader, voted = NodeId(_int32(state.get("leaderId", -1))), NodeId(_int32(state.get("votedId", -1)))

@@ -1,4 +1,7 @@
-"""The interface to the files of a metadata log. `quorate_log` and `kraft_log` implement it; `offline_log` chooses."""
+"""The interface to the files of a metadata log.
+
+`quorate_log` and `kraft_log` implement it, and `offline_log` selects the implementation for a path.
+"""
 
 import pathlib
 from collections.abc import Iterator
@@ -43,7 +46,7 @@ class LogFormat(Protocol):
         ...
 
     def surviving_pieces(self, path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
-        """All intact batches of a segment. After unreadable bytes it goes on with the next intact one."""
+        """Yields all intact batches of a segment, and continues with the next intact batch after unreadable bytes."""
         ...
 
     def flushed_to(self, directory: pathlib.Path) -> Offset:
@@ -51,7 +54,7 @@ class LogFormat(Protocol):
         ...
 
     def read_election(self, directory: pathlib.Path) -> tuple[ElectionState | None, VoterSet]:
-        """The election state, and the voters of a static quorum. None: the file is missing or invalid."""
+        """Returns the election state (None if its file is missing or invalid), and the voters of a static quorum."""
         ...
 
     def position_before(self, path: pathlib.Path, offset: int) -> int:
@@ -75,7 +78,7 @@ class LogFormat(Protocol):
         ...
 
     def describe(self, directory: pathlib.Path) -> DirectoryInfo:
-        """Checks the whole log. Raises: StorageRefused: it is damaged."""
+        """Checks the whole log, and describes the directory. Raises `StorageRefused` if the log is damaged."""
         ...
 
     def check_votes(self, directory: pathlib.Path, info: DirectoryInfo) -> None:

@@ -25,13 +25,13 @@ class LogSource(Protocol):
     """A source of batches and images."""
 
     def rewind(self) -> None:
-        """Starts again with the oldest batch that is still there."""
+        """Moves the read position back to the oldest retained batch."""
         ...
 
     async def next(self, *, wait: bool) -> RecordBatch | None:
-        """The next batch. The first one follows the newest snapshot.
+        """Returns the next batch, starting after the newest snapshot.
 
-        At the end: None, or with `wait` the next one once there is one.
+        At the end of the log it returns None, or with `wait` it waits for another batch.
         """
         ...
 
@@ -122,7 +122,10 @@ class ClusterSource:
 async def newest(
     source: LogSource, min_records: int, count: Callable[[RecordBatch], int]
 ) -> list[RecordBatch]:
-    """The last batches that together have this many records, or all; `count` counts the records of a batch."""
+    """Returns the last batches that together have `min_records` records, or all batches if there are fewer.
+
+    `count` counts the records of a batch.
+    """
     batches = await _last_batches(source, min_records, count)
     if sum(map(count, batches)) < min_records:
         source.rewind()

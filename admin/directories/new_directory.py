@@ -52,7 +52,10 @@ def sealed(
 
 @contextlib.contextmanager
 def creating_directory(files: Files, target: Path, meta: MetaProperties) -> Iterator[None]:
-    """Creates a directory. It gets its identity last, and replaces what an interrupted attempt has left."""
+    """Creates a metadata directory, and replaces the files of an interrupted attempt.
+
+    meta.properties is put in place last, after the block has written the other files.
+    """
     with claiming_directory(files, target), staging_meta(files, target, meta):
         yield
 

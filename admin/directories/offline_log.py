@@ -1,4 +1,4 @@
-"""Reads a metadata directory of Quorate or of Kafka, or one of its files, also of a running node. Changes nothing.
+"""Reads a Quorate or Kafka metadata directory, or one of its files, without changing it. Its node may be running.
 
 The log on a disk may have uncommitted records after the high watermark. This module reports where the intact batches
 end; `log verify` decides whether that is damage. A running node may be writing a batch, or delete a file that is being
@@ -78,7 +78,7 @@ def _has_log(directory: pathlib.Path) -> bool:
 
 
 def node_directories(path: pathlib.Path) -> list[pathlib.Path]:
-    """The metadata directories in a directory that is none itself, such as that of `quorate dev`. Controllers first."""
+    """Returns the node directories inside a parent directory, such as that of `quorate dev`, with brokers last."""
     if not path.is_dir() or _has_log(path):
         return []
     directories = [child for child in path.iterdir() if child.is_dir() and _has_log(child)]
@@ -132,7 +132,7 @@ def running_on(path: pathlib.Path) -> str | None:
 
 
 def described(directory: pathlib.Path) -> DirectoryInfo:
-    """A directory's identity and contents, also for a running node. Raises: StorageRefused: it is damaged."""
+    """Returns a directory's identity and contents, even if its node runs. Raises `StorageRefused` on damage."""
     format, path = locate(directory)
     return read_consistently(path, lambda: format.describe(path))
 
@@ -233,7 +233,7 @@ class LogFiles:
                 raise belongs_to_ensemble("This file", self.path)
 
     def pieces(self, start: Offset = LOG_START.offset) -> Iterator[Piece | UnreadableTail]:
-        """The batches that end after `start`, in order; of a snapshot file all its own batches.
+        """Yields the batches that end after `start`, in order. For a snapshot file, it yields all batches.
 
         Files that a running node deletes are skipped.
         """
@@ -253,7 +253,10 @@ class LogFiles:
                     raise
 
     def pieces_after(self, last: Piece) -> Iterator[Piece | UnreadableTail]:
-        """The batches that a running node has appended since. Reads on from the position of `last` if it is there."""
+        """Returns the batches that a running node has appended after `last`.
+
+        Reading resumes at the file position of `last` if that batch is still there.
+        """
         if self.segments[-1:] == (last.path,):
             rest = self.format.segment_pieces(last.path, last.position)
             with contextlib.suppress(StorageRefused, FileNotFoundError):  # the log was truncated

@@ -1,4 +1,4 @@
-"""Reads the usable part of a damaged Quorate or Kafka metadata directory, or a member's, without changing it.
+"""Reads the usable part of a damaged directory of a Quorate node, a Kafka node or a ZooKeeper member (read-only).
 
 A node refuses to start on any damage, because it must keep its promises to the quorum. A recovery or a backup needs
 only the newest intact snapshot and the log after it:
@@ -78,13 +78,13 @@ class Salvage:
     snapshot: OffsetAndEpoch
     """The newest intact snapshot, or `LOG_START`."""
     known_epoch: Epoch
-    """The highest epoch that any file shows, also behind damage."""
+    """The highest epoch in any file, including batches that follow damage."""
     damage: tuple[str, ...]
     """One sentence for each damaged file."""
     cut_short: str | None
     """A description of the records that the node had beyond the usable log, or None if none were lost."""
     unknown_record: str | None = None
-    """Names the intact batch of Kafka at which the usable log ends, because this release cannot decode it."""
+    """Describes the intact Kafka batch at which the usable log ends, because this release cannot decode it."""
 
     @property
     def is_member(self) -> bool:
@@ -240,7 +240,7 @@ def _list_files(directory: pathlib.Path) -> LogFiles:
 
 
 def _reason(error: Exception) -> str:
-    """Why a file is unreadable. It raises missing permissions again, because the file itself may be intact."""
+    """Returns why a file is unreadable. A `PermissionError` is raised again, because the file itself may be intact."""
     for cause in (error, error.__cause__):
         if isinstance(cause, PermissionError):
             raise cause
@@ -341,7 +341,7 @@ def _surviving_pieces(files: LogFiles, segments: Iterable[pathlib.Path]) -> Iter
 
 
 class _Walk:
-    """One pass over all segments. It follows the batches that continue a snapshot, and notes the damage."""
+    """Scans all segments once, to find the batches that continue a snapshot and to record any damage."""
 
     def __init__(
         self,
@@ -452,6 +452,7 @@ class _Walk:
         self._breaks.clear()
 
     def cut_short(self) -> str | None:
+        """Describes the records that the node had beyond the usable log, or returns None if none are known."""
         end, last = self._end, self._previous
         ends = f"the usable log ends at offset {end.offset}"
         for id in reversed(self._files.snapshots):

@@ -46,7 +46,7 @@ _OF_A_NODE: Final = (
 )
 _OF_A_LOG: Final = re.compile(r"[0-9]{20}[.-].*")
 _INTERRUPTED: Final = b'"`quorate storage set-aside` was interrupted. Run it again."\n'
-"""Kafka's broker does not start with this quorum-state, and prints it."""
+"""A deliberately invalid quorum-state. A Kafka broker refuses to start with it, and prints this text."""
 
 
 def set_aside(files: Files, directory: Path) -> Path | None:
@@ -166,7 +166,7 @@ def _check_has_no_partitions(directory: Path) -> None:
 
 
 def _stopped(files: Files, directory: Path) -> contextlib.ExitStack:
-    """Holds the lock, which is Kafka's too, so that a service manager cannot start the node meanwhile."""
+    """Takes the directory lock, which Kafka uses too, so that a service manager cannot start the node meanwhile."""
     stack = contextlib.ExitStack()
     try:
         stack.enter_context(DirectoryLock.held(files, directory))
