@@ -122,7 +122,7 @@ def _refusing_unknown_records(where: pathlib.Path) -> Iterator[None]:
         yield
     except MalformedRecord as error:
         raise Refused(
-            "Kafka's controllers have written a record that cannot be converted. Nothing was changed.",
+            "The Kafka controllers have written a record that cannot be converted. Nothing was changed.",
             where=str(where),
             why=f"neither this release nor an earlier one knows it: {error}",
             remedy="this directory needs a later release of Quorate",
@@ -131,10 +131,10 @@ def _refusing_unknown_records(where: pathlib.Path) -> Iterator[None]:
 
 def _too_large(batch: RecordBatch, directory: pathlib.Path) -> Refused:
     return Refused(
-        "A batch of Kafka's controllers is too large for earlier releases. Nothing was changed.",
+        "A batch from the Kafka controllers is too large for earlier releases. Nothing was changed.",
         where=str(directory),
         why=f"the batch at offset {batch.base_offset} has {batch.record_count:,} records and {len(batch.data):,} "
-        "bytes. It can be cut only when a snapshot covers it",
+        "bytes. It can be split only when a snapshot covers it",
         remedy="start this node with the current release and metadata.log.max.snapshot.interval.ms=1000 until it\n"
         f"logs `has snapshot` with an offset of at least {batch.end_offset}. Then stop it, remove that setting, and\n"
         "run this command again",

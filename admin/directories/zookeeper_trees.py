@@ -50,7 +50,7 @@ def load_dumped_tree(dump: pathlib.Path, secrets: tuple[str, ...]) -> LoadedTree
             "The dump lacks some of Kafka's znodes.",
             where=str(dump),
             why=f"its client could not read {plural(len(missing), 'znode')}, first {shortened(missing[0])!r}",
-            remedy="dump again, with the brokers' login in --command-config",
+            remedy="dump again, with the brokers' credentials in --command-config",
         )
     return LoadedTree(
         tree=contents.tree,
