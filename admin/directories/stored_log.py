@@ -45,12 +45,12 @@ class StoredLog:
         except StorageRefused:
             meta = None
         start = _oldest_state(files)
-        read = [*files.segments, *([files.directory / snapshot_name(start)] if start.offset else [])]
+        paths = [*files.segments, *([files.directory / snapshot_name(start)] if start.offset else [])]
         return cls(
             cluster_id=None if meta is None else meta.cluster_id,
             node_id=None if meta is None else meta.node_id,
             is_kafka=files.is_kafka,
-            size=sum(file.stat().st_size for file in read),
+            size=sum(file.stat().st_size for file in paths),
             content=files,
         )
 

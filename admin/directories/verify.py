@@ -90,11 +90,11 @@ def verify_directory(directory: pathlib.Path) -> Verified:
 
 def _verify(directory: pathlib.Path) -> Verified:
     format, path = locate(directory)
-    of_member = described_member(directory)
-    if of_member is not None:
+    member_info = described_member(directory)
+    if member_info is not None:
         with with_ensemble_remedies():
-            format.check_votes(path, of_member)
-            return _verify_member(directory, of_member)
+            format.check_votes(path, member_info)
+            return _verify_member(directory, member_info)
     info = format.describe(path)
     format.check_votes(path, info)
     snapshots = tuple(_verified_snapshots(LogFiles.at(directory), info))
@@ -117,9 +117,9 @@ def _verify_member(directory: pathlib.Path, info: DirectoryInfo) -> Verified:
         tree.replay_until(files, id.offset)
         from_log = tree.digest() if tree.end.offset == id.offset else None
         tree.load_snapshot(id, files.snapshot_batches(id))
-        own, rows = tree.digest(), len(tree.state.tree) + len(tree.state.sessions)
-        agrees = None if from_log is None else from_log == own
-        snapshots.append(VerifiedSnapshot(id=id, records=rows, digest=own, agrees=agrees))
+        snapshot_digest, rows = tree.digest(), len(tree.state.tree) + len(tree.state.sessions)
+        agrees = None if from_log is None else from_log == snapshot_digest
+        snapshots.append(VerifiedSnapshot(id=id, records=rows, digest=snapshot_digest, agrees=agrees))
         _check_snapshots(directory, snapshots[-1:])
     tree.replay_until(files, info.log.end.offset)
     return Verified(
@@ -152,26 +152,26 @@ def _verified_snapshots(files: LogFiles, info: DirectoryInfo) -> Iterator[Verifi
 
     The log is read once: with the default settings one segment spans a week of hourly snapshots.
     """
-    builder, at = ImageBuilder(), LOG_START.offset
+    builder, next_offset = ImageBuilder(), LOG_START.offset
     kafka = KafkaAllowances(builder.image()) if files.is_kafka else None
     batches = files.batches(info.log.start)
     batch = next(batches, None)
     for id in (id for id in info.log.snapshots if id.offset):
         while batch is not None and batch.base_offset < id.offset:
-            if batch.base_offset == at:  # otherwise the log before it was deleted
+            if batch.base_offset == next_offset:  # otherwise the log before it was deleted
                 _replay(batch, builder, kafka)
-                at = batch.end_offset
+                next_offset = batch.end_offset
             batch = next(batches, None)
-        from_log = builder.image() if at >= id.offset else None
+        from_log = builder.image() if next_offset >= id.offset else None
         load = builder.load_snapshot(id, files.snapshot_batches(id))
-        own, at = digest(builder.image()), id.offset
+        snapshot_digest, next_offset = digest(builder.image()), id.offset
         if kafka is not None:
             from_log = from_log and kafka.expected(from_log, builder.image())
             kafka = KafkaAllowances(builder.image())
         verified = VerifiedSnapshot(
             id=id,
             records=load.record_count,
-            digest=own.hex(),
+            digest=snapshot_digest.hex(),
             agrees=None,
             has_wrong_index=_has_wrong_index(files, id),
         )

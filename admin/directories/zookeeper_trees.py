@@ -79,18 +79,18 @@ async def load_live_tree(
 async def read_with_progress(reporter: Reporter, session: ZooKeeper) -> Tree:
     """Reads all of Kafka's znodes once."""
     with reporter.progress("Reading ZooKeeper") as report:
-        so_far: dict[Category, int] = {}
+        counts: dict[Category, int] = {}
 
-        def progress(category: Category, done: int, total: int) -> None:
-            so_far[category] = done
-            report(sum(so_far.values()))
+        def progress(category: Category, count: int, total: int) -> None:
+            counts[category] = count
+            report(sum(counts.values()))
 
         return await read_tree(session, progress=progress)
 
 
 def _of_kafka(paths: tuple[str, ...]) -> tuple[str, ...]:
-    below = tuple(f"{root}/" for root in ROOTS)
-    return tuple(path for path in paths if f"{path}/".startswith(below))
+    prefixes = tuple(f"{root}/" for root in ROOTS)
+    return tuple(path for path in paths if f"{path}/".startswith(prefixes))
 
 
 def read_dump_file(path: pathlib.Path) -> Dump:

@@ -13,8 +13,8 @@ _MAX_NAMES: Final = 10
 
 def require_acceptable(view: View, moves: Sequence[Move]) -> None:
     """Refuses what the controller would reject: a target with an unregistered or a cordoned broker."""
-    named = {broker for move in moves for broker in move.after}
-    unregistered = named - view.brokers.keys()
+    target_brokers = {broker for move in moves for broker in move.after}
+    unregistered = target_brokers - view.brokers.keys()
     if unregistered:
         raise Refused(
             "A reassignment can only name registered brokers.",
@@ -22,7 +22,7 @@ def require_acceptable(view: View, moves: Sequence[Move]) -> None:
             why=f"these brokers are not registered: {broker_names(unregistered)}",
             remedy="start them, or move their replicas too: add them to --id of `quorate brokers drain`",
         )
-    cordoned = named & view.cordoned
+    cordoned = target_brokers & view.cordoned
     if cordoned:
         raise Refused(
             "A reassignment cannot name a cordoned broker, even for a replica that it has.",
@@ -68,9 +68,9 @@ def lag_warnings(view: View, moves: Iterable[Move]) -> list[str]:
     return [f"the move of {partition_names(waiting)} keeps a replica that is not in sync, and waits for it"]
 
 
-def stays_writable(view: View, topic_partition: TopicPartition, kept: Iterable[int]) -> bool:
+def stays_writable(view: View, topic_partition: TopicPartition, remaining_replicas: Iterable[int]) -> bool:
     topic, _ = topic_partition
-    in_sync = set(view.in_sync(topic_partition)).intersection(kept)
+    in_sync = set(view.in_sync(topic_partition)).intersection(remaining_replicas)
     return view.leader(topic_partition) >= 0 and len(in_sync) >= view.min_isr.get(topic, 1)
 
 

@@ -153,22 +153,22 @@ class Demoter:
         afterwards: Mapping[TopicPartition, MetadataResponsePartition],
     ) -> DemotionResult:
         must_not_lead = self.brokers & plan.demoted
-        left = {
+        unresolved = {
             topic_partition: why_still_leader(partition, plan.demoted)
             for topic_partition, partition in afterwards.items()
             if must_not_lead & possible_leaders(partition)
         }
-        left |= dict.fromkeys(plan.postponed, REASSIGNING)
-        left |= {
+        unresolved |= dict.fromkeys(plan.postponed, REASSIGNING)
+        unresolved |= {
             topic_partition: reason
             for topic_partition, reason in failures.items()
             if topic_partition in afterwards
         }
         return DemotionResult(
             changes=_changes(cluster, plan),
-            left=dict(sorted(left.items())),
+            left=dict(sorted(unresolved.items())),
             superseded=sorted(plan.superseded),
-            demoted=plan.demoted | self.brokers if left else plan.demoted,
+            demoted=plan.demoted | self.brokers if unresolved else plan.demoted,
         )
 
 

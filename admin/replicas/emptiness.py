@@ -40,10 +40,12 @@ async def read_remains(session: Session, drained: Collection[int]) -> Remains:
     for id, status in (await read_unlisted(session, brokers, drained)).items():
         if status.may_be_running:
             unconfirmed[id] = f"it is {status.value}"
-    held = sorted({partition for log_dirs in disks.values() for partition in log_dirs.sizes})
-    shown = await read_partitions(session) if held else {}
+    on_disk = sorted({partition for log_dirs in disks.values() for partition in log_dirs.sizes})
+    visible = await read_partitions(session) if on_disk else {}
     return Remains(
-        held=held, hidden=[partition for partition in held if partition not in shown], unconfirmed=unconfirmed
+        held=on_disk,
+        hidden=[partition for partition in on_disk if partition not in visible],
+        unconfirmed=unconfirmed,
     )
 
 
@@ -61,7 +63,7 @@ async def wait_until_empty(session: Session, drained: Collection[int]) -> Remain
     started_s = trio.current_time()
     while True:
         remains = await read_remains(session, drained)
-        patience_s = _DELETION_S if remains.held == remains.hidden else session.timeout_ms / 1000
-        if not remains.held or trio.current_time() >= started_s + patience_s:
+        timeout_s = _DELETION_S if remains.held == remains.hidden else session.timeout_ms / 1000
+        if not remains.held or trio.current_time() >= started_s + timeout_s:
             return remains
         await trio.sleep(_LOOK_AGAIN_S)

@@ -92,12 +92,14 @@ async def compare_logs(
     unlisted = await read_unlisted(
         session, brokers, (id for replicas in candidates.values() for id in replicas)
     )
-    held: defaultdict[int, list[TopicPartition]] = defaultdict(list)
+    partitions_by_broker: defaultdict[int, list[TopicPartition]] = defaultdict(list)
     for partition, replicas in candidates.items():
         for broker in addresses.keys() & replicas:
-            held[broker].append(partition)
-    ends, failures = await _list_offsets(session, addresses, held, LATEST)
-    responsive = {broker: partitions for broker, partitions in held.items() if broker not in failures}
+            partitions_by_broker[broker].append(partition)
+    ends, failures = await _list_offsets(session, addresses, partitions_by_broker, LATEST)
+    responsive = {
+        broker: partitions for broker, partitions in partitions_by_broker.items() if broker not in failures
+    }
     newest, _ = await _list_offsets(session, addresses, responsive, MAX_TIMESTAMP)
 
     def log_of(broker: int, partition: TopicPartition) -> ReplicaLog:
@@ -118,13 +120,13 @@ async def compare_logs(
 async def _list_offsets(
     session: Session,
     addresses: Mapping[int, Address],
-    held: Mapping[int, Sequence[TopicPartition]],
+    partitions_by_broker: Mapping[int, Sequence[TopicPartition]],
     timestamp: int,
 ) -> tuple[dict[tuple[int, TopicPartition], ListOffsetsPartitionResponse], dict[int, Failure]]:
     """Returns the answers and the failed brokers. A broker that fails is not asked again, so it costs one timeout."""
-    answers = {}
+    offsets = {}
     failures: dict[int, Failure] = {}
-    pending = {broker: [*in_parts(partitions)] for broker, partitions in held.items()}
+    pending = {broker: [*in_parts(partitions)] for broker, partitions in partitions_by_broker.items()}
     while targets := {broker: addresses[broker] for broker, parts in pending.items() if parts}:
         responses = await session.ask_each(
             targets, lambda broker: offsets_request(pending[broker].pop(), timestamp)
@@ -136,8 +138,8 @@ async def _list_offsets(
                 continue
             for topic in response.topics:
                 for partition in topic.partitions:
-                    answers[broker, (topic.name, partition.partition_index)] = partition
-    return answers, failures
+                    offsets[broker, (topic.name, partition.partition_index)] = partition
+    return offsets, failures
 
 
 def _not_asked(brokers: BrokerList, broker: int) -> ReplicaLog:

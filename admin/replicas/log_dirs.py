@@ -34,10 +34,10 @@ async def check_directories(session: Session, plan: PlanFile) -> DirectoryCheck:
     for (partition, broker), directory in plan.directories.items():
         contents = disks.get(broker, Disks()).contents
         current = [path for path, partitions in contents.items() if partition in partitions]
-        wanted = directory.rstrip("/")
-        if contents and wanted not in contents:
+        requested_dir = directory.rstrip("/")
+        if contents and requested_dir not in contents:
             conflicts[partition] = f"broker {broker} has no working log directory {directory}"
-        elif current and wanted not in current:
+        elif current and requested_dir not in current:
             conflicts[partition] = f"broker {broker} has the replica in {current[0]}, and not in {directory}"
         elif not current and len(contents) != 1:
             uncertain.add(partition)

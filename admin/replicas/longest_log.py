@@ -72,13 +72,13 @@ class LongestLogElection:
                 topic_partition for topic_partition in self.comparisons if topic_partition not in outcomes
             ]
             outcomes |= await elections.elect(self.session, elections.UNCLEAN, electable)
-            led = [
+            elected = [
                 topic_partition
                 for topic_partition, (code, _) in outcomes.items()
                 if code in elections.SUCCESSES
             ]
             partitions = await wait_until_visible(
-                self.session, led, lambda _, partition: has_leader(partition)
+                self.session, elected, lambda _, partition: has_leader(partition)
             )
             await self._restore_orders(
                 [topic_partition for topic_partition in changed if topic_partition not in failures], outcomes
@@ -155,9 +155,11 @@ class LongestLogElection:
         current = await read_replicas(self.session, (topic for topic, _ in partitions))
         won = set()
         for topic_partition in current.partitions.keys() & partitions:
-            moving = current.ongoing.get(topic_partition)
+            reassignment = current.ongoing.get(topic_partition)
             replicas = (
-                current.partitions[topic_partition].replica_nodes if moving is None else moving.replicas
+                current.partitions[topic_partition].replica_nodes
+                if reassignment is None
+                else reassignment.replicas
             )
             offline = {log.broker for log in self.comparisons[topic_partition].logs if not log.is_online}
             if (
