@@ -34,7 +34,9 @@ _SHOWN_DIFFERENCES: Final = 10
 
 @attrs.frozen(kw_only=True)
 class VerifiedSnapshot:
-    """An intact snapshot. `agrees`: whether it equals the log; None: that part of the log was deleted."""
+    """An intact snapshot. `agrees` says whether it matches the log, and is None if that part of the log was
+    deleted.
+    """
 
     id: OffsetAndEpoch
     records: int

@@ -31,7 +31,7 @@ class LoadedTree:
     tree: Tree
     source: str
     seconds: float | None
-    """How long one read took; None: it came from a file."""
+    """The duration of one read of the ensemble, or None if the tree came from a file."""
     secrets: tuple[str, ...] = attrs.field(repr=False)
     changed_znodes: tuple[str, ...]
     """Znodes that changed while it was read."""

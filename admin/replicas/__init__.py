@@ -1,4 +1,4 @@
-"""Moving replicas, with the requests that every Kafka cluster serves.
+"""Plans and runs partition reassignments and leader changes, using only Kafka's standard admin requests.
 
 view, reading   what is known of a cluster, and how it is read
 unlisted        whether a broker that the cluster does not list is running, fenced or unregistered

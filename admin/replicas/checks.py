@@ -69,6 +69,7 @@ def lag_warnings(view: View, moves: Iterable[Move]) -> list[str]:
 
 
 def stays_writable(view: View, topic_partition: TopicPartition, remaining_replicas: Iterable[int]) -> bool:
+    """Returns whether a partition has a leader, and at least `min.insync.replicas` of these replicas are in sync."""
     topic, _ = topic_partition
     in_sync = set(view.in_sync(topic_partition)).intersection(remaining_replicas)
     return view.leader(topic_partition) >= 0 and len(in_sync) >= view.min_isr.get(topic, 1)

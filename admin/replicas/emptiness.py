@@ -24,12 +24,13 @@ class Remains:
 
     held: Sequence[TopicPartition]
     hidden: Sequence[TopicPartition]
-    """Those of `held` that Metadata does not show."""
+    """The replicas on disk that the Metadata response does not show."""
     unconfirmed: Mapping[int, str]
     """The brokers that may hold more, each with the reason."""
 
 
 async def read_remains(session: Session, drained: Collection[int]) -> Remains:
+    """Asks the drained brokers for their replicas, and records why a broker's list may be incomplete."""
     brokers = await read_brokers(session)
     addresses = {id: address for id, address in brokers.running_with_data.items() if id in drained}
     disks = await read_disks(session, addresses, with_replicas=True)
@@ -59,7 +60,7 @@ async def read_hidden(session: Session, drained: Collection[int]) -> list[TopicP
 
 
 async def wait_until_empty(session: Session, drained: Collection[int]) -> Remains:
-    """Returns what remains when the brokers have had the time to drop the replicas that have moved."""
+    """Waits for the brokers to delete the replicas that have moved, and returns any that remain at the timeout."""
     started_s = trio.current_time()
     while True:
         remains = await read_remains(session, drained)

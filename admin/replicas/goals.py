@@ -31,7 +31,7 @@ class Goal(abc.ABC):
 
     @abc.abstractmethod
     def demands_change(self, topic: str, replicas: Sequence[int]) -> bool:
-        """Tells whether the goal is missed for as long as a partition has these replicas."""
+        """Returns whether a partition with these replicas must change for the goal to be reached."""
 
     def may_move(self, topic: str, replicas: Sequence[int]) -> bool:
         return self.demands_change(topic, replicas)

@@ -123,7 +123,10 @@ async def _list_offsets(
     partitions_by_broker: Mapping[int, Sequence[TopicPartition]],
     timestamp: int,
 ) -> tuple[dict[tuple[int, TopicPartition], ListOffsetsPartitionResponse], dict[int, Failure]]:
-    """Returns the answers and the failed brokers. A broker that fails is not asked again, so it costs one timeout."""
+    """Sends ListOffsets requests, and returns the offsets and the failed brokers.
+
+    A broker that fails gets no further request, so it costs only one timeout.
+    """
     offsets = {}
     failures: dict[int, Failure] = {}
     pending = {broker: [*in_parts(partitions)] for broker, partitions in partitions_by_broker.items()}

@@ -58,7 +58,9 @@ class LongestLogElection:
         return ElectionResult(outcomes=refusals | successes, leaders=leaders)
 
     async def run(self) -> ElectionResult:
-        """Elects the leaders. An interruption leaves the longest log first, as the election may still be under way."""
+        """Elects the leaders. If interrupted, it leaves the replicas reordered, because the election may be under
+        way.
+        """
         orders = self._orders()
         changed = [
             topic_partition
