@@ -30,9 +30,10 @@ _LISTENERS_COMPARED: Final = 32
 
 
 @attrs.frozen
-class Finding:
-    """One problem, as a line of text. Findings with the same `subject` count as the same problem, even if their
-    texts differ.
+class HealthProblem:
+    """An ongoing problem of a running cluster, as a line of text.
+
+    Two reports with the same `subject` count as the same problem, even if their texts differ.
     """
 
     subject: Hashable
@@ -42,13 +43,13 @@ class Finding:
     is_logged: bool = True
 
 
-def unenforced_acls(image: MetadataImage, config: ControllerConfig) -> Iterator[Finding]:
+def unenforced_acls(image: MetadataImage, config: ControllerConfig) -> Iterator[HealthProblem]:
     """Reports ACLs that this controller cannot enforce because it has no authorizer.
 
     They can come from an import, a migration, a restore or another controller.
     """
     if len(image.acls) > 0 and not config.has_authorizer:
-        yield Finding(
+        yield HealthProblem(
             "ACLs",
             f"Controller {config.node_id} holds ACLs ({len(image.acls)}) and has no authorizer, so it allows every "
             "request, also those that brokers forward. Set authorizer.class.name and super.users in its file.",
@@ -57,7 +58,7 @@ def unenforced_acls(image: MetadataImage, config: ControllerConfig) -> Iterator[
 
 def all_fenced(
     cluster: ClusterImage, sessions: BrokerSessions, config: ControllerConfig
-) -> Iterator[Finding]:
+) -> Iterator[HealthProblem]:
     """Reports that all brokers are fenced.
 
     That is an outage only if this controller saw a session expire, because the log does not say why a broker is
@@ -69,7 +70,7 @@ def all_fenced(
         return
     fenced = f"All brokers are fenced ({listed(sorted(cluster.brokers))}), so no partition is served."
     if lost := sessions.lost():
-        yield Finding(
+        yield HealthProblem(
             "all fenced by expiry",
             f"{fenced} Controller {config.node_id} got no heartbeat from broker {listed(lost)} within "
             f"broker.session.timeout.ms ({config.broker_session_timeout_ms} ms). Check that the brokers run, and "
@@ -77,14 +78,14 @@ def all_fenced(
             is_outage=True,
         )
     else:
-        yield Finding(
+        yield HealthProblem(
             "all fenced",
             f"{fenced} Unless they are stopped or starting, check that they reach controller {config.node_id}.",
             is_logged=not sessions.is_any_starting(),
         )
 
 
-def unserved_partitions(image: MetadataImage) -> Iterator[Finding]:
+def unserved_partitions(image: MetadataImage) -> Iterator[HealthProblem]:
     """Reports leaderless partitions while brokers are fenced.
 
     This needs only the log, so it also works under a Kafka leader. It only warns, because the shutdown may be
@@ -95,7 +96,7 @@ def unserved_partitions(image: MetadataImage) -> Iterator[Finding]:
         return
     fenced = sorted(broker.id for broker in image.cluster.brokers.values() if broker.fenced)
     if fenced:
-        yield Finding(
+        yield HealthProblem(
             "unserved",
             f"Partitions have no leader ({offline}), and brokers are fenced ({listed(fenced)}). If these brokers "
             "run, their logs say why they do not reach the active controller.",
@@ -103,11 +104,13 @@ def unserved_partitions(image: MetadataImage) -> Iterator[Finding]:
         )
 
 
-def rare_heartbeats(sessions: BrokerSessions, config: ControllerConfig, now_ms: int) -> Iterator[Finding]:
+def rare_heartbeats(
+    sessions: BrokerSessions, config: ControllerConfig, now_ms: int
+) -> Iterator[HealthProblem]:
     """Reports brokers whose heartbeats are so far apart that they are fenced in between."""
     rare = sorted(sessions.rare_heartbeats(now_ms).items())
     for broker_id, gap_ms in rare[:MAX_LISTED]:
-        yield Finding(
+        yield HealthProblem(
             ("heartbeats", broker_id),
             f"Broker {broker_id} is fenced again and again: its heartbeats arrive {gap_ms} ms apart, and "
             f"broker.session.timeout.ms of controller {config.node_id} is {config.broker_session_timeout_ms} ms. "
@@ -116,10 +119,10 @@ def rare_heartbeats(sessions: BrokerSessions, config: ControllerConfig, now_ms: 
             "and its network.",
         )
     if more := [broker_id for broker_id, _ in rare[MAX_LISTED:]]:
-        yield Finding("heartbeats", f"The heartbeats of broker {listed(more)} are as rare.")
+        yield HealthProblem("heartbeats", f"The heartbeats of broker {listed(more)} are as rare.")
 
 
-def shared_addresses(cluster: ClusterImage) -> Iterator[Finding]:
+def shared_addresses(cluster: ClusterImage) -> Iterator[HealthProblem]:
     """Reports unfenced brokers that advertise the same address. Fenced ones are ignored, because a new broker may
     take over their address.
     """
@@ -130,13 +133,13 @@ def shared_addresses(cluster: ClusterImage) -> Iterator[Finding]:
     shared = [(address, [*ids]) for address, ids in owners.items() if len(ids) > 1]
     for (host, port), ids in islice(shared, MAX_LISTED):
         address = Address(one_line(host), port)
-        yield Finding(
+        yield HealthProblem(
             ("address", str(address)),
             f"Brokers {listed(ids)} advertise the same address, {address}, so clients reach only one of them there. "
             "Correct advertised.listeners in their files.",
         )
     if len(shared) > MAX_LISTED:
-        yield Finding("address", f"Brokers share {len(shared) - MAX_LISTED} more addresses.")
+        yield HealthProblem("address", f"Brokers share {len(shared) - MAX_LISTED} more addresses.")
 
 
 def _canonical(host: str) -> str:
@@ -159,7 +162,7 @@ class FindingsLog:
     def __init__(self) -> None:
         self._seen: dict[Hashable, _Seen] = {}
 
-    def news(self, findings: Iterable[Finding], now_ms: int) -> list[str]:
+    def news(self, findings: Iterable[HealthProblem], now_ms: int) -> list[str]:
         """Takes all current findings and returns the warnings to log now."""
         present = {finding.subject: finding.text for finding in findings if finding.is_logged}
         for subject, seen in [*self._seen.items()]:

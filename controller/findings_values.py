@@ -6,7 +6,7 @@ They come from earlier releases, imports and migrations. Replay never validates,
 from collections.abc import Iterator
 from typing import Final
 
-from quorate.controller.findings import Finding
+from quorate.controller.findings import HealthProblem
 from quorate.controller.wording import MAX_LISTED, one_line
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.java_values import is_address
@@ -27,7 +27,7 @@ class InvalidValues:
 
     def __init__(self, release: KafkaRelease = KAFKA_4) -> None:
         self.release = release
-        self.findings: list[Finding] = []
+        self.findings: list[HealthProblem] = []
         self._configs = ConfigsImage.EMPTY
         self._invalid: set[Resource] = set()
 
@@ -35,7 +35,7 @@ class InvalidValues:
         """Scans incrementally, parsing at most one value per step. Configs that were valid in the last scan are
         skipped.
         """
-        first: list[Finding] = []
+        first: list[HealthProblem] = []
         count = 0
         for steps in (self._in_configs(configs), _in_quotas(quotas)):
             for finding in steps:
@@ -44,10 +44,10 @@ class InvalidValues:
                     first = sorted([*first, finding], key=lambda candidate: candidate.text)[:MAX_LISTED]
                 yield
         if count > MAX_LISTED:
-            first.append(Finding("values", f"{count - MAX_LISTED} more stored values are invalid."))
+            first.append(HealthProblem("values", f"{count - MAX_LISTED} more stored values are invalid."))
         self.findings = first
 
-    def _in_configs(self, configs: ConfigsImage) -> Iterator[Finding | None]:
+    def _in_configs(self, configs: ConfigsImage) -> Iterator[HealthProblem | None]:
         invalid = set()
         verdicts = Memo[tuple[int, str, str, str], bool](
             lambda case: is_invalid_alone(*case, self.release), small_entry
@@ -68,26 +68,26 @@ class InvalidValues:
         self._configs, self._invalid = configs, invalid
 
 
-def _of_config(resource: Resource, key: str) -> Finding:
+def _of_config(resource: Resource, key: str) -> HealthProblem:
     """Returns the finding for an invalid config.
 
     It omits the error, which quotes the value: a user who may see the status may not be allowed to read configs.
     """
     kind = ResourceType(resource[0]).name.lower().replace("_", " ")
     subject = f"{one_line(key)} of {kind} '{one_line(resource[1]) or '<default>'}'"
-    return Finding(
+    return HealthProblem(
         subject,
         f"The stored {subject} is invalid. {_HARM} "
         "Correct or delete it; an attempt to set the same value shows why.",
     )
 
 
-def _in_quotas(quotas: QuotasImage) -> Iterator[Finding | None]:
+def _in_quotas(quotas: QuotasImage) -> Iterator[HealthProblem | None]:
     for entity in quotas.unordered():
         address = dict(entity).get("ip") or ""
         if "%" in address and not is_address(address):  # a host name from Kafka's controller may be right
             subject = f"quota of ip '{one_line(address)}'"
-            yield Finding(
+            yield HealthProblem(
                 subject, f"The stored {subject} has a zone. {_HARM} Delete it, and set it without the zone."
             )
         else:

@@ -11,7 +11,7 @@ import trio
 
 from quorate.controller import findings
 from quorate.controller.config import ControllerConfig
-from quorate.controller.findings import Finding, FindingsLog
+from quorate.controller.findings import FindingsLog, HealthProblem
 from quorate.controller.findings_values import InvalidValues
 from quorate.controller.handlers.migration_guard import is_controlled_by_broker
 from quorate.controller.recovery_guard import RecoveryGuard
@@ -39,11 +39,11 @@ class FindingsWatch:
         self._logged = FindingsLog()
         self._changed = trio.Event()
         self._judged: tuple[object, object, object] = (None, None, None)
-        self._addresses: tuple[ClusterImage, tuple[Finding, ...]] = (ClusterImage.EMPTY, ())
+        self._addresses: tuple[ClusterImage, tuple[HealthProblem, ...]] = (ClusterImage.EMPTY, ())
         self._values = InvalidValues()
         machine.follow(self._on_change)
 
-    def findings(self) -> list[Finding]:
+    def findings(self) -> list[HealthProblem]:
         """Returns the current findings, or none while the node replays old records."""
         image, sessions, config = self._machine.caught_up_image, self._machine.active.sessions, self._config
         if image is None:

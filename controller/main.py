@@ -16,7 +16,7 @@ from quorate.controller.bootstrap.startup import bootstrap_directory
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import BootstrapRead, ConnectionClosed
-from quorate.controller.findings import Finding, unserved_partitions
+from quorate.controller.findings import HealthProblem, unserved_partitions
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.founder_check import SecondQuorumCheck, explaining_second_bootstrap
@@ -425,7 +425,7 @@ def _findings(
     migration: "MigrationRequests | None",
     watches: list[FindingsWatch | RefusedLogs | FitnessWatch],
     mixed: MixedQuorumWatch,
-) -> list[Finding]:
+) -> list[HealthProblem]:
     """Returns the lines for `quorum status`. A Kafka leader reports none, so its followers check for unserved
     partitions.
     """

@@ -7,7 +7,7 @@ from typing import Any, Final
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.metadata.server.config.python_classes import import_class
-from quorate.metadata.server.config.settings import InvalidSettings, Problem
+from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem
 
 CREATE_TOPIC_GROUP: Final = "quorate.create_topic_policy"
 ALTER_CONFIG_GROUP: Final = "quorate.alter_config_policy"
@@ -17,7 +17,7 @@ _ALTER_KEY: Final = "alter.config.policy.class.name"
 
 def load_policies(config: ControllerConfig) -> Policies:
     """Loads the configured policies. Raises `InvalidSettings` if one cannot be found or instantiated."""
-    problems: list[Problem] = []
+    problems: list[SettingProblem] = []
     create = _load(config, _CREATE_KEY, config.create_topic_policy, CREATE_TOPIC_GROUP, problems)
     alter = _load(config, _ALTER_KEY, config.alter_config_policy, ALTER_CONFIG_GROUP, problems)
     if problems:
@@ -26,7 +26,7 @@ def load_policies(config: ControllerConfig) -> Policies:
 
 
 def _load(
-    config: ControllerConfig, key: str, name: str | None, group: str, problems: list[Problem]
+    config: ControllerConfig, key: str, name: str | None, group: str, problems: list[SettingProblem]
 ) -> Any | None:
     if not name:
         return None
@@ -41,7 +41,7 @@ def _load(
             configure(dict(config.static))
     except (Exception, SystemExit) as error:  # noqa: BLE001  it is the operator's code
         problems.append(
-            Problem(
+            SettingProblem(
                 origin="the configuration",
                 key=key,
                 value=name,

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.controller.engine.rejected_brokers import RejectedBrokers
-from quorate.controller.findings import Finding
+from quorate.controller.findings import HealthProblem
 from quorate.controller.handlers import absence, recovery
 from quorate.controller.handlers.roll_call import RollCall, called_brokers
 from quorate.controller.wording import listed
@@ -87,26 +87,26 @@ class RecoveryGuard:
         # Running brokers have the old epochs anyway, and follow the slices that raise them.
         return state is not None and not state.is_raised and not state.running_brokers
 
-    def findings(self, image: MetadataImage, now_ms: int) -> Iterator[Finding]:
+    def findings(self, image: MetadataImage, now_ms: int) -> Iterator[HealthProblem]:
         refused = self._refused.recent(now_ms)
         if called_brokers(image):
             yield self._roll_call_finding(image)
             refused = {broker_id: why for broker_id, why in refused.items() if broker_id not in self._ahead}
         elif recovery.is_raising(image):
             text = "The active controller is raising the partitions' epochs after a recovery. Brokers and writes wait."
-            yield Finding("raising epochs", text, is_logged=False)
+            yield HealthProblem("raising epochs", text, is_logged=False)
         if recovery.holds_kafka_brokers(image):
             # A backup without any broker does not say whether the cluster has those of Kafka.
             is_outage = bool(refused or image.cluster.brokers or image.awaited_brokers)
-            yield Finding("held brokers", recovery.HELD, is_outage=is_outage)
+            yield HealthProblem("held brokers", recovery.HELD, is_outage=is_outage)
             return
         for broker_id, why in sorted(refused.items()):
-            yield Finding(f"refused broker {broker_id}", why, is_outage=True)
+            yield HealthProblem(f"refused broker {broker_id}", why, is_outage=True)
         yield from _missing_brokers(image)
 
-    def _roll_call_finding(self, image: MetadataImage) -> Finding:
+    def _roll_call_finding(self, image: MetadataImage) -> HealthProblem:
         if self._ahead:
-            return Finding(
+            return HealthProblem(
                 "newer metadata logs",
                 f"Broker {listed(sorted(self._ahead))} is ahead: its metadata log has records that the recovered "
                 "quorum lacks. So all brokers are held back, and serve as before. Recover from its log: stop the new "
@@ -114,7 +114,7 @@ class RecoveryGuard:
                 is_outage=True,
             )
         awaited = self._roll_call.silent(image) or called_brokers(image)
-        return Finding(
+        return HealthProblem(
             "running brokers",
             f"Writes wait until broker {listed(awaited)} follows the recovered quorum. If this lasts for a minute, "
             "check that the brokers' files name a new controller's address. If all brokers have stopped or "
@@ -124,9 +124,9 @@ class RecoveryGuard:
         )
 
 
-def _missing_brokers(image: MetadataImage) -> Iterator[Finding]:
+def _missing_brokers(image: MetadataImage) -> Iterator[HealthProblem]:
     if image.absent_brokers:
-        yield Finding(
+        yield HealthProblem(
             "absent brokers",
             f"Broker {listed(image.absent_brokers)} is absent since the recovery, and may still acknowledge messages. "
             "So its partitions get no other leader. Bring it back. Or make sure that it has stopped, and run "
@@ -138,7 +138,7 @@ def _missing_brokers(image: MetadataImage) -> Iterator[Finding]:
     if inspected := [
         broker_id for broker_id in image.awaited_brokers if broker_id not in image.absent_brokers
     ]:
-        yield Finding(
+        yield HealthProblem(
             "awaited brokers",
             f"Broker {listed(inspected)} has not returned since the recovery. Until it has, no leader "
             "is elected uncleanly unless you ask for it. Start it, or give it up with "

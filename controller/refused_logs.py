@@ -19,7 +19,7 @@ from typing import Final
 import structlog
 
 from quorate.controller.engine.rejected_brokers import RejectedBrokers
-from quorate.controller.findings import Finding
+from quorate.controller.findings import HealthProblem
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import listed
 from quorate.metadata.ids import FIRST_OFFSET, Epoch, Offset, OffsetAndEpoch
@@ -76,9 +76,9 @@ class RefusedLogs:
                 self._refuse(broker_id, end)
         return _REFUSED if broker_id in self._ends else None
 
-    def findings(self) -> Iterator[Finding]:
+    def findings(self) -> Iterator[HealthProblem]:
         if refused := sorted(self._recent.recent(self._node.now_ms())):
-            yield Finding("refused logs", self._explanation(listed(refused)), is_outage=True)
+            yield HealthProblem("refused logs", self._explanation(listed(refused)), is_outage=True)
 
     def _certain_end(self, request: FetchRequest) -> Offset:
         """Returns the offset up to which this node's log is authoritative.

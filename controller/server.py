@@ -22,7 +22,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.early_fencing.availability import OBSERVED_EARLY_FENCING
 from quorate.controller.engine.rejected_brokers import RejectedBrokers
 from quorate.controller.engine.requests import PendingRequest, timeout_ms
-from quorate.controller.findings import Finding
+from quorate.controller.findings import HealthProblem
 from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.handlers.table import HANDLERS
 from quorate.controller.loggers import alter_log_levels, is_about_loggers
@@ -118,7 +118,7 @@ class ControllerServer:
         cluster_id: str,
         older_readers: OlderReaderService | None = None,
         migration_requests: "MigrationRequests | None" = None,
-        findings: Callable[[], Sequence[Finding]] = tuple,
+        findings: Callable[[], Sequence[HealthProblem]] = tuple,
         observed: Callable[[], dict[str, str]] = dict,
         audit: AuditTrail | None = None,
         denied: DeniedVoters | None = None,

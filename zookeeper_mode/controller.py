@@ -593,7 +593,7 @@ def _log_issues(loaded: Loaded) -> None:
     for issue in loaded.issues:
         if is_left_out(issue):
             _log.warning(
-                f"{issue.words}; skipped",
+                f"{issue.message}; skipped",
                 path=issue.path,
                 code=issue.code,
                 what_to_do=issue.remedy,

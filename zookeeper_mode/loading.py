@@ -16,6 +16,7 @@ from uuid import UUID
 
 import attrs
 
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.ids import NodeId, random_uuid
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
@@ -34,7 +35,6 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.clients import Kept
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerZnode
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import BrokerNode, ReadOptions
@@ -57,7 +57,7 @@ NOTIFICATIONS: Final = (
 """Parents of change notifications."""
 
 
-def is_left_out(issue: Issue) -> bool:
+def is_left_out(issue: Finding) -> bool:
     """Whether it keeps something out of the image. Blockers of category CLUSTER only block a migration."""
     return issue.severity is Severity.BLOCKER and issue.category is not Category.CLUSTER
 
@@ -72,7 +72,7 @@ class Loaded:
     """One multi each, in this order."""
     notes: tuple[str, ...]
     """Describe the repairs, for the log."""
-    issues: tuple[Issue, ...]
+    issues: tuple[Finding, ...]
     kept: Kept
     known: KnownZnodes
     """The znodes that will exist after `repairs`."""
@@ -128,7 +128,7 @@ def load(
     )
 
 
-def _would_be_lost(issue: Issue) -> bool:
+def _would_be_lost(issue: Finding) -> bool:
     """Whether a write to the znode would lose data that the image lacks. Not for topics: `check_new_topics` looks
     for their znodes before one is created. Not for partition states: an undecodable one is no loss."""
     return is_left_out(issue) and issue.category not in (Category.TOPICS, Category.PARTITIONS)

@@ -17,7 +17,7 @@ from quorate.metadata.server.authorizer_loading import load_hook
 from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config import settings
-from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, SettingsWarning
+from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, SettingProblem
 from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.zookeeper_mode.broker import load_certificates, run_zookeeper_broker
@@ -40,7 +40,7 @@ class ZooKeeperNode:
 
 def load_zookeeper_node(
     file: pathlib.Path | RawSettings, environ: Mapping[str, str], host_name: str | None = None
-) -> tuple[ZooKeeperNode, tuple[SettingsWarning, ...]]:
+) -> tuple[ZooKeeperNode, tuple[SettingProblem, ...]]:
     """Loads a node's configuration from a file and the environment. `host_name` is used for listeners without a
     host.
 
@@ -54,13 +54,13 @@ def load_zookeeper_node(
 
 def zookeeper_node(
     raw: RawSettings, host_name: str | None = None
-) -> tuple[ZooKeeperNode, tuple[SettingsWarning, ...]]:
+) -> tuple[ZooKeeperNode, tuple[SettingProblem, ...]]:
     """Parses raw settings into a node's broker and controller configurations.
 
     Raises:
         InvalidSettings
     """
-    problems: list[Problem] = []
+    problems: list[SettingProblem] = []
     broker = _read(
         problems,
         lambda: ZooKeeperBrokerConfig.from_raw(
@@ -79,7 +79,7 @@ def zookeeper_node(
     return ZooKeeperNode(broker[0], controller[0]), tuple(warnings)
 
 
-def _read(problems: list[Problem], load: Callable[[], Loaded]) -> Loaded | None:
+def _read(problems: list[SettingProblem], load: Callable[[], Loaded]) -> Loaded | None:
     try:
         return load()
     except InvalidSettings as error:
@@ -87,9 +87,9 @@ def _read(problems: list[Problem], load: Callable[[], Loaded]) -> Loaded | None:
         return None
 
 
-def _each_once(problems: Iterable[Problem]) -> list[Problem]:
+def _each_once(problems: Iterable[SettingProblem]) -> list[SettingProblem]:
     """One problem per key: both parts validate the shared keys."""
-    first: dict[str, Problem] = {}
+    first: dict[str, SettingProblem] = {}
     for problem in problems:
         first.setdefault(problem.key, problem)
     return [first[key] for key in sorted(first)]

@@ -10,6 +10,7 @@ from typing import Final
 import structlog
 import trio
 
+from quorate.metadata.findings import Category
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import EMPTY_PROVENANCE, MetadataImage
 from quorate.metadata.network.supervision import survive
@@ -17,7 +18,6 @@ from quorate.metadata.records import DelegationTokenRecord, UserScramCredentialR
 from quorate.metadata.records.mechanism_names import SCRAM
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.znodes import SessionState, Tree, Znode, ZooKeeperError

@@ -19,7 +19,13 @@ from quorate.controller.config import ControllerConfig
 from quorate.ensemble.config.jvm_flags import unused_jvm_flags
 from quorate.metadata.configs.keys import base_name
 from quorate.metadata.server.config.node_checks import process_roles
-from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, Text, overlay
+from quorate.metadata.server.config.settings import (
+    InvalidSettings,
+    RawSettings,
+    SettingProblem,
+    Text,
+    overlay,
+)
 
 SECRETS: Final = "/etc/kafka/secrets"
 DIRECTORY_KEYS: Final = ("metadata.log.dir", "log.dirs", "log.dir")
@@ -148,9 +154,9 @@ def _dynamic_quorum(voters: Text, texts: Mapping[str, Text]) -> dict[str, Text]:
     return defaults
 
 
-def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> Iterator[Problem]:
+def _unsupported(environment: Mapping[str, str], texts: Mapping[str, Text]) -> Iterator[SettingProblem]:
     if "broker" in process_roles(RawSettings(file=ENVIRONMENT, texts=texts)):
-        yield Problem(
+        yield SettingProblem(
             origin=texts["process.roles"].origin,
             key="process.roles",
             why="It must be controller. This image stores no messages: run the brokers from Kafka's image.",

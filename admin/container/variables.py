@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from quorate.metadata.server.config.files import unescaped
-from quorate.metadata.server.config.settings import InvalidSettings, Problem, Text, bare_value
+from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem, Text, bare_value
 
 ENVIRONMENT: Final = "the environment"
 DEFAULT: Final = "the image's default"
@@ -38,6 +38,6 @@ def property_text(name: str, value: str) -> Text:
         raise InvalidSettings([rejected(name, f"{error}.")]) from None
 
 
-def rejected(name: str, why: str) -> Problem:
+def rejected(name: str, why: str) -> SettingProblem:
     """Describes a variable that stops the start. Its value is left out, because it may be a secret."""
-    return Problem(origin=ENVIRONMENT, key=name, why=why)
+    return SettingProblem(origin=ENVIRONMENT, key=name, why=why)

@@ -7,7 +7,7 @@ from typing import Final
 from quorate.admin.container.variables import DEFAULT, ENVIRONMENT, property_text, rejected
 from quorate.ensemble.config.image_variables import unused_image_variables
 from quorate.ensemble.config.values import parse_member_id
-from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, Text
+from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, SettingProblem, Text
 
 MY_ID: Final = "ZOO_MY_ID"
 _SERVERS: Final = "ZOO_SERVERS"
@@ -71,7 +71,7 @@ def member_settings(environment: Mapping[str, str], default_directories: Mapping
     return RawSettings(file=ENVIRONMENT, texts=texts)
 
 
-def unsupported_variables(environment: Mapping[str, str]) -> Iterator[Problem]:
+def unsupported_variables(environment: Mapping[str, str]) -> Iterator[SettingProblem]:
     """Rejects the variables with which other images configure security, peers or directories."""
     for name in sorted(zookeeper_variables(environment).keys() - TRANSLATED):
         if ABOUT_SECURITY.search(name):

@@ -147,7 +147,7 @@ class _Demo:
         plan = _planned(tree)
         self._print(f"{plural(plan.znodes, 'znode')}; the copy will write {plural(plan.total, 'record')}.")
         for issue in plan.issues:
-            self._print(f"  {issue.severity.value}: {issue.path}: {issue.words}")
+            self._print(f"  {issue.severity.value}: {issue.path}: {issue.message}")
         if not plan.can_run:
             raise Refused("The plan found blockers in a new cluster.")
 

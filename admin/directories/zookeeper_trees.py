@@ -12,11 +12,11 @@ import attrs
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
 from quorate.library.reporting import Reporter, Warn
+from quorate.metadata.findings import Category
 from quorate.metadata.server.config import providers as config_providers
 from quorate.metadata.server.config.files import read
 from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings, ZooKeeper
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.live_tree import ROOTS, differences, read_tree
 from quorate.metadata.zookeeper.tree_dump import Dump, load_lines
 from quorate.metadata.zookeeper.znodes import Tree, shortened

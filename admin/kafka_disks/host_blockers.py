@@ -3,11 +3,10 @@
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-import attrs
-
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
 from quorate.metadata.explained import error_text
+from quorate.metadata.findings import Category, Finding, Severity
 
 REPAIR: Final = (
     "stop all brokers, and delete no TOPIC-N.HEX-stray: it may be the last copy of the messages. Then run "
@@ -18,29 +17,31 @@ REPAIR: Final = (
 _SHOWN: Final = 20
 
 
-@attrs.frozen(kw_only=True)
-class Blocker:
-    """One problem that blocks a step, with its location and remedy."""
-
-    code: str
-    path: str
-    words: str
-    remedy: str
+def host_blocker(*, code: str, path: str, message: str, remedy: str) -> Finding:
+    """Returns a finding that blocks a step on a broker's host."""
+    return Finding(
+        category=Category.BROKERS,
+        severity=Severity.BLOCKER,
+        code=code,
+        path=path,
+        message=message,
+        remedy=remedy,
+    )
 
 
 class Blocked(Refused):
     """The blockers of one broker. Its id is None if it is not known yet."""
 
-    def __init__(self, broker: int | None, blockers: Sequence[Blocker]) -> None:
+    def __init__(self, broker: int | None, blockers: Sequence[Finding]) -> None:
         self.broker, self.blockers = broker, tuple(blockers)
         name = "This broker" if broker is None else f"Broker {broker}"
         first = blockers[0]
         what = f"{name} has {plural(len(blockers), 'blocker')}; nothing was changed."
-        super().__init__(what, where=first.path, why=first.words, remedy=first.remedy)
+        super().__init__(what, where=first.path, why=first.message, remedy=first.remedy)
 
     def text(self) -> str:
         blocks = [
-            error_text("", where=blocker.path, why=blocker.words, remedy=blocker.remedy)
+            error_text("", where=blocker.path, why=blocker.message, remedy=blocker.remedy)
             for blocker in self.blockers[:_SHOWN]
         ]
         if len(self.blockers) > _SHOWN:
@@ -50,10 +51,18 @@ class Blocked(Refused):
     def document(self) -> dict[str, object]:
         return super().document() | {
             "broker": self.broker,
-            "blockers": list(map(attrs.asdict, self.blockers)),
+            "blockers": [
+                {
+                    "code": blocker.code,
+                    "path": blocker.path,
+                    "words": blocker.message,
+                    "remedy": blocker.remedy,
+                }
+                for blocker in self.blockers
+            ],
         }
 
 
-def raise_if_any(broker: int | None, blockers: Iterable[Blocker]) -> None:
+def raise_if_any(broker: int | None, blockers: Iterable[Finding]) -> None:
     if all_blockers := list(blockers):
         raise Blocked(broker, all_blockers)

@@ -7,7 +7,6 @@ import attrs
 
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks import log_dirs, segments
-from quorate.admin.kafka_disks.host_blockers import Blocker
 from quorate.admin.kafka_disks.inventory import (
     DirectoryInventory,
     Inventory,
@@ -16,6 +15,7 @@ from quorate.admin.kafka_disks.inventory import (
 from quorate.admin.kafka_disks.log_dirs import Fingerprint, LogDir, Progress
 from quorate.admin.kafka_disks.segments import Unreadable
 from quorate.admin.text.wording import plural
+from quorate.metadata.findings import Finding
 from quorate.metadata.ids import uuid_to_text
 
 
@@ -37,7 +37,7 @@ class ReplicaReader:
     """Whether to ignore epochs that begin beyond the log's end, as Kafka does after a power loss."""
     up_since_ms: int | None = None
     """The disks have lost no write since then (`segments.read_log_end`)."""
-    blockers: list[Blocker] = attrs.field(factory=list)
+    blockers: list[Finding] = attrs.field(factory=list)
     warnings: list[str] = attrs.field(factory=list)
 
     def directory(self, directory: LogDir) -> DirectoryInventory:

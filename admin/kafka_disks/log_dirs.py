@@ -21,12 +21,13 @@ from typing import Final, NoReturn
 import attrs
 
 from quorate.admin.kafka_disks import segments
-from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker
+from quorate.admin.kafka_disks.host_blockers import Blocked, host_blocker
 from quorate.admin.kafka_disks.journal import REVERTED, Journal, read_journal
 from quorate.admin.kafka_disks.meta_properties import META, Meta, parse_exact_meta
 from quorate.admin.kafka_disks.segments import EPOCHS_FILE, Unreadable, read_small
 from quorate.metadata import system
 from quorate.metadata.configs.java_values import BLANKS
+from quorate.metadata.findings import Finding
 from quorate.metadata.ids import METADATA_TOPIC
 from quorate.metadata.server.config import files as config_files
 from quorate.metadata.topic_names import is_topic_name
@@ -162,7 +163,7 @@ def read_broker(config: pathlib.Path, settings: Mapping[str, str], *, in_kraft: 
     return Broker(config=config, settings=settings, id=id, cluster_id=cluster_id, directories=directories)
 
 
-def running(broker: Broker) -> Iterable[Blocker]:
+def running(broker: Broker) -> Iterable[Finding]:
     """Yields a blocker for each log directory that a running broker has locked.
 
     It never takes a lock, because Kafka fails to start if another process holds one even briefly.
@@ -173,7 +174,7 @@ def running(broker: Broker) -> Iterable[Blocker]:
                 yield in_use(log_dir.path, holder)
 
 
-def read_only(paths: Iterable[str]) -> Iterable[Blocker]:
+def read_only(paths: Iterable[str]) -> Iterable[Finding]:
     """Yields a blocker for each read-only path. It checks the mode, which root could ignore but the broker cannot."""
     for path in paths:
         if os.statvfs(path).f_flag & os.ST_RDONLY or not os.stat(path).st_mode & stat.S_IWUSR:
@@ -181,19 +182,19 @@ def read_only(paths: Iterable[str]) -> Iterable[Blocker]:
                 "it is read-only",
                 "mount it for writing, and give its owner the permission to write",
             )
-            yield Blocker(code="read-only", path=path, words=message, remedy=remedy)
+            yield host_blocker(code="read-only", path=path, message=message, remedy=remedy)
 
 
-def in_use(directory: str, holder: int | None) -> Blocker:
-    return Blocker(
+def in_use(directory: str, holder: int | None) -> Finding:
+    return host_blocker(
         code="running",
         path=f"{directory}/{LOCK}",
-        words=f"the broker is running: {f'process {holder}' if holder else 'another process'} holds this lock",
+        message=f"the broker is running: {f'process {holder}' if holder else 'another process'} holds this lock",
         remedy="stop the broker, and keep its service manager from starting it again",
     )
 
 
-def unexpected_directories(broker: Broker) -> Iterable[Blocker]:
+def unexpected_directories(broker: Broker) -> Iterable[Finding]:
     """Directories with which a broker would not start, or whose fate in the other mode is unknown."""
     homes: dict[str, str] = {}
     for log_dir in broker.directories:
@@ -201,23 +202,25 @@ def unexpected_directories(broker: Broker) -> Iterable[Blocker]:
             if homes.setdefault(name, log_dir.path) != log_dir.path:
                 message = f"{homes[name]} has this replica too, and Kafka does not start with both"
                 remedy = "move the outdated one out of the log directories"
-                yield Blocker(code="duplicate", path=f"{log_dir.path}/{name}", words=message, remedy=remedy)
+                yield host_blocker(
+                    code="duplicate", path=f"{log_dir.path}/{name}", message=message, remedy=remedy
+                )
     for log_dir in broker.directories:
         for name in log_dir.unknown:
             message, remedy = "it is not the directory of a replica", "move it out of the log directory"
-            yield Blocker(
-                code="unknown-directory", path=f"{log_dir.path}/{name}", words=message, remedy=remedy
+            yield host_blocker(
+                code="unknown-directory", path=f"{log_dir.path}/{name}", message=message, remedy=remedy
             )
         for name in log_dir.futures:
             remedy = "start the broker as it last ran until the move has ended"
             if (home := homes.get(replica_of(name))) is not None:
                 remedy += f", or move this partial copy out of the log directory: the replica is in {home}"
             message = "a move of this replica between log directories has not ended"
-            yield Blocker(code="future", path=f"{log_dir.path}/{name}", words=message, remedy=remedy)
+            yield host_blocker(code="future", path=f"{log_dir.path}/{name}", message=message, remedy=remedy)
     yield from falsely_clean(broker)
 
 
-def falsely_clean(broker: Broker) -> Iterable[Blocker]:
+def falsely_clean(broker: Broker) -> Iterable[Finding]:
     """Yields a blocker for each log directory that claims a clean shutdown but has an untrimmed index.
 
     Kafka trusts the indexes after a clean shutdown. It does not close a stray replica, though, and a copied replica
@@ -233,17 +236,17 @@ def falsely_clean(broker: Broker) -> Iterable[Blocker]:
                 "retention would delete them"
             )
             remedy = "delete this file, so that the broker rebuilds its indexes at the next start"
-            yield Blocker(
-                code="not-closed", path=f"{log_dir.path}/{CLEAN_SHUTDOWN}", words=message, remedy=remedy
+            yield host_blocker(
+                code="not-closed", path=f"{log_dir.path}/{CLEAN_SHUTDOWN}", message=message, remedy=remedy
             )
 
 
-def unreadable(error: Unreadable) -> Blocker:
+def unreadable(error: Unreadable) -> Finding:
     remedy = (
         f"let the old broker repair it: remove {CLEAN_SHUTDOWN}, start it and stop it. If it cannot and another "
         "broker has this partition in sync, move the replica's directory out of the log directory"
     )
-    return Blocker(code="unreadable", path=error.path, words=error.why, remedy=remedy)
+    return host_blocker(code="unreadable", path=error.path, message=error.why, remedy=remedy)
 
 
 def checkpoint(directory: LogDir, name: str) -> dict[str, int]:
@@ -405,7 +408,7 @@ def _read_directory(path: str, broker: int | None, in_kraft: bool) -> LogDir:
 
 
 def _block(broker: int | None, code: str, path: str, message: str, remedy: str) -> NoReturn:
-    raise Blocked(broker, [Blocker(code=code, path=path, words=message, remedy=remedy)])
+    raise Blocked(broker, [host_blocker(code=code, path=path, message=message, remedy=remedy)])
 
 
 def _is_replica(name: str) -> bool:

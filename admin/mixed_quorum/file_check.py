@@ -32,8 +32,8 @@ from quorate.controller.mixed.compared_settings import (
     with_hidden_from,
 )
 from quorate.controller.mixed.findings import (
-    MixedFinding,
-    Severity,
+    Incompatibility,
+    VoterSeverity,
     image_findings,
     static_voters,
     unreadable_log,
@@ -67,7 +67,7 @@ class ControllerFile:
     login: ClientSecurity
     warnings: tuple[str, ...]
     settings: ComparedSettings
-    certificate_findings: tuple[MixedFinding, ...]
+    certificate_findings: tuple[Incompatibility, ...]
 
     @property
     def address(self) -> Address:
@@ -81,7 +81,7 @@ class ControllerFile:
 class Verdict:
     """The result of `quorum check-controller`."""
 
-    findings: Sequence[MixedFinding]
+    findings: Sequence[Incompatibility]
     node_id: int | None = None
     cluster_id: str | None = None
     replaces_voter: bool = False
@@ -123,9 +123,9 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
             certificate_findings=tuple(_certificate_findings(certificates, settings)),
         )
     findings = [
-        MixedFinding(
+        Incompatibility(
             "invalid-file",
-            Severity.REFUSED,
+            VoterSeverity.REFUSED,
             f"The controller would not start: {subject}.",
             why=why.rstrip("."),
             remedy=f"correct {path}, and repeat the check. The cluster was not asked yet",
@@ -137,15 +137,15 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
 
 def _certificate_findings(
     certificates: NodeCertificates, settings: ComparedSettings
-) -> Iterator[MixedFinding]:
+) -> Iterator[Incompatibility]:
     """Tries the controller's own certificates with OpenSSL. Its principal may have ACLs in place of super.users."""
     for name, contexts in certificates.by_listener.items():
         for fault in contexts.faults(wall_ms() / 1000):
-            finding = MixedFinding(
+            finding = Incompatibility(
                 "certificate",
-                Severity.WARNING
+                VoterSeverity.WARNING
                 if fault.kind in (FaultKind.PRINCIPAL, FaultKind.CHAIN)
-                else Severity.NO_VOTE,
+                else VoterSeverity.NO_VOTE,
                 f"On the listener {name}, {fault.why}.",
                 why="the other nodes may reject this controller",
                 remedy="correct that listener's keystore or truststore",
@@ -209,14 +209,14 @@ def _compare(
     return Verdict(findings=worst_first(findings), node_id=settings.node_id, compared_with=sorted(texts))
 
 
-def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[MixedFinding]:
+def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[Incompatibility]:
     yield from file.certificate_findings
     if report.is_static:
         yield static_voters()
     if report.is_static and file.config.node_id in report.voters:
-        yield MixedFinding(
+        yield Incompatibility(
             "voter-id",
-            Severity.REFUSED,
+            VoterSeverity.REFUSED,
             f"A static voter has the node.id {file.config.node_id}.",
             why="the controller cannot take over its vote, so the quorum has a voter less if you stop it",
             remedy="keep that voter running. Write a standby's file with --node-id and --address",
@@ -227,31 +227,31 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[MixedFi
     name = file.config.controller_listener_names[0]
     known_names = {endpoint.name for endpoint in report.listeners.get(report.leader_id, ())}
     if known_names and name not in known_names:
-        yield MixedFinding(
+        yield Incompatibility(
             "listener-name",
-            Severity.REFUSED,
+            VoterSeverity.REFUSED,
             f"The leader has no listener {name}, only {', '.join(sorted(known_names))}.",
             why="the controller looks up the leader's address by the first of controller.listener.names",
             remedy="use the names that the other controllers have",
         )
     directory = file.config.metadata_log_dir
     if kraft_log.log_directory(directory) != directory:
-        yield MixedFinding(
+        yield Incompatibility(
             "kafkas-directory",
-            Severity.REFUSED,
+            VoterSeverity.REFUSED,
             f"metadata.log.dir is {directory}, which has Kafka's log.",
             why="Quorate's controller fetches its own copy, and Kafka's directory is needed for a rollback",
             remedy="name a new directory",
         )
 
 
-def _among_partitions(file: ControllerFile, kafka_files: Sequence[KafkaFile]) -> Iterator[MixedFinding]:
+def _among_partitions(file: ControllerFile, kafka_files: Sequence[KafkaFile]) -> Iterator[Incompatibility]:
     directory = pathlib.Path(os.path.realpath(file.config.metadata_log_dir))
     for kafka in kafka_files:
         if kafka.has_partitions_around(directory):
-            yield MixedFinding(
+            yield Incompatibility(
                 "kafkas-directory",
-                Severity.REFUSED,
+                VoterSeverity.REFUSED,
                 f"metadata.log.dir is {directory}, inside a log directory of Kafka's broker.",
                 why="at its next start, the broker takes that folder for a partition, or fails",
                 remedy="name a directory outside its log.dirs",
@@ -260,7 +260,7 @@ def _among_partitions(file: ControllerFile, kafka_files: Sequence[KafkaFile]) ->
 
 async def _stop_findings(
     session: Session, report: VoterReport, voters: Sequence[DescribedNode], node_id: int
-) -> list[MixedFinding]:
+) -> list[Incompatibility]:
     """Checks whether the Kafka voter with this id can be stopped safely, which is the next step of a replacement."""
     replaced = next((voter for voter in voters if voter.node_id == node_id), None)
     if replaced is None or replaced.kind is Kind.QUORATE or report.is_static:
@@ -270,9 +270,9 @@ async def _stop_findings(
     remedy = report.instead_of_stop(node_id, working)
     if remedy is not None:
         findings.append(
-            MixedFinding(
+            Incompatibility(
                 "no-majority",
-                Severity.NO_VOTE,
+                VoterSeverity.NO_VOTE,
                 f"Without voter {node_id}, {len(working - {node_id})} of {len(report.voters)} voters would work.",
                 why="without a majority there is no leader that could give the new controller its vote",
                 remedy=remedy,
@@ -285,9 +285,9 @@ async def _stop_findings(
     auto_join = (replaced.texts or {}).get(AUTO_JOIN) or ""
     if auto_join.strip().lower() == "true":
         findings.append(
-            MixedFinding(
+            Incompatibility(
                 "auto-join",
-                Severity.WARNING,
+                VoterSeverity.WARNING,
                 f"Kafka's controller {node_id} has {AUTO_JOIN}.",
                 why="whenever it runs again, it removes its replacement from the voters, and takes the vote back",
                 remedy="when you stop it, disable its service, or remove that key from its file",
@@ -296,7 +296,7 @@ async def _stop_findings(
     return findings
 
 
-def _drift_findings(replaced: DescribedNode, rest: Sequence[DescribedNode]) -> list[MixedFinding]:
+def _drift_findings(replaced: DescribedNode, rest: Sequence[DescribedNode]) -> list[Incompatibility]:
     """Blocks the stop of a Kafka voter if all remaining voters conflict with it, because one of them would lead."""
     if replaced.texts is None or not rest:
         return []
@@ -306,9 +306,9 @@ def _drift_findings(replaced: DescribedNode, rest: Sequence[DescribedNode]) -> l
         return []
     differences = " ".join(conflict.what for of_voter in by_voter for conflict in of_voter)
     return [
-        MixedFinding(
+        Incompatibility(
             "no-majority",
-            Severity.NO_VOTE,
+            VoterSeverity.NO_VOTE,
             f"Without voter {replaced.node_id}, only voters with configuration drift would be left. {differences}",
             why="the next leader would apply those settings, or refuse to serve if it cannot enforce the ACLs",
             remedy=f"keep voter {replaced.node_id} running. First correct the other voters' files, or name these keys "
@@ -319,7 +319,7 @@ def _drift_findings(replaced: DescribedNode, rest: Sequence[DescribedNode]) -> l
 
 async def _log_findings(
     session: Session, file: ControllerFile, cluster_id: str | None, *, is_mixed: bool
-) -> list[MixedFinding]:
+) -> list[Incompatibility]:
     servers = file.config.bootstrap_servers
     try:
         async with open_session(
@@ -333,24 +333,24 @@ async def _log_findings(
             return [_other_cluster(cluster_id)]
         return [_cannot_fetch(error)]
     findings = [*image_findings(image, file.config.node_id), *spelling_findings(image)]
-    return [finding for finding in findings if is_mixed or finding.severity is Severity.REFUSED]
+    return [finding for finding in findings if is_mixed or finding.severity is VoterSeverity.REFUSED]
 
 
-def _other_cluster(cluster_id: str | None) -> MixedFinding:
-    return MixedFinding(
+def _other_cluster(cluster_id: str | None) -> Incompatibility:
+    return Incompatibility(
         "other-cluster",
-        Severity.REFUSED,
+        VoterSeverity.REFUSED,
         f"controller.quorum.bootstrap.servers has a server of another cluster than {cluster_id}.",
         why="the controller would join another cluster than the one that was checked",
         remedy="correct that key, or --bootstrap",
     )
 
 
-def _cannot_fetch(error: ExplainedError) -> MixedFinding:
+def _cannot_fetch(error: ExplainedError) -> Incompatibility:
     reason = " ".join(f"{error.what} {error.why or ''}".split())
-    return MixedFinding(
+    return Incompatibility(
         "cannot-fetch",
-        Severity.REFUSED,
+        VoterSeverity.REFUSED,
         "The log cannot be fetched with the controller's own bootstrap servers and login.",
         why=reason.rstrip("."),
         remedy="correct controller.quorum.bootstrap.servers or the security keys, or give the controller's principal "

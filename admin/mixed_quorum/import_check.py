@@ -9,14 +9,14 @@ from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.compared_settings import file_texts, with_dynamic
-from quorate.controller.mixed.findings import MixedFinding, Severity, worst_first
+from quorate.controller.mixed.findings import Incompatibility, VoterSeverity, worst_first
 from quorate.controller.mixed.settings_check import Handover, settings_findings
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 
-_WITHOUT_FILES: Final = MixedFinding(
+_WITHOUT_FILES: Final = Incompatibility(
     "not-asked",
-    Severity.UNKNOWN,
+    VoterSeverity.UNKNOWN,
     "The settings of Kafka's controllers were not checked.",
     why="their authorizer, logins and defaults of topics are in their files, and not in the log",
     remedy="give those files with --kafka-config",
@@ -25,7 +25,7 @@ _WITHOUT_FILES: Final = MixedFinding(
 
 def check_import(
     config: ControllerConfig, files: Sequence[KafkaFile], image: MetadataImage, accepted: Collection[str]
-) -> list[MixedFinding]:
+) -> list[Incompatibility]:
     """Returns the findings that allow the import. `image` has the dynamic configs.
 
     Raises:

@@ -17,7 +17,7 @@ from quorate.controller.mixed.compared_settings import (
     described_texts,
     settings_request,
 )
-from quorate.controller.mixed.findings import MixedFinding, Severity
+from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.library.cluster.node_client import API_VERSIONS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address
@@ -108,13 +108,13 @@ def _asked(
     return attrs.evolve(node, report=NodeReport.parse(reports[0]) if reports else None)
 
 
-def unasked(nodes: Iterable[DescribedNode]) -> Iterator[MixedFinding]:
+def unasked(nodes: Iterable[DescribedNode]) -> Iterator[Incompatibility]:
     """Yields a finding for each node whose settings could not be compared."""
     for node in nodes:
         if node.error is not None:
-            yield MixedFinding(
+            yield Incompatibility(
                 "not-asked",
-                Severity.UNKNOWN,
+                VoterSeverity.UNKNOWN,
                 f"Controller {node.node_id} did not describe its settings: {node.error.rstrip('.')}.",
                 why="it may have settings that differ, or that Quorate does not support",
                 remedy="give its file to `quorate quorum check-controller` with --kafka-config, or use a login that "
@@ -124,14 +124,14 @@ def unasked(nodes: Iterable[DescribedNode]) -> Iterator[MixedFinding]:
 
 def id_and_address_findings(
     settings: ComparedSettings, address: Address, report: VoterReport, *, voting: bool
-) -> Iterator[MixedFinding]:
+) -> Iterator[Incompatibility]:
     """Judges the id and the advertised address of a new controller against the voters."""
     node_id = settings.node_id
     known = report.endpoints.get(node_id) if node_id in report.voters else None
     if known is None and not voting and settings.values[AUTO_JOIN] == "true":
-        yield MixedFinding(
+        yield Incompatibility(
             "auto-join",
-            Severity.WARNING,
+            VoterSeverity.WARNING,
             f"{AUTO_JOIN} is true.",
             why="the standby would make itself a voter, without this check",
             remedy="remove that key, unless the controller is meant to vote",
@@ -141,17 +141,17 @@ def id_and_address_findings(
             Address(listener.host, listener.port) == address
             for listener in report.listeners.get(other_id, ())
         ):
-            yield MixedFinding(
+            yield Incompatibility(
                 "wrong-address",
-                Severity.NO_VOTE,
+                VoterSeverity.NO_VOTE,
                 f"Controller {node_id} advertises {address}, the address of voter {other_id}.",
                 why="no voter and no broker would reach it",
                 remedy="give it its own address in listeners and advertised.listeners",
             )
     if known is not None and Address(known.host, known.port) != address:
-        yield MixedFinding(
+        yield Incompatibility(
             "new-address",
-            Severity.WARNING,
+            VoterSeverity.WARNING,
             f"Voter {node_id} is at {Address(known.host, known.port)}, and its replacement advertises {address}.",
             why="Kafka's brokers look for a new leader only at their bootstrap servers",
             remedy=f"put {known} into advertised.listeners, or add the new address to "

@@ -3,28 +3,28 @@
 from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv6Address
 
-from quorate.controller.mixed.findings import MixedFinding, Severity
+from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.controller.wording import listed, one_line
 from quorate.metadata.acls.hosts import parse_host
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.security.salted import is_scram_user
 
 
-def spelling_findings(image: MetadataImage) -> Iterator[MixedFinding]:
+def spelling_findings(image: MetadataImage) -> Iterator[Incompatibility]:
     hosts = set(filter(_matches_only_here, {acl.host for acl in image.acls.by_id.values()}))
     if hosts:
-        yield MixedFinding(
+        yield Incompatibility(
             "acl-host",
-            Severity.WARNING,
+            VoterSeverity.WARNING,
             f"The ACLs of these hosts apply only on Quorate's controllers: {_listed(hosts)}.",
             why="Kafka matches an IPv6 address only as Java spells it",
             remedy="remove them, or add them again with all eight groups, such as 0:0:0:0:0:0:0:1",
         )
     users = [user for user in image.credentials.users() if not is_scram_user(user)]
     if users:
-        yield MixedFinding(
+        yield Incompatibility(
             "scram-name",
-            Severity.WARNING,
+            VoterSeverity.WARNING,
             f"These users cannot log in by SCRAM at Quorate's controllers: {_listed(users)}.",
             why="Quorate normalizes a name by SASLprep, and Kafka does not",
             remedy="if they connect to controllers, give them names in ASCII",

@@ -22,7 +22,7 @@ from quorate.admin.mixed_quorum.nodes import (
     unasked,
 )
 from quorate.controller.mixed.compared_settings import ComparedSettings
-from quorate.controller.mixed.findings import MixedFinding, Severity, denied_voters, worst_first
+from quorate.controller.mixed.findings import Incompatibility, VoterSeverity, denied_voters, worst_first
 from quorate.controller.mixed.scram_login import SCRAM_LOGIN
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.metadata.ids import ReplicaKey, uuid_to_text
@@ -94,7 +94,7 @@ def _is_running(node: DescribedNode, voter: ReplicaKey, report: VoterReport) -> 
 
 async def check_new_voter(
     session: Session, report: VoterReport, step: Step, waiting: Callable[[str], None], *, guards_removal: bool
-) -> list[MixedFinding]:
+) -> list[Incompatibility]:
     """Returns the findings that allow the vote. If no node of Kafka is involved, it waits only with `guards_removal`.
 
     Raises:
@@ -145,7 +145,7 @@ async def _ask_advertised(session: Session, joining: DescribedNode, listener: st
     return None
 
 
-def _address_findings(survey: _Survey) -> Iterator[MixedFinding]:
+def _address_findings(survey: _Survey) -> Iterator[Incompatibility]:
     """Checks the new voter's advertised address, which it will ask the leader to log whichever one it was added
     with.
     """
@@ -159,14 +159,16 @@ def _address_findings(survey: _Survey) -> Iterator[MixedFinding]:
     remedy = f"put {joining.address} into its advertised.listeners, and restart it"
     if advertised.versions is None:
         why = f"nothing responds there: {advertised.error}"
-        yield MixedFinding("wrong-address", Severity.NO_VOTE, what, why=why, remedy=remedy)
+        yield Incompatibility("wrong-address", VoterSeverity.NO_VOTE, what, why=why, remedy=remedy)
     elif advertised.versions.replica_directory_id != survey.key.directory_id:
-        yield MixedFinding(
-            "wrong-address", Severity.NO_VOTE, what, why="another node responds there", remedy=remedy
+        yield Incompatibility(
+            "wrong-address", VoterSeverity.NO_VOTE, what, why="another node responds there", remedy=remedy
         )
     elif joining.node_id not in survey.report.voters:
         why = "all voters and brokers will have to reach it at the advertised address"
-        yield MixedFinding("new-address", Severity.WARNING, what, why=why, remedy=f"if they cannot, {remedy}")
+        yield Incompatibility(
+            "new-address", VoterSeverity.WARNING, what, why=why, remedy=f"if they cannot, {remedy}"
+        )
 
 
 def _obstacle_to_removal(survey: _Survey) -> str | None:
@@ -205,7 +207,7 @@ def _not_caught_up(survey: _Survey) -> str | None:
     return None
 
 
-def _denials(survey: _Survey) -> Iterator[MixedFinding]:
+def _denials(survey: _Survey) -> Iterator[Incompatibility]:
     """Yields the signs that the new controller admits other principals than Kafka's controllers do."""
     joining = survey.joining
     if joining.kind is not Kind.QUORATE or joining.versions is None:
@@ -223,7 +225,7 @@ def _undescribed(survey: _Survey) -> str | None:
     return f"it does not describe its settings, so it may refuse the other nodes too: {survey.joining.error}"
 
 
-def _findings(survey: _Survey) -> Iterator[MixedFinding]:
+def _findings(survey: _Survey) -> Iterator[Incompatibility]:
     yield from _denials(survey)
     yield from _address_findings(survey)
     if survey.joining.kind is Kind.KAFKA:
@@ -238,7 +240,7 @@ def _findings(survey: _Survey) -> Iterator[MixedFinding]:
             yield from (
                 finding
                 for finding in findings
-                if finding.severity is Severity.REFUSED or finding == SCRAM_LOGIN
+                if finding.severity is VoterSeverity.REFUSED or finding == SCRAM_LOGIN
             )
         yield from unasked(survey.others)
         return
@@ -255,27 +257,27 @@ def _findings(survey: _Survey) -> Iterator[MixedFinding]:
     yield from unasked((survey.joining, *survey.others))
 
 
-def _unknown_kinds() -> MixedFinding:
-    return MixedFinding(
+def _unknown_kinds() -> Incompatibility:
+    return Incompatibility(
         "not-asked",
-        Severity.UNKNOWN,
+        VoterSeverity.UNKNOWN,
         "No voter responded to this client, so the new voter was not checked.",
         why="if a voter is Kafka's, their settings may differ",
         remedy="in that case, run `quorate quorum check-controller` on the new controller's host",
     )
 
 
-def _earlier_release(node_id: int) -> MixedFinding:
-    return MixedFinding(
+def _earlier_release(node_id: int) -> Incompatibility:
+    return Incompatibility(
         "earlier-release",
-        Severity.NO_VOTE,
+        VoterSeverity.NO_VOTE,
         f"Controller {node_id} runs Quorate 0.3.0 or earlier.",
         why="it cannot follow a leader of Kafka",
         remedy="upgrade it first",
     )
 
 
-def _refuse(node_id: int, findings: Sequence[MixedFinding]) -> None:
+def _refuse(node_id: int, findings: Sequence[Incompatibility]) -> None:
     refusals = [finding for finding in findings if finding.severity.forbids(voting=True)]
     if refusals:
         raise Refused(

@@ -14,9 +14,10 @@ from quorate.admin.offline_migration.survey import Survey
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission, Resource
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
 from quorate.metadata.configs.keys import TOPIC_KEYS
+from quorate.metadata.findings import Category
 from quorate.metadata.records.security import AccessControlEntryRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 from quorate.metadata.zookeeper.znodes import Tree
@@ -31,7 +32,7 @@ def check_brokers(
     survey: Survey,
     inventories: Sequence[Inventory],
     lost: Collection[int],
-    issues: IssueCollector,
+    issues: FindingCollector,
 ) -> None:
     """Adds the issues of all inventories."""
     reading = survey.reading
@@ -83,7 +84,7 @@ def place(broker_id: int, path: str) -> str:
 
 
 def _check_complete(
-    reading: Reading, inventories: Sequence[Inventory], lost: Collection[int], issues: IssueCollector
+    reading: Reading, inventories: Sequence[Inventory], lost: Collection[int], issues: FindingCollector
 ) -> None:
     seen: dict[int, Inventory] = {}
     for inventory in inventories:
@@ -97,7 +98,7 @@ def _check_complete(
         issues.block(Category.BROKERS, f"broker {id}", "inventory-missing", message, remedy)
 
 
-def _check_identity(inventory: Inventory, reading: Reading, active_ms: int, issues: IssueCollector) -> None:
+def _check_identity(inventory: Inventory, reading: Reading, active_ms: int, issues: FindingCollector) -> None:
     where = place(inventory.broker_id, inventory.server_properties)
     if inventory.cluster_id not in (None, reading.cluster_id):
         message = (
@@ -121,7 +122,7 @@ def _check_identity(inventory: Inventory, reading: Reading, active_ms: int, issu
 
 
 def check_settings(
-    where: str, old: OldConfig, reading: Reading, issues: IssueCollector, *, knows_file: bool = True
+    where: str, old: OldConfig, reading: Reading, issues: FindingCollector, *, knows_file: bool = True
 ) -> None:
     """Adds the issues in one broker's configuration. Both `plan` and `convert` use it."""
     settings = old.values
@@ -155,7 +156,7 @@ def check_settings(
             )
 
 
-def _check_retention(where: str, old: OldConfig, issues: IssueCollector) -> None:
+def _check_retention(where: str, old: OldConfig, issues: FindingCollector) -> None:
     """Warns if an old broker may have retained more than its configuration says, which no file or znode would show.
 
     Before 3.7.2 and 3.8.1, a live change of any default of topics replaces `log.retention.hours` and
@@ -175,7 +176,9 @@ def _check_retention(where: str, old: OldConfig, issues: IssueCollector) -> None
         issues.warn(Category.BROKER_CONFIGS, where, "retention-in-doubt", message, remedy)
 
 
-def _check_prefixes(old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: IssueCollector) -> None:
+def _check_prefixes(
+    old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: FindingCollector
+) -> None:
     """Warns about one-character ACL prefixes, which Kafka 2.0 ignores.
 
     Only the authorizer's class hints at the release, so some later releases get the warning too.
@@ -198,7 +201,7 @@ def _check_prefixes(old: OldConfig, acls: Sequence[AccessControlEntryRecord], is
 
 
 def _check_deletions(
-    old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: IssueCollector
+    old: OldConfig, acls: Sequence[AccessControlEntryRecord], issues: FindingCollector
 ) -> None:
     """Warns about DELETE permission on the cluster, which allows deleting every topic only in KRaft mode."""
     of_cluster = [acl for acl in acls if acl.resource_type == Resource.CLUSTER]
@@ -220,7 +223,7 @@ def _check_deletions(
     issues.warn(Category.ACLS, "the ACLs of the cluster", "deletes-all-topics", message, remedy)
 
 
-def _check_directories(inventory: Inventory, issues: IssueCollector) -> None:
+def _check_directories(inventory: Inventory, issues: FindingCollector) -> None:
     for directory in inventory.directories:
         where = place(inventory.broker_id, directory.path)
         for name in directory.futures:
@@ -242,7 +245,7 @@ def _check_directories(inventory: Inventory, issues: IssueCollector) -> None:
             )
 
 
-def _check_directory_ids(inventories: Sequence[Inventory], issues: IssueCollector) -> None:
+def _check_directory_ids(inventories: Sequence[Inventory], issues: FindingCollector) -> None:
     seen: dict[str, str] = {}
     for inventory in inventories:
         for directory in inventory.directories:
@@ -256,7 +259,7 @@ def _check_directory_ids(inventories: Sequence[Inventory], issues: IssueCollecto
                 issues.block(Category.BROKERS, where, "directory-id-twice", message, remedy)
 
 
-def _check_tokens(inventories: Sequence[Inventory], issues: IssueCollector) -> None:
+def _check_tokens(inventories: Sequence[Inventory], issues: FindingCollector) -> None:
     first = inventories[0]
     for inventory in inventories:
         if inventory.token_secret != first.token_secret:

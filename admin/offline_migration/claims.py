@@ -12,9 +12,10 @@ from typing import Final
 import attrs
 
 from quorate.admin.kafka_disks.typed_json import Mismatch, decoder, plain
+from quorate.metadata.findings import Category
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError, decoded
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 from quorate.metadata.zookeeper.kafka_znodes.nodes import ControllerZnode, decode_migration, encode_controller
 from quorate.metadata.zookeeper.znodes import Tree
 
@@ -92,7 +93,7 @@ def claim_in(tree: Tree) -> Claim | None:
         return None
 
 
-def check_no_quorum(tree: Tree, issues: IssueCollector) -> None:
+def check_no_quorum(tree: Tree, issues: FindingCollector) -> None:
     """Adds a blocker if a live migration has begun, because its quorum may have newer metadata than ZooKeeper."""
     remedy = "Finish that migration, or roll it back completely"
     node = tree.get(paths.CONTROLLER)
@@ -109,7 +110,7 @@ def check_no_quorum(tree: Tree, issues: IssueCollector) -> None:
         issues.block(Category.CLUSTER, paths.MIGRATION, "other-migration", message, remedy)
 
 
-def check_stopped(tree: Tree, issues: IssueCollector) -> None:
+def check_stopped(tree: Tree, issues: FindingCollector) -> None:
     """Adds a blocker for each broker that is still registered or is the controller."""
     remedy = "Stop it. The znode of a killed broker lasts for zookeeper.session.timeout.ms"
     running = [path for path in tree if paths.parent(path) == paths.BROKER_IDS]

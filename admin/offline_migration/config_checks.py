@@ -31,7 +31,7 @@ from quorate.controller.mixed.settings_check import differences as settings_diff
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
 from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, key_for
-from quorate.metadata.zookeeper.kafka_znodes.issues import IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 
 _MAP: Final = "listener.security.protocol.map"
 _OF_KRAFT: Final = (*server_properties.FIXED_KEYS, "sasl.mechanism.controller.protocol")
@@ -172,7 +172,7 @@ def controller_differences(
     """Compares the controllers' configs with the old brokers'. Returns the number of values and the differences."""
     olds = [manifest.old_config(broker) for broker in manifest.brokers if broker.config is not None]
     new = [server_properties.carried(old, manifest.target) for old in olds]
-    wanted = controller_config.shared(new, IssueCollector(frozenset()))
+    wanted = controller_config.shared(new, FindingCollector(frozenset()))
     before = ComparedSettings.of(-1, wanted)
     keys = _OF_CONTROLLERS - {*accepted, *(key for key, value in known(wanted).items() if "${" in value)}
     if not manifest.tokens:

@@ -11,9 +11,10 @@ from quorate.metadata.configs.releases import (
 )
 from quorate.metadata.configs.validation import validate_broker_configs, validate_topic_configs
 from quorate.metadata.errors import RequestRejected
+from quorate.metadata.findings import Category
 from quorate.metadata.image.configs import TOPIC
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 
 VENDORS_TIERING: Final = "confluent.tier.enable"
 JMX_REPORTER: Final = "org.apache.kafka.common.metrics.JmxReporter"
@@ -35,7 +36,7 @@ def is_for_the_file(name: str, key: str) -> bool:
 
 
 def converted_configs(
-    kind: int, name: str, settings: Mapping[str, str], target: Target, issues: IssueCollector
+    kind: int, name: str, settings: Mapping[str, str], target: Target, issues: FindingCollector
 ) -> dict[str, str]:
     """The configs that a topic or broker gets. Each change is a warning, and each invalid value a blocker."""
     category, path = (
@@ -82,7 +83,7 @@ def converted_configs(
     return kept
 
 
-def block_tiered_storage(issues: IssueCollector, where: str, who: str, key: str) -> None:
+def block_tiered_storage(issues: FindingCollector, where: str, who: str, key: str) -> None:
     message = f"{who} uses tiered storage ({key}), and inventories do not cover remote segments"
     issues.block(Category.TOPICS, where, "tiered-storage", message, "Use the migration of your own Kafka")
 

@@ -40,11 +40,12 @@ from quorate.controller.mixed.compared_settings import (
 from quorate.controller.mixed.protections import rule_of
 from quorate.controller.mixed.settings_check import Handover, differences, shown
 from quorate.metadata.configs.keys import BROKER_KEYS, base_name
+from quorate.metadata.findings import Category
 from quorate.metadata.network.security.settings import USED as SECURITY_KEYS
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 from quorate.metadata.server.config.node import inherited_keys
 from quorate.metadata.server.config.unused_keys import BUILT_IN_CLASSES
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 
 OWN_KEYS: Final = ("node.id", "process.roles", "listeners", "metadata.log.dir", "log.dirs")
 """The keys that differ between controllers, so that the operator cannot set them for all."""
@@ -118,7 +119,7 @@ def controller_settings(
     of: ControllersOf,
     choices: ControllerChoices,
     count: int,
-    issues: IssueCollector,
+    issues: FindingCollector,
     *,
     has_tokens: bool,
 ) -> dict[str, str | None]:
@@ -154,7 +155,7 @@ def check_stores(
     settings: Configs,
     choices: ControllerChoices,
     is_java_store: Callable[[str], bool | None],
-    issues: IssueCollector,
+    issues: FindingCollector,
 ) -> None:
     """Adds a blocker for each JKS or JCEKS store, which Quorate controllers cannot load.
 
@@ -187,7 +188,7 @@ def check_stores(
             issues.block(Category.CLUSTER, _WHERE, JAVA_STORE, message, remedy)
 
 
-def shared(brokers: Sequence[Configs], issues: IssueCollector) -> dict[str, str | None]:
+def shared(brokers: Sequence[Configs], issues: FindingCollector) -> dict[str, str | None]:
     """Chooses one value for each key that moves to the controllers, from the brokers' new configurations."""
     moving = {*MOVING, *inherited_keys()}
     settings: dict[str, str | None] = {}
@@ -238,11 +239,11 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
 
 
 def _check_choices(
-    settings: Configs, brokers: Sequence[Configs], choices: ControllerChoices, issues: IssueCollector
+    settings: Configs, brokers: Sequence[Configs], choices: ControllerChoices, issues: FindingCollector
 ) -> None:
     """Names the protections that the operator gives up. `shared` loses none, and --controller-set accepts the loss."""
     controllers = ComparedSettings.of(-1, {key: value for key, value in settings.items() if value != ""})
-    before = ComparedSettings.of(-1, shared(brokers, IssueCollector(frozenset())))
+    before = ComparedSettings.of(-1, shared(brokers, FindingCollector(frozenset())))
     for diff in differences(controllers, before, Handover.MIGRATION) if brokers else ():
         if diff.key in choices.settings and diff.blocks(Handover.MIGRATION):
             message = (
@@ -253,7 +254,7 @@ def _check_choices(
             issues.warn(Category.BROKER_CONFIGS, _WHERE, "accepted-difference", message, remedy)
 
 
-def _check_complete(settings: Configs, of: ControllersOf, issues: IssueCollector) -> None:
+def _check_complete(settings: Configs, of: ControllersOf, issues: FindingCollector) -> None:
     missing = [key for key, value in settings.items() if value is None]
     in_jaas_file = [key for key in missing if of is ControllersOf.KAFKA and key.endswith(".jaas.config")]
     if in_jaas_file:
@@ -297,7 +298,7 @@ def _java_classes(values: Configs) -> Iterator[tuple[str, str]]:
             yield key, value
 
 
-def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issues: IssueCollector) -> None:
+def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issues: FindingCollector) -> None:
     for key, value in _java_classes(values):
         if base_name(key) in choices.settings:
             continue
@@ -317,7 +318,7 @@ def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issu
         issues.block(Category.BROKER_CONFIGS, where, "java-plugin", message, remedy)
 
 
-def _of_kafka(values: Configs, old: OldConfig, issues: IssueCollector) -> Configs:
+def _of_kafka(values: Configs, old: OldConfig, issues: FindingCollector) -> Configs:
     """Returns the extra settings for Kafka controllers: the principal builder and the thread counts.
 
     Like brokers, they apply the cluster's dynamic thread counts as a live change.
@@ -336,7 +337,7 @@ def _of_kafka(values: Configs, old: OldConfig, issues: IssueCollector) -> Config
 
 
 def _listener(
-    settings: dict[str, str | None], broker: Configs, of: ControllersOf, issues: IssueCollector
+    settings: dict[str, str | None], broker: Configs, of: ControllersOf, issues: FindingCollector
 ) -> str | None:
     """Adds the listener's security, as the brokers' new files expect it. Returns the nodes' principal, if known."""
     own = (broker.get(LISTENER_NAMES) or "CONTROLLER").partition(",")[0].strip().upper()
@@ -369,7 +370,7 @@ def _has_users(mechanism: str) -> bool:
     return mechanism == "PLAIN" or mechanism.startswith("SCRAM-")
 
 
-def _check_login(broker: Configs, prefix: str, mechanism: str, issues: IssueCollector) -> None:
+def _check_login(broker: Configs, prefix: str, mechanism: str, issues: FindingCollector) -> None:
     handler = f"{prefix}{mechanism.lower()}.sasl.server.callback.handler.class"
     if not _has_users(mechanism):
         how = mechanism
@@ -407,7 +408,7 @@ def _logins(settings: dict[str, str | None], prefix: str, mechanism: str) -> str
     return None if named is None else f"User:{named[1]}"
 
 
-def _super_users(settings: dict[str, str | None], nodes: str | None, issues: IssueCollector) -> None:
+def _super_users(settings: dict[str, str | None], nodes: str | None, issues: FindingCollector) -> None:
     """Adds the nodes' principal to super.users, because controllers elect a leader before they know any ACL."""
     users = principals(settings.get(SUPER_USERS))
     is_new = nodes is not None and nodes not in users

@@ -50,6 +50,7 @@ from quorate.admin.offline_migration.survey import (
 )
 from quorate.controller.migration.operations import try_copy
 from quorate.metadata.configs.keys import is_sensitive
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.ids import NodeId, uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage, Provenance
@@ -64,7 +65,7 @@ from quorate.metadata.records import (
 from quorate.metadata.records.features import format_records
 from quorate.metadata.records.mechanism_names import SCRAM_MECHANISMS
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity, in_order
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector, in_order
 from quorate.metadata.zookeeper.kafka_znodes.layout import BLOCK_SIZE
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch
 from quorate.metadata.zookeeper.znodes import Tree
@@ -99,7 +100,7 @@ class Conversion:
     The manifest does not have the backup's digest yet.
     """
 
-    issues: tuple[Issue, ...]
+    issues: tuple[Finding, ...]
     image: MetadataImage | None = None
     manifest: Manifest | None = None
     of_controllers: Mapping[str, str | None] = attrs.field(factory=dict, repr=False)
@@ -113,7 +114,7 @@ def convert(tree: Tree, order: Order) -> Conversion:
     )
     controller_ids = [controller.id for controller in order.controllers]
     surveyed = survey(tree, order.target, order.secrets, controller_ids, order.inventories)
-    issues = IssueCollector(frozenset(), list(surveyed.issues))
+    issues = FindingCollector(frozenset(), list(surveyed.issues))
     claims.check_stopped(tree, issues)
     check_brokers(tree, surveyed, order.inventories, order.lost, issues)
     check_controller_ids(issues, controller_ids, {inventory.broker_id for inventory in order.inventories})
@@ -150,7 +151,7 @@ def convert(tree: Tree, order: Order) -> Conversion:
         features=dict(image.features.levels),
         controller_epoch=surveyed.reading.controller_epoch or 0,
         oldest_release=oldest_release(order.inventories),
-        notices=tuple(Notice(code=issue.code, where=issue.path, words=issue.words) for issue in notices),
+        notices=tuple(Notice(code=issue.code, where=issue.path, words=issue.message) for issue in notices),
         file_configs=surveyed.file_configs or None,
     )
     return Conversion(
@@ -158,7 +159,7 @@ def convert(tree: Tree, order: Order) -> Conversion:
     )
 
 
-def _after_the_stop(issue: Issue) -> Issue:
+def _after_the_stop(issue: Finding) -> Finding:
     """Turns a blocker in the controllers' files into a warning, so that it does not prolong the outage.
 
     The metadata can be converted without those files.
@@ -168,7 +169,7 @@ def _after_the_stop(issue: Issue) -> Issue:
 
 
 def _check_tree(
-    order: Order, brokers: Sequence[BrokerPlan], deleted: Collection[str], issues: IssueCollector
+    order: Order, brokers: Sequence[BrokerPlan], deleted: Collection[str], issues: FindingCollector
 ) -> None:
     """Adds a blocker if the replicas suggest another cluster's znodes. Before Kafka 2.4, disks have no cluster id."""
     directories = [directory for broker in brokers for directory in broker.directories]
@@ -199,7 +200,7 @@ def _chroot(connect: str) -> str:
 class _Converter:
     """Combines ZooKeeper's metadata and the inventories into metadata records and manifest entries."""
 
-    def __init__(self, surveyed: Survey, order: Order, issues: IssueCollector) -> None:
+    def __init__(self, surveyed: Survey, order: Order, issues: FindingCollector) -> None:
         self.topics: dict[str, TopicPlan] = {}
         self._found = surveyed
         self._order = order

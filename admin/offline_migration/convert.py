@@ -26,11 +26,11 @@ from quorate.admin.offline_migration.formats import (
     write_manifest,
 )
 from quorate.metadata import system
+from quorate.metadata.findings import Finding
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Issue
 from quorate.metadata.zookeeper.live_tree import ROOTS, differences
 from quorate.metadata.zookeeper.znodes import Check, Create, Delete, ErrorCode, MultiFailed, Tree
 
@@ -49,7 +49,7 @@ _OWNER_ONLY: Final = 0o600
 class Converted:
     """What `publish` writes. `manifest` is None if there is a blocker."""
 
-    issues: tuple[Issue, ...]
+    issues: tuple[Finding, ...]
     manifest: Manifest | None = None
     backup: bytes = attrs.field(default=b"", repr=False)
     files: Mapping[str, bytes] = attrs.field(factory=dict, repr=False)

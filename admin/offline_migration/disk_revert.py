@@ -29,7 +29,7 @@ from quorate.admin.kafka_disks.coordinator_logs import (
     release_text,
 )
 from quorate.admin.kafka_disks.effective import CHOSEN
-from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocker, raise_if_any
+from quorate.admin.kafka_disks.host_blockers import REPAIR, host_blocker, raise_if_any
 from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
 from quorate.admin.kafka_disks.log_dirs import METADATA_LOG, Broker, LogDir, Progress
 from quorate.admin.kafka_disks.meta_properties import META
@@ -40,6 +40,7 @@ from quorate.admin.offline_migration.claims import Claim
 from quorate.admin.offline_migration.inspection import started_unprepared
 from quorate.admin.offline_migration.way_back import compare_disks, report_reverted
 from quorate.admin.offline_migration.way_back_rules import OwnDisks, unfit
+from quorate.metadata.findings import Finding
 from quorate.metadata.zookeeper.interface import ZooKeeper
 
 _RELEASE = re.compile(r"([0-9]{1,2})\.([0-9]{1,2})(?:\.([0-9]{1,2}))?")
@@ -150,7 +151,9 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
     release = given or oldest_possible(broker.settings, broker.cluster_id)
     blockers = list(_other_directories(broker, path)) if has_config else []
     for message, change in () if given is None else unfit(broker.settings, given):
-        blockers.append(Blocker(code="old-config", path=str(broker.config), words=message, remedy=change))
+        blockers.append(
+            host_blocker(code="old-config", path=str(broker.config), message=message, remedy=change)
+        )
     renames: dict[str, str] = {}
     blockers += log_dirs.unexpected_directories(broker) if after_start else log_dirs.falsely_clean(broker)
     # A directory id may be the only trace of a start before `prepare`. A second `revert` may name an older release.
@@ -187,16 +190,16 @@ def _free_name(path: pathlib.Path) -> pathlib.Path:
     return path
 
 
-def _other_directories(broker: Broker, kraft_config: pathlib.Path) -> Iterator[Blocker]:
+def _other_directories(broker: Broker, kraft_config: pathlib.Path) -> Iterator[Finding]:
     known = {log_dir.path for log_dir in broker.directories}
     for path in log_dirs.configured_paths(kraft_config, log_dirs.read_settings(kraft_config)):
         if path not in known:
             message = f"only {kraft_config} has this log directory: the old broker would not see its replicas"
             remedy = "move them to the other directories in KRaft mode, then take it out of log.dirs"
-            yield Blocker(code="added-directory", path=path, words=message, remedy=remedy)
+            yield host_blocker(code="added-directory", path=path, message=message, remedy=remedy)
 
 
-def _lost_records(broker: Broker, release: Release, is_given: bool, progress: Progress) -> Iterator[Blocker]:
+def _lost_records(broker: Broker, release: Release, is_given: bool, progress: Progress) -> Iterator[Finding]:
     replicas = [
         (f"{log_dir.path}/{name}", topic)
         for log_dir in broker.directories
@@ -210,8 +213,8 @@ def _lost_records(broker: Broker, release: Release, is_given: bool, progress: Pr
                 record = coordinator_logs.too_new(path, topic, release)
             except Unreadable as error:
                 message = f"{error.why}. So it is unknown whether {old} can read it"
-                yield Blocker(
-                    code="unchecked-records", path=error.path, words=message, remedy=_upgrade(TOLERANT)
+                yield host_blocker(
+                    code="unchecked-records", path=error.path, message=message, remedy=_upgrade(TOLERANT)
                 )
                 continue
             if record is not None:
@@ -219,8 +222,8 @@ def _lost_records(broker: Broker, release: Release, is_given: bool, progress: Pr
                 message = (
                     f"it has {record.what}. {old} cannot read that, and would lose {lost} in this partition"
                 )
-                yield Blocker(
-                    code="too-new", path=record.segment, words=message, remedy=_upgrade(record.needs)
+                yield host_blocker(
+                    code="too-new", path=record.segment, message=message, remedy=_upgrade(record.needs)
                 )
             advance(done)
 
@@ -243,7 +246,7 @@ def _unannounced_strays(broker: Broker) -> Iterator[str]:
         )
 
 
-def _emptied_replicas(broker: Broker) -> Iterator[Blocker]:
+def _emptied_replicas(broker: Broker) -> Iterator[Finding]:
     """Yields a blocker for each stray that has no topic id and is longer than the replica of the same name.
 
     Only a start in KRaft mode before `prepare` causes that.
@@ -265,10 +268,10 @@ def _emptied_replicas(broker: Broker) -> Iterator[Blocker]:
                     f"it has messages that {replica} lacks: a broker in KRaft mode ran here before `prepare`"
                 )
                 remedy = f"{REPAIR}. If it is of a deleted topic, move it out of the log directory instead"
-                yield Blocker(code="stray", path=stray, words=message, remedy=remedy)
+                yield host_blocker(code="stray", path=stray, message=message, remedy=remedy)
 
 
-def _stray_renames(broker: Broker, blockers: list[Blocker]) -> dict[str, str]:
+def _stray_renames(broker: Broker, blockers: list[Finding]) -> dict[str, str]:
     """Maps expected strays to their old replica names, if those are free. Other strays become blockers."""
     taken, renames = {name for log_dir in broker.directories for name in log_dir.replicas}, {}
     for log_dir in broker.directories:
@@ -287,7 +290,7 @@ def _stray_renames(broker: Broker, blockers: list[Blocker]) -> dict[str, str]:
                     f"{name} on every broker before any starts. `quorate migrate offline repair` does that"
                 )
                 blockers.append(
-                    Blocker(code="stray", path=f"{log_dir.path}/{stray}", words=message, remedy=remedy)
+                    host_blocker(code="stray", path=f"{log_dir.path}/{stray}", message=message, remedy=remedy)
                 )
     return renames
 

@@ -11,7 +11,7 @@ import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.kafka_disks.host_blockers import Blocked, host_blocker, raise_if_any
 from quorate.admin.kafka_disks.log_dirs import (
     LOCK,
     Broker,
@@ -23,6 +23,7 @@ from quorate.admin.kafka_disks.log_dirs import (
 )
 from quorate.admin.kafka_disks.meta_properties import META
 from quorate.metadata import system
+from quorate.metadata.findings import Finding
 
 _TEMPORARY: Final = ".quorate-tmp"
 _OWN_LOCK: Final = "quorate-offline.lock"
@@ -110,14 +111,14 @@ def flush_all(directories: Iterable[str], name: str) -> None:
             os.close(fd)
 
 
-def not_owned(paths: Iterable[str]) -> Iterator[Blocker]:
+def not_owned(paths: Iterable[str]) -> Iterator[Finding]:
     """Yields a blocker for each path that another user owns, unless this process runs as root."""
     user = os.geteuid()
     for path in paths:
         if user not in (0, owner := os.stat(path).st_uid):
             message = f"it belongs to user {owner}, and this command runs as user {user}"
-            yield Blocker(
-                code="owner", path=path, words=message, remedy="run it as the broker's user, or as root"
+            yield host_blocker(
+                code="owner", path=path, message=message, remedy="run it as the broker's user, or as root"
             )
 
 

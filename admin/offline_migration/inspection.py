@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from quorate.admin.kafka_disks import log_dirs
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.effective import without_secrets
-from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocked, Blocker, raise_if_any
+from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocked, host_blocker, raise_if_any
 from quorate.admin.kafka_disks.inspection import Inspection, ReplicaReader
 from quorate.admin.kafka_disks.inventory import (
     RELEVANT_SETTINGS,
@@ -17,6 +17,7 @@ from quorate.admin.kafka_disks.inventory import (
 )
 from quorate.admin.kafka_disks.log_dirs import Broker, Progress
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
+from quorate.metadata.findings import Finding
 from quorate.metadata.server.config.settings import InvalidSettings
 
 
@@ -92,10 +93,10 @@ def relevant(settings: Mapping[str, str]) -> dict[str, str]:
     return {key: value for key, value in settings.items() if key in RELEVANT_SETTINGS}
 
 
-def started_unprepared(broker: Broker) -> list[Blocker]:
+def started_unprepared(broker: Broker) -> list[Finding]:
     message = "a broker in KRaft mode has run on this directory, and `prepare` has not"
     return [
-        Blocker(code="started-unprepared", path=log_dir.path, words=message, remedy=REPAIR)
+        host_blocker(code="started-unprepared", path=log_dir.path, message=message, remedy=REPAIR)
         for log_dir in broker.directories
         if log_dir.has_metadata_log and log_dir.journal is None
     ]

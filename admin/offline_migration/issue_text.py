@@ -8,13 +8,13 @@ from quorate.admin.errors import Unhealthy
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.controller.migration.plan import issue_document
-from quorate.metadata.zookeeper.kafka_znodes.issues import Issue, Severity
+from quorate.metadata.findings import Finding, Severity
 
 _IN_TEXT: Final = 10
 _IN_JSON: Final = 1000
 
 
-def issues_document(issues: Sequence[Issue]) -> dict[str, Any]:
+def issues_document(issues: Sequence[Finding]) -> dict[str, Any]:
     """The members "counts" and "troubles"."""
     counts = Counter(issue.severity for issue in issues)
     return {
@@ -23,7 +23,7 @@ def issues_document(issues: Sequence[Issue]) -> dict[str, Any]:
     }
 
 
-def issue_lines(issues: Sequence[Issue], *, limit: int | None = _IN_TEXT) -> Iterator[str | Table]:
+def issue_lines(issues: Sequence[Finding], *, limit: int | None = _IN_TEXT) -> Iterator[str | Table]:
     """Yields a table of issues, then the remedies. Path and message share a column, or a long path would widen all
     rows.
     """
@@ -33,7 +33,7 @@ def issue_lines(issues: Sequence[Issue], *, limit: int | None = _IN_TEXT) -> Ite
     counts = Counter(issue.severity for issue in issues)
     yield ", ".join(plural(counts[severity], severity.value) for severity in Severity) + ":"
     shown = issues if limit is None else list(_first(issues, limit))
-    rows = [(issue.severity.value, issue.code, f"{issue.path}: {issue.words}") for issue in shown]
+    rows = [(issue.severity.value, issue.code, f"{issue.path}: {issue.message}") for issue in shown]
     yield Table(("", "CODE", "PATH AND ISSUE"), rows)
     for code, more in (
         Counter(issue.code for issue in issues) - Counter(issue.code for issue in shown)
@@ -47,19 +47,19 @@ def issue_lines(issues: Sequence[Issue], *, limit: int | None = _IN_TEXT) -> Ite
             yield f"  {code}: {remedy}"
 
 
-def raise_blockers(issues: Sequence[Issue]) -> None:
+def raise_blockers(issues: Sequence[Finding]) -> None:
     """Raises `Unhealthy` with the first blocker, if there is one."""
     blockers = [issue for issue in issues if issue.severity is Severity.BLOCKER]
     if blockers:
         raise Unhealthy(
             f"{plural(len(blockers), 'blocker')} must be fixed first.",
             where=blockers[0].path,
-            why=blockers[0].words,
+            why=blockers[0].message,
             remedy=blockers[0].remedy or None,
         )
 
 
-def _first(issues: Sequence[Issue], limit: int) -> Iterator[Issue]:
+def _first(issues: Sequence[Finding], limit: int) -> Iterator[Finding]:
     seen: Counter[str] = Counter()
     for issue in issues:
         seen[issue.code] += 1

@@ -11,9 +11,10 @@ import attrs
 
 from quorate.admin.kafka_disks.coordinator_logs import OFFSETS, TRANSACTIONS
 from quorate.admin.offline_migration.leaders import Copy
+from quorate.metadata.findings import Category
 from quorate.metadata.records import PartitionRecord, TopicRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 
 _CONTENTS: Final = {OFFSETS: "offsets of groups", TRANSACTIONS: "states of transactions"}
@@ -24,7 +25,7 @@ def declare(id: int) -> str:
 
 
 def check_lost(
-    reading: Reading, lost: Collection[int], alive: Collection[int], issues: IssueCollector
+    reading: Reading, lost: Collection[int], alive: Collection[int], issues: FindingCollector
 ) -> None:
     """Validates the lost brokers, and warns about their data. `alive` has the brokers that run or have an
     inventory.
@@ -53,7 +54,7 @@ def check_lost(
             )
 
 
-def check_absent(reading: Reading, lost: Collection[int], issues: IssueCollector) -> None:
+def check_absent(reading: Reading, lost: Collection[int], issues: FindingCollector) -> None:
     """Reports the offline brokers of a running cluster. It is a blocker if a partition has no live in-sync replica."""
     absent = reading.assigned.keys() - reading.brokers.keys() - set(lost) if reading.brokers else set[int]()
     needed: Counter[int] = Counter()

@@ -20,7 +20,7 @@ from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks import log_dirs, segments
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.effective import HOLD, Configs, OldConfig, ran_with
-from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocked, Blocker, raise_if_any
+from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocked, host_blocker, raise_if_any
 from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
 from quorate.admin.kafka_disks.log_dirs import Broker, LogDir, Progress
 from quorate.admin.kafka_disks.meta_properties import META
@@ -31,6 +31,7 @@ from quorate.admin.offline_migration.inspection import relevant, started_unprepa
 from quorate.admin.offline_migration.server_properties import Choices, NewConfig
 from quorate.admin.offline_migration.survey import survey
 from quorate.admin.offline_migration.way_back import read_claim, require_claim
+from quorate.metadata.findings import Finding
 from quorate.metadata.ids import uuid_from_text
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.server.config import files as config_files
@@ -184,7 +185,7 @@ def _work(
     manifest: Manifest,
     digest: str,
     config: pathlib.Path,
-    blockers: list[Blocker],
+    blockers: list[Finding],
     progress: Progress,
 ) -> DirectoryWork | None:
     ran = directory.reverted if directory.reverted and directory.reverted.manifest == digest else None
@@ -197,13 +198,13 @@ def _work(
         message = f"the logs have changed since {'the inventory' if ran is None else '`revert`'}"
         has_new_strays = ran is None and not set(directory.strays) <= set(plan.earlier_strays)
         remedy = REPAIR if has_new_strays else _AGAIN
-        blockers.append(Blocker(code="changed", path=directory.path, words=message, remedy=remedy))
+        blockers.append(host_blocker(code="changed", path=directory.path, message=message, remedy=remedy))
         return None
     for name, start in raised_start_offsets(directory, manifest).items() if ran is None else ():
         message = f"its log start offset was raised above {start}: the new broker would delete the messages before it"
         remedy = "stop all brokers, and set it back with `quorate migrate offline repair`"
         blockers.append(
-            Blocker(code="start-raised", path=f"{directory.path}/{name}", words=message, remedy=remedy)
+            host_blocker(code="start-raised", path=f"{directory.path}/{name}", message=message, remedy=remedy)
         )
     # A broker that was started too early has generated an id, and the controllers may know it.
     own_id = (ran and ran.directory_id) or directory.meta.directory_id or plan.directory_id
@@ -264,12 +265,12 @@ def _old_config(
         remedy = f"copy {BACKUP_FILE} of `convert` beside the manifest, or name it with --backup; delete it afterwards"
         raise Blocked(
             broker.id,
-            [Blocker(code="dynamic-password", path=str(broker.config), words=message, remedy=remedy)],
+            [host_blocker(code="dynamic-password", path=str(broker.config), message=message, remedy=remedy)],
         )
     return ran_with(broker.id, broker.settings, {"": {**old.dynamic, **{key: clear[key] for key in hidden}}})
 
 
-def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Blocker]:
+def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Finding]:
     edited = log_dirs.read_settings(path)
     if keys := [
         key for key, value in new.from_dynamic.items() if key not in HOLD and edited.get(key) != value.strip()
@@ -278,12 +279,12 @@ def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Blocke
             f"the file was edited, and lacks the dynamic values of {', '.join(keys)}: Kafka may reject all"
         )
         remedy = "move it away, and run this command again with your changes as --set KEY=VALUE"
-        yield Blocker(code="config-outdated", path=str(path), words=message, remedy=remedy)
+        yield host_blocker(code="config-outdated", path=str(path), message=message, remedy=remedy)
 
 
 def _other_conversion(
     broker: Broker, manifest: Manifest, plan: BrokerPlan | None, digest: str
-) -> Iterator[Blocker]:
+) -> Iterator[Finding]:
     """Yields blockers if the manifest does not match this broker in its current state."""
     config = str(broker.config)
     if broker.has_started and not all(
@@ -292,51 +293,51 @@ def _other_conversion(
     ):
         message = "the broker has already run in KRaft mode"
         remedy = f"start it with {log_dirs.kraft_config_path(broker.config)}, or go back with `revert`"
-        yield Blocker(code="started", path=config, words=message, remedy=remedy)
+        yield host_blocker(code="started", path=config, message=message, remedy=remedy)
     elif broker.cluster_id not in (None, manifest.cluster_id):
         message = f"the broker is of cluster {broker.cluster_id}, and the manifest of {manifest.cluster_id}"
-        yield Blocker(code="other-cluster", path=config, words=message, remedy="use this cluster's manifest")
-    elif plan is None:
-        yield Blocker(code="no-inventory", path=config, words="the manifest lacks this broker", remedy=_AGAIN)
-    elif any(controller.id == broker.id for controller in manifest.controllers):
-        message, remedy = (
-            "a controller has this broker's id",
-            "run `convert` with other ids for the controllers",
+        yield host_blocker(
+            code="other-cluster", path=config, message=message, remedy="use this cluster's manifest"
         )
-        yield Blocker(code="controller-id", path=config, words=message, remedy=remedy)
+    elif plan is None:
+        yield host_blocker(
+            code="no-inventory", path=config, message="the manifest lacks this broker", remedy=_AGAIN
+        )
+    elif any(controller.id == broker.id for controller in manifest.controllers):
+        message = "a controller has this broker's id"
+        remedy = "run `convert` with other ids for the controllers"
+        yield host_blocker(code="controller-id", path=config, message=message, remedy=remedy)
     elif {log_dir.path for log_dir in plan.directories} != {log_dir.path for log_dir in broker.directories}:
         message = (
             f"the inventory had the log directories {', '.join(log_dir.path for log_dir in plan.directories)}"
         )
-        yield Blocker(code="changed", path=config, words=message, remedy=_AGAIN)
+        yield host_blocker(code="changed", path=config, message=message, remedy=_AGAIN)
     elif changed := _changed_settings(broker, plan):
         message = f"{', '.join(changed)} changed since the inventory"
-        yield Blocker(code="changed", path=config, words=message, remedy=_AGAIN)
+        yield host_blocker(code="changed", path=config, message=message, remedy=_AGAIN)
     else:
         ids = {log_dir.path: log_dir.directory_id for log_dir in plan.directories}
         others = {log_dir.directory_id for other in manifest.brokers for log_dir in other.directories}
         for log_dir in broker.directories:
             if log_dir.journal is not None and log_dir.journal.manifest != digest:
                 message, remedy = "it was prepared with another manifest", f"run `revert {config}` first"
-                yield Blocker(code="other-manifest", path=log_dir.path, words=message, remedy=remedy)
+                yield host_blocker(code="other-manifest", path=log_dir.path, message=message, remedy=remedy)
                 return
             elif log_dir.journal is not None and log_dir.journal.kraft_config != str(
                 log_dirs.kraft_config_path(broker.config)
             ):
-                message, remedy = (
-                    f"it was prepared for {log_dir.journal.kraft_config}",
-                    f"run `revert {config}` first",
-                )
-                yield Blocker(code="other-config", path=log_dir.path, words=message, remedy=remedy)
+                message = f"it was prepared for {log_dir.journal.kraft_config}"
+                remedy = f"run `revert {config}` first"
+                yield host_blocker(code="other-config", path=log_dir.path, message=message, remedy=remedy)
             elif (
                 log_dir.meta.directory_id not in (None, ids[log_dir.path])
                 and log_dir.meta.directory_id in others
             ):
                 message = f"its directory.id {log_dir.meta.directory_id} is that of another directory"
-                yield Blocker(
+                yield host_blocker(
                     code="directory-id",
                     path=f"{log_dir.path}/{META}",
-                    words=message,
+                    message=message,
                     remedy="check the mounts",
                 )
 
@@ -353,7 +354,7 @@ def _changed_settings(broker: Broker, plan: BrokerPlan) -> list[str]:
 
 
 def _topic_id_files(
-    directory: LogDir, plan: DirectoryPlan, manifest: Manifest, blockers: list[Blocker], progress: Progress
+    directory: LogDir, plan: DirectoryPlan, manifest: Manifest, blockers: list[Finding], progress: Progress
 ) -> tuple[dict[str, bytes], dict[str, int]]:
     """What each replica's partition.metadata must contain, and the sizes of those that have no id."""
     contents: dict[str, bytes] = {}
@@ -378,29 +379,29 @@ def _topic_id_files(
                         f"its topic id is not {manifest.topics[topic].id}: the replica would be served empty"
                     )
                     remedy = "if the directory has this topic's messages, delete this file, and run this command again"
-                    blockers.append(Blocker(code="topic-id", path=path, words=message, remedy=remedy))
+                    blockers.append(host_blocker(code="topic-id", path=path, message=message, remedy=remedy))
             advance(len(contents))
     for name in sorted(present.difference(plan.strays) ^ contents.keys()):
         message = (
             "the manifest lacks this replica" if name in present else "the manifest's replica is missing"
         )
         blockers.append(
-            Blocker(code="replicas", path=f"{directory.path}/{name}", words=message, remedy=_AGAIN)
+            host_blocker(code="replicas", path=f"{directory.path}/{name}", message=message, remedy=_AGAIN)
         )
     return contents, missing
 
 
-def _config_in_the_way(broker: Broker, path: pathlib.Path, existing: bytes | None) -> Iterator[Blocker]:
+def _config_in_the_way(broker: Broker, path: pathlib.Path, existing: bytes | None) -> Iterator[Finding]:
     if existing is not None and not all(log_dir.journal for log_dir in broker.directories):
         message = (
             "the file exists, and a broker that is started with it too early serves its partitions empty"
         )
-        yield Blocker(code="config-exists", path=str(path), words=message, remedy="move it away")
+        yield host_blocker(code="config-exists", path=str(path), message=message, remedy="move it away")
     if not os.access(path.parent, os.W_OK):
         remedy = (
             "run the command as root, or on a copy of server.properties in a directory that it can write to"
         )
-        yield Blocker(code="owner", path=str(path), words="the file cannot be created", remedy=remedy)
+        yield host_blocker(code="owner", path=str(path), message="the file cannot be created", remedy=remedy)
 
 
 def _apply(preparation: Preparation, cluster_id: str, old_config: pathlib.Path, progress: Progress) -> None:

@@ -23,13 +23,13 @@ from quorate.admin.kafka_disks.effective import (
     known,
     without_secrets,
 )
-from quorate.admin.kafka_disks.host_blockers import Blocker
+from quorate.admin.kafka_disks.host_blockers import host_blocker
 from quorate.admin.offline_migration.config_rules import JMX_REPORTER
 from quorate.admin.offline_migration.formats import Manifest, Target
 from quorate.admin.text.config_text import properties_text
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import InvalidConfigValue, base_name, key_for
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
+from quorate.metadata.findings import Category, Finding, Severity
 
 FIXED_KEYS: Final = ("broker.id", "log.dir", "log.dirs", "metadata.log.dir", "node.id", "process.roles")
 """The keys that the operator cannot override, because the prepared directories depend on them."""
@@ -122,7 +122,7 @@ class NewConfig:
     changes: tuple[Change, ...]
     notices: tuple[str, ...]
     """What clients and operators will notice."""
-    blockers: tuple[Blocker, ...]
+    blockers: tuple[Finding, ...]
     from_dynamic: Mapping[str, str] = attrs.field(repr=False)
     """The values of the keys that were dynamic configs."""
     secrets: tuple[str, ...]
@@ -175,7 +175,7 @@ def is_accepted(name: str, value: str, target: Target) -> bool:
     return _rejection(name, value, target is not Target.KAFKA_3_9) is None
 
 
-def forecast(path: str, old: OldConfig, target: Target) -> Iterator[Issue]:
+def forecast(path: str, old: OldConfig, target: Target) -> Iterator[Finding]:
     """The blockers that `rewrite` will have. One that an option of `prepare` settles is a warning here."""
     draft = _draft(path, old, target, Choices())
     for key in _OF_IDENTITY:
@@ -183,12 +183,12 @@ def forecast(path: str, old: OldConfig, target: Target) -> Iterator[Issue]:
     _convert(draft)
     for blocker in draft.blockers:
         has_option = blocker.code in _SETTLED_BY_SET
-        yield Issue(
+        yield Finding(
             category=Category.BROKER_CONFIGS,
             severity=Severity.WARNING if has_option else Severity.BLOCKER,
             code=blocker.code,
             path=path,
-            words=blocker.words,
+            message=blocker.message,
             remedy=f"`prepare` refuses it; {blocker.remedy}" if has_option else blocker.remedy,
         )
 
@@ -219,7 +219,7 @@ class _Draft:
     choices: Choices
     values: dict[str, str]
     changes: dict[str, Change] = attrs.field(factory=dict)
-    blockers: list[Blocker] = attrs.field(factory=list)
+    blockers: list[Finding] = attrs.field(factory=list)
 
     def set(self, key: str, value: str, why: str) -> None:
         if self.values.get(key) != value:
@@ -243,7 +243,7 @@ class _Draft:
             self.changes[key] = Change(action="renamed", key=key, new_key=new_key, why=why)
 
     def block(self, code: str, words: str, remedy: str) -> None:
-        self.blockers.append(Blocker(code=code, path=self.path, words=words, remedy=remedy))
+        self.blockers.append(host_blocker(code=code, path=self.path, message=words, remedy=remedy))
 
     def items(self, key: str) -> list[str]:
         return [item.strip() for item in self.values.get(key, "").split(",") if item.strip()]

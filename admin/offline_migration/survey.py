@@ -20,13 +20,14 @@ from quorate.admin.kafka_disks.inventory import Inventory, Replica
 from quorate.admin.offline_migration import claims
 from quorate.admin.offline_migration.config_rules import converted_configs, is_for_the_file
 from quorate.admin.offline_migration.formats import Target
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.ids import FIRST_FREE_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC, Resource
 from quorate.metadata.records import ConfigRecord, DelegationTokenRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading, ReadOptions
@@ -64,7 +65,7 @@ class Survey:
     """The topic and broker configs, converted for the target release."""
     file_configs: Mapping[str, Mapping[str, str]]
     """The brokers' dynamic configs that move only into their files, by id; "" is the default of all."""
-    issues: tuple[Issue, ...]
+    issues: tuple[Finding, ...]
 
     @property
     def has_tokens(self) -> bool:
@@ -87,7 +88,7 @@ def survey(
 ) -> Survey:
     """Reads the tree for a target release. Running brokers are no issue here."""
     options = ReadOptions(metadata_version=FIRST_METADATA_VERSION, secrets=secrets)
-    issues = IssueCollector(frozenset())
+    issues = FindingCollector(frozenset())
     reading = read(_with_topic_ids(tree, inventories, issues), options)
     issues.found += [_adapted(issue) for issue in reading.issues if issue.code not in _NOT_OFFLINE]
     stored: defaultdict[Resource, dict[str, str]] = defaultdict(dict)
@@ -113,9 +114,9 @@ def survey(
     return Survey(reading=reading, configs=configs, file_configs=file_configs, issues=issues.sorted())
 
 
-def forecast(surveyed: Survey, files: Mapping[str, OldConfig]) -> list[Issue]:
+def forecast(surveyed: Survey, files: Mapping[str, OldConfig]) -> list[Finding]:
     """Warnings about what blocks `convert` only together with the inventories. `files`: brokers' files, by path."""
-    issues = IssueCollector(frozenset())
+    issues = FindingCollector(frozenset())
     unclean = [
         paths.topic_config(name) if kind == TOPIC else paths.broker_config(name)
         for (kind, name), settings in surveyed.configs.items()
@@ -137,7 +138,7 @@ def forecast(surveyed: Survey, files: Mapping[str, OldConfig]) -> list[Issue]:
     return issues.found
 
 
-def check_controller_ids(issues: IssueCollector, controllers: Collection[int], brokers: set[int]) -> None:
+def check_controller_ids(issues: FindingCollector, controllers: Collection[int], brokers: set[int]) -> None:
     for id in sorted(brokers.intersection(controllers)):
         message = f"Broker {id} and a controller have the same id"
         remedy = "Give the controller another node.id: ids must be unique across both roles"
@@ -154,7 +155,7 @@ def derived_id(*parts: object) -> uuid.UUID:
     return candidate
 
 
-def _with_topic_ids(tree: Tree, inventories: Sequence[Inventory], issues: IssueCollector) -> Tree:
+def _with_topic_ids(tree: Tree, inventories: Sequence[Inventory], issues: FindingCollector) -> Tree:
     """Returns the tree with an id for every topic, taken from the disks or derived.
 
     Topics have no id before protocol 2.8. The czxid distinguishes a topic from an earlier one of the same name.
@@ -209,14 +210,14 @@ def _clear_passwords(tree: Tree, stored: Mapping[Resource, Mapping[str, str]]) -
             )
 
 
-def _adapted(issue: Issue) -> Issue:
+def _adapted(issue: Finding) -> Finding:
     if issue.code in _BLOCKING:
         return attrs.evolve(issue, severity=Severity.BLOCKER, remedy=_REPAIR)
     return attrs.evolve(issue, remedy=GIVE_SECRET) if issue.code in ("no-secret", "wrong-secret") else issue
 
 
 def _check_threads(
-    configs: Mapping[Resource, Mapping[str, str]], brokers: Collection[int], issues: IssueCollector
+    configs: Mapping[Resource, Mapping[str, str]], brokers: Collection[int], issues: FindingCollector
 ) -> None:
     """Blocks a broker's thread count if Kafka could change it to the cluster default, but not back.
 
@@ -240,7 +241,7 @@ def _check_threads(
                 issues.block(Category.BROKER_CONFIGS, path, "threads-step", message, remedy)
 
 
-def _check_old_consumers(tree: Tree, issues: IssueCollector) -> None:
+def _check_old_consumers(tree: Tree, issues: FindingCollector) -> None:
     node = tree.get(paths.CONSUMERS)
     if node is not None and node.stat.num_children:
         message = f"Groups of old consumers keep offsets in ZooKeeper ({node.stat.num_children:,}): they are not copied"

@@ -32,7 +32,7 @@ Strays = Mapping[tuple[int, str], Sequence[str]]
 
 
 @attrs.frozen
-class Finding:
+class CheckSummary:
     """The result of one check: how many items were compared, and how they differ."""
 
     about: str
@@ -62,7 +62,7 @@ def holding(manifest: Manifest, settings: Settings) -> list[int]:
     return [id for id, check in _broker_checks(manifest, settings, ()).items() if check.held]
 
 
-def risks_messages(failed: Iterable[Finding]) -> bool:
+def risks_messages(failed: Iterable[CheckSummary]) -> bool:
     """Whether retention has removed what the old brokers kept, or may do so."""
     return any(
         finding.about == _STARTS or any(map(is_about_retention, finding.differences)) for finding in failed
@@ -85,7 +85,7 @@ def findings(
     controllers: Controllers,
     strays: Strays,
     accepted: Collection[str] = (),
-) -> list[Finding]:
+) -> list[CheckSummary]:
     """Runs all checks. Topics created since the start and the `accepted` keys do not count as differences."""
     checks = _broker_checks(manifest, settings, accepted)
     partitions = sum(len(topic.partitions) for topic in manifest.topics.values())
@@ -94,11 +94,11 @@ def findings(
     )
     of_topics = _topic_configs(manifest, settings, checks)
     return [
-        Finding("brokers", len(manifest.brokers), tuple(absent)),
-        Finding("topics", len(manifest.topics), tuple(_topics(manifest, seen))),
-        Finding("leaders", partitions, tuple(_leaders(manifest, seen))),
+        CheckSummary("brokers", len(manifest.brokers), tuple(absent)),
+        CheckSummary("topics", len(manifest.topics), tuple(_topics(manifest, seen))),
+        CheckSummary("leaders", partitions, tuple(_leaders(manifest, seen))),
         _start_offsets(manifest, seen, settings, checks),
-        Finding("end offsets", partitions, tuple(_end_offsets(manifest, seen))),
+        CheckSummary("end offsets", partitions, tuple(_end_offsets(manifest, seen))),
         _strays(manifest, strays),
         of_topics,
         _broker_configs(manifest, settings, checks),
@@ -106,7 +106,9 @@ def findings(
         _acls(manifest, settings.acls),
         _authorizers(manifest, controllers),
         _controller_configs(manifest, controllers, accepted),
-        Finding("users", len(manifest.users), tuple(_differences("user ", manifest.users, settings.users))),
+        CheckSummary(
+            "users", len(manifest.users), tuple(_differences("user ", manifest.users, settings.users))
+        ),
         _quotas(manifest, settings.quotas),
     ]
 
@@ -138,7 +140,7 @@ def _leaders(manifest: Manifest, seen: Placement) -> Iterator[str]:
 
 def _start_offsets(
     manifest: Manifest, seen: Placement, settings: Settings, checks: Mapping[int, BrokerCheck]
-) -> Finding:
+) -> CheckSummary:
     """Compares log start offsets. A higher one is a loss only if the old broker would have kept those messages."""
     compared, differences, expired, earlier = 0, [], [], []
     for name, topic in manifest.topics.items():
@@ -176,7 +178,7 @@ def _start_offsets(
             "retention is as before, or as you chose with --set or --accept. It has removed messages of "
             f"{len(expired):,} partitions, whose age can no longer be read; {expired[0]}"
         )
-    return Finding(_STARTS, compared, tuple(differences), unchecked)
+    return CheckSummary(_STARTS, compared, tuple(differences), unchecked)
 
 
 def _is_short(seen: Placement, topic: str, index: int, planned_end: int) -> bool:
@@ -191,7 +193,7 @@ def _changes_retention(
     return check.changes_retention or any(map(is_about_retention, stored.differences))
 
 
-def _topic_configs(manifest: Manifest, settings: Settings, checks: Mapping[int, BrokerCheck]) -> Finding:
+def _topic_configs(manifest: Manifest, settings: Settings, checks: Mapping[int, BrokerCheck]) -> CheckSummary:
     overrides = {name: topic.configs for name, topic in manifest.topics.items()}
     stored = _configs(ResourceType.TOPIC, overrides, settings.topic_configs)
     inherited = (
@@ -203,7 +205,9 @@ def _topic_configs(manifest: Manifest, settings: Settings, checks: Mapping[int, 
     return attrs.evolve(stored, differences=(*stored.differences, *inherited))
 
 
-def _broker_configs(manifest: Manifest, settings: Settings, checks: Mapping[int, BrokerCheck]) -> Finding:
+def _broker_configs(
+    manifest: Manifest, settings: Settings, checks: Mapping[int, BrokerCheck]
+) -> CheckSummary:
     stored = _configs(ResourceType.BROKER, manifest.broker_configs, settings.broker_configs)
     running = [check.compare(listeners=False) for check in checks.values()]
     unchecked = [f"values from the old files: {_EARLIER}"] * any(
@@ -211,7 +215,7 @@ def _broker_configs(manifest: Manifest, settings: Settings, checks: Mapping[int,
     )
     if hidden := sorted({key for check in checks.values() for key in check.hidden}):
         unchecked.append(f"brokers hide {', '.join(hidden)}: try a current and a revoked login")
-    return Finding(
+    return CheckSummary(
         stored.about,
         stored.compared + sum(count for count, _ in running),
         tuple(
@@ -223,8 +227,8 @@ def _broker_configs(manifest: Manifest, settings: Settings, checks: Mapping[int,
     )
 
 
-def _listeners(manifest: Manifest, checks: Mapping[int, BrokerCheck]) -> Finding:
-    return Finding(
+def _listeners(manifest: Manifest, checks: Mapping[int, BrokerCheck]) -> CheckSummary:
+    return CheckSummary(
         "listeners",
         len(checks),
         tuple(message for check in checks.values() for message in check.compare(listeners=True)[1]),
@@ -245,15 +249,15 @@ def _unasked(manifest: Manifest, controllers: Controllers, answered: Collection[
     return "; ".join(reasons)
 
 
-def _authorizers(manifest: Manifest, controllers: Controllers) -> Finding:
+def _authorizers(manifest: Manifest, controllers: Controllers) -> CheckSummary:
     """Checks that the controllers have an authorizer, because the active one authorizes forwarded requests."""
     about = "authorization"
     if not manifest.had_authorizer:
-        return Finding(about, 0)
+        return CheckSummary(about, 0)
     lacking = [f"controller {id}" for id, has in controllers.has_authorizer.items() if not has]
     if not lacking and controllers.active_has_authorizer is False:
         lacking = ["the active controller"]
-    return Finding(
+    return CheckSummary(
         about,
         len(controllers.has_authorizer) or int(controllers.active_has_authorizer is not None),
         tuple(
@@ -264,7 +268,9 @@ def _authorizers(manifest: Manifest, controllers: Controllers) -> Finding:
     )
 
 
-def _controller_configs(manifest: Manifest, controllers: Controllers, accepted: Collection[str]) -> Finding:
+def _controller_configs(
+    manifest: Manifest, controllers: Controllers, accepted: Collection[str]
+) -> CheckSummary:
     compared, differences = controller_differences(manifest, controllers.configs, accepted)
     unchecked = [_EARLIER if any(broker.config is None for broker in manifest.brokers) else ""]
     unchecked.append(_unasked(manifest, controllers, controllers.configs))
@@ -275,7 +281,9 @@ def _controller_configs(manifest: Manifest, controllers: Controllers, accepted: 
         for running in controllers.configs.values()
     ):
         unchecked.append("the controllers hide super.users and allow.everyone.if.no.acl.found")
-    return Finding("controller configs", compared, tuple(differences), "; ".join(filter(None, unchecked)))
+    return CheckSummary(
+        "controller configs", compared, tuple(differences), "; ".join(filter(None, unchecked))
+    )
 
 
 def _end_offsets(manifest: Manifest, seen: Placement) -> Iterator[str]:
@@ -291,10 +299,10 @@ def _end_offsets(manifest: Manifest, seen: Placement) -> Iterator[str]:
                 )
 
 
-def _strays(manifest: Manifest, strays: Strays) -> Finding:
+def _strays(manifest: Manifest, strays: Strays) -> CheckSummary:
     plans = [(broker.id, log_dir) for broker in manifest.brokers for log_dir in broker.directories]
     unseen = sorted({id for id, log_dir in plans if (id, log_dir.path) not in strays})
-    return Finding(
+    return CheckSummary(
         "strays",
         sum(len(strays.get((id, log_dir.path), ())) for id, log_dir in plans),
         tuple(
@@ -320,7 +328,7 @@ def _unannounced(plan: DirectoryPlan, names: Iterable[str]) -> Iterator[str]:
 
 def _configs(
     kind: ResourceType, expected: Mapping[str, Configs], actual: Mapping[str, Configs | ErrorCode]
-) -> Finding:
+) -> CheckSummary:
     differences = []
     for name, there in actual.items():
         who = f"{kind.name.lower()} {name or '(default)'}"
@@ -332,7 +340,7 @@ def _configs(
         differences += _differences(
             f"{who}: ", _canonical(kind, planned, hidden), _canonical(kind, there, hidden)
         )
-    return Finding(
+    return CheckSummary(
         f"{kind.name.lower()} configs",
         sum(len(expected.get(name, ())) for name in actual),
         tuple(differences),
@@ -349,16 +357,20 @@ def _canonical(kind: ResourceType, configs: Configs, hidden: set[str]) -> dict[s
     return {name: shown(name, value) for name, value in configs.items()}
 
 
-def _acls(manifest: Manifest, actual: frozenset[Acl] | None) -> Finding:
+def _acls(manifest: Manifest, actual: frozenset[Acl] | None) -> CheckSummary:
     expected = frozenset(manifest.acls)
     if actual is None:
         if manifest.had_authorizer:
-            return Finding("ACLs", len(expected), ("the broker has no authorizer, and the old ones had",))
-        return Finding("ACLs", 0, unchecked="the brokers have no authorizer, as before" if expected else "")
+            return CheckSummary(
+                "ACLs", len(expected), ("the broker has no authorizer, and the old ones had",)
+            )
+        return CheckSummary(
+            "ACLs", 0, unchecked="the brokers have no authorizer, as before" if expected else ""
+        )
     differences = (
         f"{_acl_text(acl)} is {'missing' if acl in expected else 'new'}" for acl in sorted(expected ^ actual)
     )
-    return Finding("ACLs", len(expected), tuple(differences))
+    return CheckSummary("ACLs", len(expected), tuple(differences))
 
 
 def _acl_text(acl: Acl) -> str:
@@ -371,7 +383,7 @@ def _acl_text(acl: Acl) -> str:
     )
 
 
-def _quotas(manifest: Manifest, actual: Mapping[Entity, Mapping[str, float]]) -> Finding:
+def _quotas(manifest: Manifest, actual: Mapping[Entity, Mapping[str, float]]) -> CheckSummary:
     def named(entity: Iterable[tuple[str, str | None]]) -> str:
         return ", ".join(
             sorted(f"{kind} {'(default)' if name is None else repr(name)}" for kind, name in entity)
@@ -387,7 +399,7 @@ def _quotas(manifest: Manifest, actual: Mapping[Entity, Mapping[str, float]]) ->
         for entity, values in actual.items()
         for key, value in values.items()
     }
-    return Finding("quotas", len(expected), tuple(_differences("", expected, there)))
+    return CheckSummary("quotas", len(expected), tuple(_differences("", expected, there)))
 
 
 def _differences(prefix: str, expected: Mapping[str, object], actual: Mapping[str, object]) -> Iterator[str]:

@@ -33,6 +33,7 @@ from quorate.admin.offline_migration.way_back_rules import (
     judge_own_disks,
     own_secrets,
 )
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.configs import BROKER, TOPIC, Resource
 from quorate.metadata.image.delta import MetadataDelta
@@ -44,7 +45,7 @@ from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions, unwritable
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_controller
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -96,7 +97,7 @@ class WayBack:
     """The plan of a rollback, which `go_back` executes."""
 
     is_done: bool = False
-    issues: tuple[Issue, ...] = ()
+    issues: tuple[Finding, ...] = ()
     writes: tuple[Write, ...] = ()
     fence: Fence | None = None
     """The current controller epoch and its znode version. It is set only if a backup is written."""
@@ -162,7 +163,7 @@ def plan_way_back(tree: Tree, request: Return) -> WayBack:
     """
     reading = read(tree, ReadOptions(secrets=request.secrets))
     claim = _checked_claim(tree, reading, request)
-    issues = IssueCollector(frozenset())
+    issues = FindingCollector(frozenset())
     claimed_ms = 0 if claim is None else tree[paths.CONTROLLER].stat.ctime
     wait = Wait(
         brokers=check_disks(
@@ -204,7 +205,7 @@ def plan_way_back(tree: Tree, request: Return) -> WayBack:
 
 
 def _writes(
-    tree: Tree, image: MetadataImage, epoch: int, request: Return, issues: IssueCollector
+    tree: Tree, image: MetadataImage, epoch: int, request: Return, issues: FindingCollector
 ) -> tuple[Write, ...]:
     own = own_secrets(tree, image, request.manifest, request.secrets, request.own_secrets, issues)
     secret = request.secrets[0] if request.secrets else None
@@ -324,7 +325,7 @@ async def _amend(
 
 
 def _pinned(
-    image: MetadataImage, reading: Reading, manifest: Manifest, issues: IssueCollector
+    image: MetadataImage, reading: Reading, manifest: Manifest, issues: FindingCollector
 ) -> Iterator[ConfigRecord]:
     """Yields the dynamic configs that were deleted in KRaft mode but stayed in force through the new files."""
     if manifest.brokers and manifest.brokers[0].config is None:
@@ -361,7 +362,7 @@ def _with_old_configs(
         except ZnodeFormatError:
             continue  # the backup replaces it
         moved = (
-            converted_configs(kind, name, old, manifest.target, IssueCollector(frozenset())) if old else {}
+            converted_configs(kind, name, old, manifest.target, FindingCollector(frozenset())) if old else {}
         )
         now = image.configs.of(kind, name)
         records += [
@@ -403,7 +404,7 @@ def _checked_claim(tree: Tree, reading: Reading, request: Return) -> Claim | Non
     return claim
 
 
-def _check_brokers(image: MetadataImage, manifest: Manifest, issues: IssueCollector) -> None:
+def _check_brokers(image: MetadataImage, manifest: Manifest, issues: FindingCollector) -> None:
     for id, broker in sorted(image.cluster.brokers.items()):
         if not broker.fenced:
             message = "It was running when the backup was saved, so the backup may lack its last changes"
@@ -416,7 +417,7 @@ def _check_brokers(image: MetadataImage, manifest: Manifest, issues: IssueCollec
             issues.block(Category.BROKERS, f"broker {holder}", "new-broker", message, remedy)
 
 
-def _check_features(image: MetadataImage, manifest: Manifest, issues: IssueCollector) -> None:
+def _check_features(image: MetadataImage, manifest: Manifest, issues: FindingCollector) -> None:
     for name, level in sorted(image.features.levels.items()):
         if level > (first := manifest.features.get(name, 0)):
             message = f"It was raised from {first} to {level}: brokers may have written what ZooKeeper mode cannot read"
@@ -429,7 +430,7 @@ def _check_features(image: MetadataImage, manifest: Manifest, issues: IssueColle
             )
 
 
-def _check_group_offsets(image: MetadataImage, request: Return, issues: IssueCollector) -> None:
+def _check_group_offsets(image: MetadataImage, request: Return, issues: FindingCollector) -> None:
     """Blocks a rollback to a release that cannot read the group offsets.
 
     A single unknown record makes a broker lose all groups of that partition.
@@ -448,7 +449,7 @@ def _check_group_offsets(image: MetadataImage, request: Return, issues: IssueCol
 
 
 def _check_storable(
-    image: MetadataImage, reading: Reading, with_secret: bool, issues: IssueCollector
+    image: MetadataImage, reading: Reading, with_secret: bool, issues: FindingCollector
 ) -> None:
     """Blocks metadata that ZooKeeper cannot store.
 
@@ -456,7 +457,7 @@ def _check_storable(
     """
     for issue in reading.of(Severity.BLOCKER):
         if issue.code in ("no-secret", "wrong-secret"):
-            issues.block(issue.category, issue.path, issue.code, issue.words, GIVE_SECRET)
+            issues.block(issue.category, issue.path, issue.code, issue.message, GIVE_SECRET)
     for lost in unwritable(image, with_secret=with_secret):
         if lost.category not in (Category.PARTITIONS, Category.CLUSTER):
             remedy = "Delete it in the new cluster, and save another backup"

@@ -15,19 +15,20 @@ from quorate.admin.directories.backup import Backup
 from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.coordinator_logs import Release, release_text
 from quorate.admin.kafka_disks.effective import Configs
-from quorate.admin.kafka_disks.host_blockers import Blocker
+from quorate.admin.kafka_disks.host_blockers import host_blocker
 from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.offline_migration.broker_rules import parse_release, place
 from quorate.admin.offline_migration.claims import UNKNOWN, UNSTARTED, Claim, Wait
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
 from quorate.admin.offline_migration.leaders import Copy, Undecided, choose
+from quorate.metadata.findings import Category, Finding
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.secrets import decode_secret, looks_encrypted
 from quorate.metadata.zookeeper.znodes import Tree
@@ -110,17 +111,18 @@ def unfit(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
 
 def judge_own_disks(
     disks: OwnDisks, claim: Claim | None, stored: Mapping[str, int]
-) -> tuple[list[Blocker], int]:
+) -> tuple[list[Finding], int]:
     """The blockers of a broker's `revert`, and its report for the claim. `stored`: ZooKeeper's leader epochs, by path.
 
     A backup has no leader, so every message that was acknowledged after it has a higher epoch. While ZooKeeper's step
     is still to come, nothing blocks: that step judges the report.
     """
     ahead = [
-        Blocker(
+        host_blocker(
             code="disk-ahead",
             path=path,
-            words=f"it has leader epoch {disks.epochs[path]}, and ZooKeeper {epoch}: its newest messages would be cut",
+            message=f"it has leader epoch {disks.epochs[path]}, and ZooKeeper {epoch}: "
+            "its newest messages would be cut",
             remedy=f"{_SAVE_FOR_DISK}. If the topic was deleted and created again, move this directory out of log.dirs",
         )
         for path, epoch in stored.items()
@@ -138,7 +140,7 @@ def judge_own_disks(
         return [], report
     code, message = _outrun(report, claim.wait.backup_end)
     return [
-        Blocker(code=code, path=f"broker {disks.broker_id}", words=message, remedy=_SAVE_FOR_DISK)
+        host_blocker(code=code, path=f"broker {disks.broker_id}", message=message, remedy=_SAVE_FOR_DISK)
     ], report
 
 
@@ -159,7 +161,7 @@ def check_disks(
     release: Release | None,
     claim: Claim | None,
     claimed_ms: int,
-    issues: IssueCollector,
+    issues: FindingCollector,
 ) -> tuple[int, ...]:
     """Checks the inventories, and returns the brokers that must still compare their own disks.
 
@@ -226,7 +228,7 @@ def _copies(inventory: Inventory) -> Iterator[tuple[str, Copy]]:
 
 
 def _check_unstarted(
-    manifest: Manifest, usable: Sequence[tuple[BrokerPlan, Inventory]], issues: IssueCollector
+    manifest: Manifest, usable: Sequence[tuple[BrokerPlan, Inventory]], issues: FindingCollector
 ) -> None:
     """Checks that no broker has run in KRaft mode. It compares the logs too, since other traces may have been
     removed.
@@ -250,7 +252,7 @@ def _check_backup(
     backup: Backup,
     usable: Sequence[tuple[BrokerPlan, Inventory]],
     lost: Collection[int],
-    issues: IssueCollector,
+    issues: FindingCollector,
 ) -> None:
     sources, digest = [recovery.source for recovery in backup.image.recoveries], content_digest(manifest)
     # A recovery from the log of Kafka's broker has forgotten the restores before it.
@@ -282,7 +284,10 @@ def _check_backup(
 
 
 def _assigned_copies(
-    manifest: Manifest, backup: Backup, usable: Sequence[tuple[BrokerPlan, Inventory]], issues: IssueCollector
+    manifest: Manifest,
+    backup: Backup,
+    usable: Sequence[tuple[BrokerPlan, Inventory]],
+    issues: FindingCollector,
 ) -> Mapping[tuple[str, int], Mapping[int, Copy]]:
     """Returns the replicas that the backup assigns, by partition and broker. Those newer than the backup are
     blockers.
@@ -315,7 +320,7 @@ def own_secrets(
     manifest: Manifest,
     given: Sequence[str],
     own: Mapping[int, str],
-    issues: IssueCollector,
+    issues: FindingCollector,
 ) -> dict[str, str]:
     """Returns the encoder secret of each broker with passwords: its file's, or the one that decrypts them, if
     known.

@@ -15,7 +15,7 @@ from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery import disks_comparison, missing_brokers
 from quorate.admin.recovery.attempts import OFFSETS_SKIPPED, HighestCounters
 from quorate.admin.recovery.disks import Disks, kafka_brokers
-from quorate.admin.recovery.remarks import Kind, Remark, remark_lines
+from quorate.admin.recovery.remarks import Kind, RecoveryRisk, remark_lines
 from quorate.admin.recovery.running import Running, running_remarks
 from quorate.admin.text.table import Table
 from quorate.controller.handlers import absence, migration_guard, recovery
@@ -48,7 +48,7 @@ class InitialMetadata:
     snapshot_id: OffsetAndEpoch
     disks: Disks | None = None
     running: Running | None = None
-    remarks: tuple[Remark, ...] = ()
+    remarks: tuple[RecoveryRisk, ...] = ()
     is_for_new_brokers: bool = False
 
     def document(self) -> dict[str, Any]:
@@ -282,17 +282,17 @@ def _check_room(state: RecoveryStateRecord) -> None:
             )
 
 
-def _newer_logs(disks: Disks, end: OffsetAndEpoch) -> Iterator[Remark]:
+def _newer_logs(disks: Disks, end: OffsetAndEpoch) -> Iterator[RecoveryRisk]:
     for inventory in disks.inventories:
         if (inventory.metadata_epoch or 0, inventory.metadata_end or 0) > (end.epoch, end.offset):
             text = f"it ends at {inventory.metadata_end}@{inventory.metadata_epoch}, and this copy at {end}"
-            yield Remark(Kind.NEWER_LOG, f"broker {inventory.broker_id}", text)
+            yield RecoveryRisk(Kind.NEWER_LOG, f"broker {inventory.broker_id}", text)
 
 
-def _old_inventories(disks: Disks, now_ms: int) -> Iterator[Remark]:
+def _old_inventories(disks: Disks, now_ms: int) -> Iterator[RecoveryRisk]:
     for inventory in disks.inventories:
         if (age_ms := now_ms - inventory.taken_at_ms) > _OLD_INVENTORY_MS:
-            yield Remark(
+            yield RecoveryRisk(
                 Kind.OLD_INVENTORY,
                 f"broker {inventory.broker_id}",
                 f"it was taken {age_ms // 60_000:,} minutes ago",

@@ -5,7 +5,7 @@ from typing import Final
 
 from quorate.admin.kafka_disks.effective import Configs
 from quorate.admin.kafka_disks.inventory import Inventory
-from quorate.admin.recovery.remarks import Kind, Remark
+from quorate.admin.recovery.remarks import Kind, RecoveryRisk
 
 _VOTERS: Final = "controller.quorum.voters"
 _SERVERS: Final = "controller.quorum.bootstrap.servers"
@@ -25,7 +25,7 @@ def unknown_addresses(addresses: Iterable[str], known: Iterable[str]) -> list[st
     return [address for address in addresses if address.lower() not in lowered]
 
 
-def file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]) -> Iterator[Remark]:
+def file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]) -> Iterator[RecoveryRisk]:
     """Yields a remark for each broker whose configuration must change.
 
     `servers` has the HOST:PORT of the new controllers, beginning with the first voter. It is empty if they are not
@@ -34,7 +34,7 @@ def file_remarks(inventories: Sequence[Inventory], servers: Sequence[str]) -> It
     for inventory in inventories:
         if changes := [*_role_changes(inventory.file), *_quorum_changes(inventory.file, servers)]:
             text = f"in {inventory.server_properties} on {inventory.host}, {'; '.join(changes)}"
-            yield Remark(Kind.BROKER_FILE, f"broker {inventory.broker_id}", text)
+            yield RecoveryRisk(Kind.BROKER_FILE, f"broker {inventory.broker_id}", text)
 
 
 def _is_combined(file: Configs) -> bool:

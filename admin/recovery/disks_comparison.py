@@ -21,7 +21,7 @@ from quorate.admin.recovery.disks_configs import (
     needs_tiering,
     rejected_configs,
 )
-from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
+from quorate.admin.recovery.remarks import Kind, RecoveryRisk, partitions_text
 from quorate.controller.handlers import absence
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.ids import (
@@ -52,7 +52,7 @@ _Holders = Mapping[int, StoredReplica]
 
 def compare(
     image: MetadataImage, disks: Disks, now_ms: int, *, is_current: bool
-) -> tuple[MetadataImage, list[Remark]]:
+) -> tuple[MetadataImage, list[RecoveryRisk]]:
     """Returns the corrected image, and what the operator must confirm. Only the remarks depend on the time.
 
     Only an image that `is_current` tells which partitions an absent broker may lead.
@@ -97,7 +97,7 @@ class _Comparison:
 
     def __init__(self, image: MetadataImage, disks: Disks, now_ms: int, *, is_current: bool) -> None:
         self._is_current = is_current
-        self.remarks: list[Remark] = []
+        self.remarks: list[RecoveryRisk] = []
         self._image = image
         self._disks = disks
         self._removals = Removals(image, disks, now_ms)
@@ -370,4 +370,4 @@ class _Comparison:
                     self._note(Kind.SET_ASIDE, replica_of(name), text)
 
     def _note(self, kind: Kind, subject: str, text: str) -> None:
-        self.remarks.append(Remark(kind, subject, text))
+        self.remarks.append(RecoveryRisk(kind, subject, text))

@@ -9,7 +9,7 @@ from quorate.admin.kafka_disks.coordinator_logs import OFFSETS, TRANSACTIONS
 from quorate.admin.kafka_disks.effective import is_too_far, is_true, known
 from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery.disks import Disks, StoredReplica
-from quorate.admin.recovery.remarks import Kind, Remark, partitions_text
+from quorate.admin.recovery.remarks import Kind, RecoveryRisk, partitions_text
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_configs, effective_topic_value
 from quorate.metadata.configs.keys import base_name, key_for
@@ -95,11 +95,11 @@ def _number(text: str | None) -> int | None:
         return None
 
 
-def rejected_configs(image: MetadataImage, disks: Disks) -> Iterator[Remark]:
+def rejected_configs(image: MetadataImage, disks: Disks) -> Iterator[RecoveryRisk]:
     """Yields a remark for each broker that will reject all its dynamic configs when it starts (KAFKA-20890)."""
     for broker in disks.inventories:
         if steps := _rejected_steps(_stored_configs(image, broker)):
-            yield Remark(Kind.REJECTED_CONFIGS, f"broker {broker.broker_id}", "; ".join(steps))
+            yield RecoveryRisk(Kind.REJECTED_CONFIGS, f"broker {broker.broker_id}", "; ".join(steps))
 
 
 def _stored_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
@@ -138,7 +138,7 @@ class Removals:
 
     def of_topic(
         self, name: str, configs: Mapping[str, str], stored: Sequence[StoredReplica]
-    ) -> Iterator[Remark]:
+    ) -> Iterator[RecoveryRisk]:
         affected: dict[tuple[Kind, str], set[int]] = {}
         in_force = {
             broker_id: self._in_force(configs, broker_id)
@@ -150,7 +150,7 @@ class Removals:
                 cause = f"{key}={values[key]} from {self._origin(key, configs, holder.broker_id)}"
                 affected.setdefault((kind, cause), set()).add(holder.replica.partition)
         for (kind, cause), indexes in affected.items():
-            yield Remark(kind, name, f"{cause}, in {partitions_text(sorted(indexes))}")
+            yield RecoveryRisk(kind, name, f"{cause}, in {partitions_text(sorted(indexes))}")
 
     def _origin(self, key: str, configs: Mapping[str, str], broker_id: int) -> str:
         (config,) = effective_topic_configs(configs, self._defaults[broker_id], [key])

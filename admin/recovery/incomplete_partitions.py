@@ -4,14 +4,14 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from quorate.admin.recovery.disks import Disks, StoredReplica
-from quorate.admin.recovery.remarks import Kind, Remark
+from quorate.admin.recovery.remarks import Kind, RecoveryRisk
 from quorate.controller.wording import listed
 from quorate.metadata.ids import FIRST_FREE_UUID, LOST_DIRECTORY, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
 
 
-def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool) -> Iterator[Remark]:
+def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool) -> Iterator[RecoveryRisk]:
     """Yields a remark for each such partition. `is_current` means that the copy has the latest ISRs.
 
     The comparison itself reports a partition that is on no disk at all, or that only lost brokers had in sync.
@@ -38,14 +38,18 @@ def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool
                     f"the complete replica of broker {listed(complete)} was not found. "
                     f"Broker {best.broker_id} leads, and ends at offset {best.replica.end_offset}"
                 )
-                yield Remark(Kind.NO_COMPLETE_REPLICA, name, text)
+                yield RecoveryRisk(Kind.NO_COMPLETE_REPLICA, name, text)
             elif gone and not is_current:
-                yield Remark(Kind.MISSING_DISK, name, f"its replica of broker {listed(gone)} was not found")
+                yield RecoveryRisk(
+                    Kind.MISSING_DISK, name, f"its replica of broker {listed(gone)} was not found"
+                )
     if not is_current:
         yield from _unknown_to_the_copy(copy, disks, without_a_disk)
 
 
-def _unknown_to_the_copy(copy: MetadataImage, disks: Disks, without_a_disk: set[int]) -> Iterator[Remark]:
+def _unknown_to_the_copy(
+    copy: MetadataImage, disks: Disks, without_a_disk: set[int]
+) -> Iterator[RecoveryRisk]:
     """Yields remarks about partitions that a missing disk may have held, but that an outdated copy does not list."""
     holders: defaultdict[str, set[int]] = defaultdict(set)
     for name, stored in disks.by_topic.items():
@@ -57,10 +61,10 @@ def _unknown_to_the_copy(copy: MetadataImage, disks: Disks, without_a_disk: set[
     for name, brokers in sorted(holders.items()):
         if gone := sorted(without_a_disk - brokers):
             text = f"it is newer than this copy, and broker {listed(gone)} may have had a replica"
-            yield Remark(Kind.MISSING_DISK, name, text)
+            yield RecoveryRisk(Kind.MISSING_DISK, name, text)
     for broker_id in sorted(without_a_disk - disks.lost_brokers):
         text = "its missing disk may have had further partitions, which were created or moved after this copy"
-        yield Remark(Kind.MISSING_DISK, f"broker {broker_id}", text)
+        yield RecoveryRisk(Kind.MISSING_DISK, f"broker {broker_id}", text)
 
 
 def _brokers_without_a_disk(copy: MetadataImage, disks: Disks) -> set[int]:

@@ -15,7 +15,7 @@ import attrs
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks import log_dirs, segments
 from quorate.admin.kafka_disks.effective import without_secrets
-from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.kafka_disks.host_blockers import Blocked, host_blocker, raise_if_any
 from quorate.admin.kafka_disks.inspection import Inspection, ReplicaReader
 from quorate.admin.kafka_disks.inventory import (
     DirectoryInventory,
@@ -26,6 +26,7 @@ from quorate.admin.kafka_disks.inventory import (
 )
 from quorate.admin.kafka_disks.log_dirs import Broker, LogDir, Progress
 from quorate.admin.kafka_disks.segments import Unreadable
+from quorate.metadata.findings import Finding
 from quorate.metadata.raft.log.layout import snapshot_id_of
 from quorate.metadata.server.config.settings import InvalidSettings
 
@@ -81,17 +82,17 @@ def _read_broker(config: pathlib.Path) -> Broker:
 
 def _blockers(
     broker: Broker, reader: ReplicaReader, directories: Sequence[DirectoryInventory]
-) -> Iterator[Blocker]:
+) -> Iterator[Finding]:
     # The broker itself goes on with a move between its log directories.
     yield from (blocker for blocker in log_dirs.unexpected_directories(broker) if blocker.code != "future")
     yield from (attrs.evolve(blocker, remedy=_UNREADABLE) for blocker in reader.blockers)
     for directory in directories:
         for replica in directory.replicas:
             if replica.topic_id is None and replica.end_offset > 0:
-                yield Blocker(
+                yield host_blocker(
                     code="no-topic-id",
                     path=f"{directory.path}/{replica.name}/{segments.TOPIC_ID_FILE}",
-                    words="the file is missing or empty, so Kafka would set this replica aside with its messages",
+                    message="the file is missing or empty, so Kafka would set this replica aside with its messages",
                     remedy="copy that file from any other partition or replica of the topic, and inspect again",
                 )
 

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 import attrs
 
 from quorate.admin.errors import Refused
-from quorate.admin.recovery.remarks import Kind, Remark
+from quorate.admin.recovery.remarks import Kind, RecoveryRisk
 from quorate.controller.handlers import absence
 from quorate.metadata.ids import FIRST_FREE_UUID
 from quorate.metadata.image.delta import MetadataDelta
@@ -82,7 +82,7 @@ def out_of_service(image: MetadataImage, *, absent: Collection[int], lost: Colle
     return delta.apply(image.provenance)
 
 
-def remarks_of(image: MetadataImage, lost: Collection[int]) -> Iterator[Remark]:
+def remarks_of(image: MetadataImage, lost: Collection[int]) -> Iterator[RecoveryRisk]:
     """Yields the remarks about lost and absent brokers, given the new quorum's initial image."""
     for broker_id in sorted(lost):
         count = image.topics.table.count(Trait.REPLICA, broker_id)
@@ -92,9 +92,9 @@ def remarks_of(image: MetadataImage, lost: Collection[int]) -> Iterator[Remark]:
                 f". Its replicas ({count:,}) stay out of sync until you start it on new disks, or move them with "
                 "`quorate brokers drain`"
             )
-        yield Remark(Kind.LOST_BROKER, f"broker {broker_id}", text)
+        yield RecoveryRisk(Kind.LOST_BROKER, f"broker {broker_id}", text)
     for broker_id in image.absent_brokers:
-        yield Remark(Kind.ABSENT_BROKER, f"broker {broker_id}", _what_absence_means(image, broker_id))
+        yield RecoveryRisk(Kind.ABSENT_BROKER, f"broker {broker_id}", _what_absence_means(image, broker_id))
     if image.absent_brokers:
         yield from _suspended(image)
 
@@ -114,7 +114,7 @@ def _what_absence_means(image: MetadataImage, broker_id: int) -> str:
     )
 
 
-def _suspended(image: MetadataImage) -> Iterator[Remark]:
+def _suspended(image: MetadataImage) -> Iterator[RecoveryRisk]:
     for topic in sorted(image.topics, key=lambda topic: topic.name):
         for index, stored in topic.partitions():
             partition = absence.with_safe_isr(image, stored)
@@ -123,4 +123,6 @@ def _suspended(image: MetadataImage) -> Iterator[Remark]:
                 others = (
                     f"the rest of its former ISR is {former}" if former else "no other replica is complete"
                 )
-                yield Remark(Kind.WAITS, f"{topic.name}-{index}", f"it waits for broker {first}; {others}")
+                yield RecoveryRisk(
+                    Kind.WAITS, f"{topic.name}-{index}", f"it waits for broker {first}; {others}"
+                )

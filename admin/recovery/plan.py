@@ -18,7 +18,7 @@ from quorate.admin.recovery.remarks import (
     ACCEPTED_MESSAGE_LOSS,
     UNCOMPARED_DISKS,
     Kind,
-    Remark,
+    RecoveryRisk,
     accepted_risks,
     is_accepted,
 )
@@ -144,7 +144,7 @@ def _earlier_attempts(
     return HighestCounters.highest(reached), [attempt for attempt in states if attempt is not None]
 
 
-def _remarks(choice: Choice, beginning: InitialMetadata, servers: Sequence[str]) -> Iterator[Remark]:
+def _remarks(choice: Choice, beginning: InitialMetadata, servers: Sequence[str]) -> Iterator[RecoveryRisk]:
     is_current = _is_current(choice, beginning)
     keeps_configs = is_current and all(
         remark.kind is not Kind.REJECTED_CONFIGS for remark in beginning.remarks
@@ -168,7 +168,7 @@ def _remarks(choice: Choice, beginning: InitialMetadata, servers: Sequence[str])
     if beginning.has_kafka_brokers:
         yield from throttle_remarks(beginning.image)
     for risk in _earlier_risks(choice):
-        yield Remark(Kind.EARLIER_RISK, "accepted" if is_accepted(risk) else "warning", risk)
+        yield RecoveryRisk(Kind.EARLIER_RISK, "accepted" if is_accepted(risk) else "warning", risk)
 
 
 def _is_current(choice: Choice, beginning: InitialMetadata) -> bool:
@@ -184,7 +184,7 @@ def _is_current(choice: Choice, beginning: InitialMetadata) -> bool:
     return all(inventory.metadata_end or inventory.broker_id in with_logs for inventory in disks.inventories)
 
 
-def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[Remark]:
+def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[RecoveryRisk]:
     """Infers the brokers' configuration changes from the old quorum, when there are no inventories."""
     brokers, old = kafka_brokers(choice.image), voter_addresses(choice)
     wanted = f"controller.quorum.bootstrap.servers={','.join(servers) or 'NEW_CONTROLLERS'}"
@@ -198,10 +198,10 @@ def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[Remark]:
             text = f"no old voter had the address {new}. Unless its file leads there already, set {wanted}"
         else:
             continue
-        yield Remark(Kind.BROKER_FILE, f"broker {broker_id}", text)
+        yield RecoveryRisk(Kind.BROKER_FILE, f"broker {broker_id}", text)
 
 
-def _changed_addresses(choice: Choice, servers: Sequence[str]) -> Iterator[Remark]:
+def _changed_addresses(choice: Choice, servers: Sequence[str]) -> Iterator[RecoveryRisk]:
     """Yields remarks about new and abandoned controller addresses. Running brokers know only the old ones."""
     old = [str(address) for address in voter_addresses(choice).values()]
     for address in unknown_addresses(servers, old) if old else ():
@@ -209,9 +209,11 @@ def _changed_addresses(choice: Choice, servers: Sequence[str]) -> Iterator[Remar
             text = "RESTART NO BROKER. Point an old name or address at this host, or recover with stopped brokers"
         else:
             text = "add it to the brokers' configuration with a rolling restart, after the recovery"
-        yield Remark(Kind.CONTROLLER_ADDRESS, address, text)
+        yield RecoveryRisk(Kind.CONTROLLER_ADDRESS, address, text)
     for address in unknown_addresses(old, servers[:1]):
-        yield Remark(Kind.SILENT_HOST, address, "if its host is down, make this address reset connections")
+        yield RecoveryRisk(
+            Kind.SILENT_HOST, address, "if its host is down, make this address reset connections"
+        )
 
 
 def _may_have_corrections(other: Source, choice: Choice) -> bool:
@@ -222,7 +224,7 @@ def _may_have_corrections(other: Source, choice: Choice) -> bool:
     return has_run and other.known_to == choice.chosen.known_to
 
 
-def _other_configs(image: MetadataImage, newer: Source) -> Iterator[Remark]:
+def _other_configs(image: MetadataImage, newer: Source) -> Iterator[RecoveryRisk]:
     other = newer.readable_image()
     resources = itertools.chain(image.configs.resources(), other.configs.resources())
     for kind, name in sorted({resource for resource, _ in resources}):
@@ -241,16 +243,16 @@ def _other_configs(image: MetadataImage, newer: Source) -> Iterator[Remark]:
             if current.get(key) != later.get(key)
         ]
         if differences:
-            yield Remark(Kind.NEWER_CONFIG, subject, "; ".join(differences))
+            yield RecoveryRisk(Kind.NEWER_CONFIG, subject, "; ".join(differences))
 
 
-def _unnamed_logs(choice: Choice, unnamed: Sequence[Source]) -> Iterator[Remark]:
+def _unnamed_logs(choice: Choice, unnamed: Sequence[Source]) -> Iterator[RecoveryRisk]:
     for source in unnamed:
         if is_later(source.known_to, choice.chosen.known_to):
             text = (
                 f"it was set aside, and ends at {source.known_to}. This copy ends at {choice.chosen.known_to}"
             )
-            yield Remark(Kind.NEWER_LOG, str(source.directory), text)
+            yield RecoveryRisk(Kind.NEWER_LOG, str(source.directory), text)
 
 
 def _earlier_risks(choice: Choice) -> tuple[str, ...]:
@@ -262,7 +264,7 @@ def _earlier_risks(choice: Choice) -> tuple[str, ...]:
 
 
 def _risks(
-    choice: Choice, beginning: InitialMetadata, remarks: Sequence[Remark], *, accepts_loss: bool
+    choice: Choice, beginning: InitialMetadata, remarks: Sequence[RecoveryRisk], *, accepts_loss: bool
 ) -> tuple[str, ...]:
     risks = [*accepted_risks(remarks), *_earlier_risks(choice)]
     if choice.is_from_backup or any(comparison.lost_after is not None for comparison in choice.comparisons):

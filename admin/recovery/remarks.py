@@ -104,8 +104,8 @@ def is_accepted(risk: str) -> bool:
 
 
 @attrs.frozen
-class Remark:
-    """One finding in a recovery's report."""
+class RecoveryRisk:
+    """One risk or side effect that a recovery's report asks the operator to confirm."""
 
     kind: Kind
     subject: str
@@ -116,7 +116,7 @@ class Remark:
         return {"kind": self.kind.name.lower(), "subject": self.subject, "text": self.text}
 
 
-def remark_lines(remarks: Sequence[Remark]) -> list[str]:
+def remark_lines(remarks: Sequence[RecoveryRisk]) -> list[str]:
     """Lists every remark, because the operator confirms them all."""
     lines: list[str] = []
     for kind in Kind:
@@ -125,7 +125,7 @@ def remark_lines(remarks: Sequence[Remark]) -> list[str]:
     return lines
 
 
-def accepted_risks(remarks: Sequence[Remark]) -> list[str]:
+def accepted_risks(remarks: Sequence[RecoveryRisk]) -> list[str]:
     """Returns one sentence of bounded length for each kind of loss."""
     risks = []
     for kind, sentence in _RISKS.items():

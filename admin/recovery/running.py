@@ -10,7 +10,7 @@ import attrs
 from quorate.admin.errors import Refused
 from quorate.admin.recovery.attempts import OFFSETS_SKIPPED, is_later, left_behind_at
 from quorate.admin.recovery.missing_brokers import check_named_once
-from quorate.admin.recovery.remarks import Kind, Remark
+from quorate.admin.recovery.remarks import Kind, RecoveryRisk
 from quorate.controller.handlers import absence, migration_guard, recovery
 from quorate.controller.handlers.partition_change import awaits_any_member
 from quorate.controller.wording import listed
@@ -117,10 +117,10 @@ def _serving(copy: MetadataImage) -> set[int]:
     return serving - {broker.id for broker in registered if broker.is_lightweight}
 
 
-def running_remarks(image: MetadataImage, running: Running) -> Iterator[Remark]:
+def running_remarks(image: MetadataImage, running: Running) -> Iterator[RecoveryRisk]:
     """Yields remarks on how the first controller will change the partitions while the brokers keep running."""
     for subject, text in _WHILE_LEADERS_ARE_ALONE.items():
-        yield Remark(Kind.LEADER_ALONE, subject, text)
+        yield RecoveryRisk(Kind.LEADER_ALONE, subject, text)
     for topic in sorted(image.topics, key=lambda topic: topic.name):
         for index, before in topic.partitions():
             name = f"{topic.name}-{index}"
@@ -130,7 +130,7 @@ def running_remarks(image: MetadataImage, running: Running) -> Iterator[Remark]:
                     "only lost brokers were in sync, so its newest messages may be LOST. If it stays without a "
                     "leader, run `quorate partitions elect-leaders --election-type unclean`"
                 )
-                yield Remark(Kind.LOST_BROKER, name, text)
+                yield RecoveryRisk(Kind.LOST_BROKER, name, text)
             elif absence.last_leader(before) in running.lost_brokers:
                 former = absence.with_safe_isr(image, before).isr
-                yield Remark(Kind.FORMER_ISR, name, f"one of {list(former)} will lead")
+                yield RecoveryRisk(Kind.FORMER_ISR, name, f"one of {list(former)} will lead")

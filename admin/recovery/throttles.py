@@ -5,15 +5,15 @@ Kafka throttles only replicas outside the ISR. A recovery shrinks ISRs, so a thr
 
 from collections.abc import Iterator
 
-from quorate.admin.recovery.remarks import Kind, Remark
+from quorate.admin.recovery.remarks import Kind, RecoveryRisk
 from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.image.image import MetadataImage
 
 
-def throttle_remarks(image: MetadataImage) -> Iterator[Remark]:
+def throttle_remarks(image: MetadataImage) -> Iterator[RecoveryRisk]:
     for broker, rates in _throttled_brokers(image).items():
-        yield Remark(Kind.THROTTLE, f"broker {broker}", ", ".join(rates))
+        yield RecoveryRisk(Kind.THROTTLE, f"broker {broker}", ", ".join(rates))
 
 
 def throttle_warnings(image: MetadataImage) -> Iterator[str]:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.findings import Finding
+from quorate.controller.findings import HealthProblem
 from quorate.controller.wording import listed
 from quorate.metadata.ids import is_quorum_of, split_quorum_name
 from quorate.metadata.network.addresses import Address
@@ -51,7 +51,7 @@ class BootstrapWarnings:
         if len(self._last_fetch_ms) > MAX_BROKERS:
             del self._last_fetch_ms[next(iter(self._last_fetch_ms))]
 
-    def outdated_list(self, voters: VoterSet) -> Iterator[Finding]:
+    def outdated_list(self, voters: VoterSet) -> Iterator[HealthProblem]:
         """Warns if this controller, on an empty disk, could create a quorum without asking a majority of `voters`."""
         config = self._config
         listed_ids = {voter.id for voter in config.bootstrap_voters}
@@ -67,16 +67,16 @@ class BootstrapWarnings:
             and normalized(Address(endpoint.host, endpoint.port)) not in servers
         ]
         if unlisted_ids and len(voters) - len(unlisted_ids) < voters.majority:
-            yield Finding(
+            yield HealthProblem(
                 "outdated bootstrap voters",
                 f"{VOTERS_KEY} of controller {config.node_id} lacks voter {listed(unlisted_ids)}. If the listed "
                 "controllers lose their disks, they create a second cluster beside this one. List all voters or "
                 "remove the setting, and restart the controller (docs/bootstrap.md).",
             )
 
-    def findings(self, now_ms: int, *, log_age_ms: int, has_brokers: bool) -> Iterator[Finding]:
+    def findings(self, now_ms: int, *, log_age_ms: int, has_brokers: bool) -> Iterator[HealthProblem]:
         if self._config.bootstrap_voters and self._config.bootstrap_cluster_id:
-            yield Finding(
+            yield HealthProblem(
                 "configured cluster id",
                 f"Controller {self._config.node_id} can still bootstrap a quorum with a configured cluster id. If all "
                 "controllers lose their disks, brokers may follow a new, empty quorum and lose their topics. Once the "
@@ -90,7 +90,7 @@ class BootstrapWarnings:
             if now_ms < fetched_ms + FORGET_AFTER_MS:
                 brokers.setdefault(cluster_id, []).append(broker_id)
         for cluster_id in sorted(brokers, key=lambda id: -len(brokers[id]))[:_MAX_CLUSTERS_SHOWN]:
-            yield Finding(
+            yield HealthProblem(
                 ("brokers of another cluster", cluster_id),
                 f"This quorum is new and has the cluster id {self._cluster_id}, so it rejects the fetches of broker "
                 f"{listed(brokers[cluster_id])} of cluster {cluster_id!a}. If that was this cluster's id, all "

@@ -10,7 +10,7 @@ import attrs
 
 from quorate.controller.mixed import compared_settings as keys
 from quorate.controller.mixed.compared_settings import ComparedSettings
-from quorate.controller.mixed.findings import MixedFinding, worst_first
+from quorate.controller.mixed.findings import Incompatibility, worst_first
 from quorate.controller.mixed.settings_check import settings_findings
 
 _LOAD_LIMITS: Final = (keys.PER_ADDRESS, keys.ADDRESS_OVERRIDES, keys.CREATION_RATE, *keys.OWN_LIMITS)
@@ -21,7 +21,7 @@ _LOAD_LIMITS: Final = (keys.PER_ADDRESS, keys.ADDRESS_OVERRIDES, keys.CREATION_R
 class Drift:
     """How one voter's configuration differs from the others', and what follows for elections."""
 
-    conflicts: tuple[MixedFinding, ...] = ()
+    conflicts: tuple[Incompatibility, ...] = ()
     preferred_voters: frozenset[int] = frozenset()
     ignores_acls: bool = False
     """The voter has no authorizer, although the log has ACLs that another voter enforces."""
@@ -59,7 +59,7 @@ def find_drift(
     )
 
 
-def conflicts(own: ComparedSettings, *others: ComparedSettings) -> list[MixedFinding]:
+def conflicts(own: ComparedSettings, *others: ComparedSettings) -> list[Incompatibility]:
     """Returns the conflicts of a voter with others, except those that its configuration accepts."""
     findings = settings_findings(own, others, accepted=_LOAD_LIMITS)
     findings += [finding for finding in settings_findings(own, others) if not finding.allows_more]

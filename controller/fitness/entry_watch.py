@@ -5,7 +5,7 @@ from typing import Final
 
 import trio
 
-from quorate.controller.findings import Finding
+from quorate.controller.findings import HealthProblem
 from quorate.controller.fitness import probes
 from quorate.controller.fitness.drift import Drift
 from quorate.controller.fitness.entry import OwnEntry
@@ -62,9 +62,9 @@ class EntryWatch:
         """Returns the advertised addresses that stay out of the log, each with the one that the log keeps."""
         return self._entry.withheld(self._logged(), is_mixed=self._is_mixed())
 
-    def findings(self) -> Iterator[Finding]:
+    def findings(self) -> Iterator[HealthProblem]:
         for new, old in self.withheld().items():
-            yield Finding(
+            yield HealthProblem(
                 new,
                 f"Controller {self._node.id} keeps {old} as its address among the voters, because no other host has "
                 f"reached it at the advertised {new}. Correct its advertised.listeners. If they are right and this "

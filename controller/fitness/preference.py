@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from quorate.controller.config import LEADS_WHEN_UNFIT, ControllerConfig
-from quorate.controller.findings import Finding
+from quorate.controller.findings import HealthProblem
 from quorate.controller.fitness.drift import Drift, find_drift
 from quorate.controller.fitness.lockouts import Lockouts
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
@@ -89,16 +89,16 @@ class LeaderPreference:
         obstacles = self._mixed.obstacles_to_leading() if self._other_voters() else ()
         return " ".join(finding.what for finding in (*self.drift.conflicts, *obstacles))
 
-    def findings(self) -> Iterator[Finding]:
+    def findings(self) -> Iterator[HealthProblem]:
         """Yields the lines for `quorum status`. Drift only warns, because every rolling change passes through it."""
         name = f"Controller {self._node.id}"
         if conflicts := self._conflicts():
             text = f"{name} has configuration drift{self._effect_of_drift()}. {conflicts}"
             is_outage = self.current.fitness is Fitness.UNFIT and not self._willing_voters()
-            yield Finding(text, f"{text} Give all voters the same settings.", is_outage=is_outage)
+            yield HealthProblem(text, f"{text} Give all voters the same settings.", is_outage=is_outage)
         if self.lockouts.locked_out:
             verb = "gives" if self.lockouts.is_yielding(self._node.now_ms()) else "gave"
-            yield Finding(
+            yield HealthProblem(
                 "lockout",
                 f"{name} {verb} up the leadership, because broker {listed(sorted(self.lockouts.locked_out))} did not "
                 "reach it. If this warning persists, another voter serves that broker: compare their super.users, "

@@ -8,7 +8,7 @@ import trio
 
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.sessions import BrokerSessions
-from quorate.controller.findings import Finding, FindingsLog
+from quorate.controller.findings import FindingsLog, HealthProblem
 from quorate.controller.fitness import probes
 from quorate.controller.fitness.entry_watch import EntryWatch
 from quorate.controller.fitness.preference import LeaderPreference
@@ -77,7 +77,7 @@ class FitnessWatch:
     def samples(self) -> Iterator[Sample]:
         yield UNFIT.of(int(self._preference.current.fitness in (Fitness.YIELDING, Fitness.UNFIT)))
 
-    def findings(self) -> Iterator[Finding]:
+    def findings(self) -> Iterator[HealthProblem]:
         yield from self._preference.findings()
         yield from self.entry.findings()
 

@@ -9,8 +9,7 @@ from typing import Final
 
 from quorate.controller.mixed import compared_settings as keys
 from quorate.controller.mixed.compared_settings import ComparedSettings, Texts, with_dynamic
-from quorate.controller.mixed.findings import MixedFinding
-from quorate.controller.mixed.findings import Severity as Effect
+from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.controller.mixed.settings_check import (
     Handover,
     differences,
@@ -19,10 +18,10 @@ from quorate.controller.mixed.settings_check import (
     unless_accepted,
 )
 from quorate.controller.wording import listed, one_line
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 
 CONTROLLERS_FILES: Final = "the controllers' files"
@@ -35,7 +34,7 @@ def settings_issues(
     controllers: Mapping[int, ComparedSettings | None],
     accepted: Collection[str] = (),
     files: Mapping[int, Texts] | None = None,
-) -> list[Issue]:
+) -> list[Finding]:
     """Compares each controller's settings with the brokers'. A value of None means that they are unknown.
 
     Without controllers, it reports the settings that they will need. `files` has the available broker configuration
@@ -74,7 +73,7 @@ def _brokers(reading: Reading, files: Mapping[int, Texts]) -> list[ComparedSetti
     ]
 
 
-def _needed(brokers: Collection[ComparedSettings]) -> Iterator[Issue]:
+def _needed(brokers: Collection[ComparedSettings]) -> Iterator[Finding]:
     """Warns about the broker settings that the controllers will need."""
     needed = set()
     for broker in brokers:
@@ -94,7 +93,7 @@ def _unchecked(
     reading: Reading,
     brokers: Collection[ComparedSettings],
     controllers: Mapping[int, ComparedSettings | None],
-) -> Iterator[Issue]:
+) -> Iterator[Finding]:
     unchecked_ids = sorted({*reading.brokers, *reading.assigned} - {broker.node_id for broker in brokers})
     if unchecked_ids:
         message = f"Not checked against the brokers that show no settings in {paths.BROKER_IDS}: {listed(unchecked_ids)}"
@@ -110,7 +109,7 @@ def _unchecked(
             )
 
 
-def _different_chroots(controllers: Mapping[int, ComparedSettings | None]) -> Iterator[Issue]:
+def _different_chroots(controllers: Mapping[int, ComparedSettings | None]) -> Iterator[Finding]:
     """Reports controllers with different chroots. Only the active controller connects to ZooKeeper, so a mistake
     would stay hidden until a failover.
     """
@@ -120,43 +119,43 @@ def _different_chroots(controllers: Mapping[int, ComparedSettings | None]) -> It
             ids_by_chroot.setdefault(chroot, []).append(controller.node_id)
     if len(ids_by_chroot) > 1:
         chroots = [f"{one_line(chroot)} on controller {listed(ids)}" for chroot, ids in ids_by_chroot.items()]
-        yield Issue(
+        yield Finding(
             category=Category.CLUSTER,
             severity=Severity.BLOCKER,
             code="another-cluster",
             path=CONTROLLERS_FILES,
-            words=f"The chroot in {keys.CHROOT} is {', and '.join(chroots)}",
+            message=f"The chroot in {keys.CHROOT} is {', and '.join(chroots)}",
             remedy="Give every controller the brokers' chroot",
         )
 
 
-def _unenforced_acls(node_id: int) -> MixedFinding:
-    return MixedFinding(
+def _unenforced_acls(node_id: int) -> Incompatibility:
+    return Incompatibility(
         "authorizer",
-        Effect.NO_VOTE,
+        VoterSeverity.NO_VOTE,
         f"ZooKeeper has ACLs, and {keys.AUTHORIZER} is not set on controller {node_id}.",
         why="every client could change all metadata",
         remedy="set it, and super.users, on all nodes",
     )
 
 
-def _as_issue(finding: MixedFinding) -> Issue:
-    return Issue(
+def _as_issue(finding: Incompatibility) -> Finding:
+    return Finding(
         category=Category.CLUSTER,
         severity=Severity.BLOCKER if finding.severity.forbids(voting=True) else Severity.WARNING,
-        code=_NOT_CHECKED if finding.severity is Effect.UNKNOWN else finding.code,
+        code=_NOT_CHECKED if finding.severity is VoterSeverity.UNKNOWN else finding.code,
         path=CONTROLLERS_FILES,
-        words=f"{finding.what} Reason: {finding.why}",
+        message=f"{finding.what} Reason: {finding.why}",
         remedy=finding.remedy[0].upper() + finding.remedy[1:],
     )
 
 
-def _warning(code: str, message: str, remedy: str) -> Issue:
-    return Issue(
+def _warning(code: str, message: str, remedy: str) -> Finding:
+    return Finding(
         category=Category.CLUSTER,
         severity=Severity.WARNING,
         code=code,
         path=CONTROLLERS_FILES,
-        words=message,
+        message=message,
         remedy=remedy,
     )

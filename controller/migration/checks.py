@@ -13,12 +13,12 @@ import attrs
 
 from quorate.controller.migration.difference import Difference, Kind
 from quorate.controller.migration.rows import DEFAULT, Model
+from quorate.metadata.findings import Category
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.features import METADATA_VERSION
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     decode_cluster_id,
     decode_controller,

@@ -5,7 +5,7 @@ import enum
 import attrs
 
 from quorate.controller.migration.rows import Fields, Value
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
+from quorate.metadata.findings import Category
 
 
 class Kind(enum.StrEnum):

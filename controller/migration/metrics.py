@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from quorate.controller.findings import Finding
+from quorate.controller.findings import HealthProblem
 from quorate.controller.handlers.migration_guard import is_controlled_by_broker
 from quorate.controller.migration.states import DriverState
 from quorate.controller.migration.status import MigrationStatus, needs_dual_write
@@ -44,11 +44,13 @@ def migration_samples(status: MigrationStatus, image: MetadataImage, wall_ms: in
     yield FAILURES.of(status.failures)
 
 
-def migration_findings(status: MigrationStatus, image: MetadataImage, wall_ms: int) -> Iterator[Finding]:
+def migration_findings(
+    status: MigrationStatus, image: MetadataImage, wall_ms: int
+) -> Iterator[HealthProblem]:
     """Reports a stalled migration. Before the copy that is only a warning, because the cluster does not depend on
     the quorum yet.
     """
     problem = status.problem(image, wall_ms)
     if problem is not None:
         text = f"The migration is stalled in {status.state}: {problem}. Run `quorate migrate status`."
-        yield Finding("migration", text, is_outage=needs_dual_write(image))
+        yield HealthProblem("migration", text, is_outage=needs_dual_write(image))

@@ -14,6 +14,7 @@ from quorate.controller.handlers.result import ControllerResult, reject
 from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.findings import Finding, Severity
 from quorate.metadata.ids import Epoch, Offset, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.replay import ReplayError
@@ -28,7 +29,6 @@ from quorate.metadata.records import (
     ZkMigrationStateRecord,
 )
 from quorate.metadata.records.codec import MalformedRecord, encode_records
-from quorate.metadata.zookeeper.kafka_znodes.issues import Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.paths import broker_config, topic_config
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch
 
@@ -56,12 +56,12 @@ def gathered(batches: Iterable[Batch], records: int) -> Iterator[list[Batch]]:
         yield group
 
 
-def try_copy(batches: Iterable[Batch], image: MetadataImage) -> tuple[MetadataImage, list[Issue]]:
+def try_copy(batches: Iterable[Batch], image: MetadataImage) -> tuple[MetadataImage, list[Finding]]:
     """The image after a copy onto `image`, and the batches that the log would reject, which are left out.
 
     During the real copy such a batch would make the leader resign, and then each next one. So it is checked before.
     """
-    blockers: list[Issue] = []
+    blockers: list[Finding] = []
     for batch in batches:
         trial = UncommittedState(image, Epoch(0), Offset(0))
         try:
@@ -85,13 +85,13 @@ _REMEDIES: Final = {
 }
 
 
-def _blocker(batch: Batch, code: str, path: str, message: str) -> Issue:
-    return Issue(
+def _blocker(batch: Batch, code: str, path: str, message: str) -> Finding:
+    return Finding(
         category=batch.category,
         severity=Severity.BLOCKER,
         code=code,
         path=path,
-        words=message,
+        message=message,
         remedy=_REMEDIES[code],
     )
 

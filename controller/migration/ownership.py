@@ -18,12 +18,12 @@ from typing import Any, Final, TypeVar
 
 import attrs
 
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.ids import ZERO_UUID, uuid_from_text, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     NO_KRAFT_EPOCH,
     ControllerZnode,
@@ -200,17 +200,17 @@ class Ownership:
         )
 
     @property
-    def issues(self) -> tuple[Issue, ...]:
+    def issues(self) -> tuple[Finding, ...]:
         """The blocker of the copy; empty if this quorum may claim."""
         if self.may_claim:
             return ()
         return (
-            Issue(
+            Finding(
                 category=Category.CLUSTER,
                 severity=Severity.BLOCKER,
                 code="leftover",
                 path=self.path,
-                words=self.words,
+                message=self.words,
                 remedy=self.remedy,
             ),
         )

@@ -17,11 +17,12 @@ from quorate.controller.migration.ownership import ClaimZnodes, LoggedClaims, ow
 from quorate.controller.migration.readiness import kafka_brokers, kafka_znodes
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity, in_order
+from quorate.metadata.zookeeper.kafka_znodes.issues import in_order
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.kafka_znodes.nodes import NO_KRAFT_EPOCH
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
@@ -101,7 +102,7 @@ class Plan:
     sync_removes: tuple[str, ...]
     """The znodes that it deletes."""
     quorum_epoch: int | None
-    issues: tuple[Issue, ...]
+    issues: tuple[Finding, ...]
 
     @property
     def total(self) -> int:
@@ -129,7 +130,7 @@ class Plan:
         epochs = (self.reading.controller_epoch, self.reading.highest_controller_epoch, self.quorum_epoch)
         return max(epoch or 0 for epoch in epochs) + 1
 
-    def of(self, severity: Severity) -> tuple[Issue, ...]:
+    def of(self, severity: Severity) -> tuple[Finding, ...]:
         return tuple(issue for issue in self.issues if issue.severity is severity)
 
     def estimate(self, sample: Sample) -> Estimate:
@@ -206,14 +207,14 @@ class Plan:
         }
 
 
-def issue_document(issue: Issue) -> dict[str, str]:
+def issue_document(issue: Finding) -> dict[str, str]:
     """An issue as JSON."""
     return {
         "severity": issue.severity.value,
         "category": issue.category.value,
         "code": issue.code,
         "path": issue.path,
-        "words": issue.words,
+        "words": issue.message,
         "what_to_do": issue.remedy,
     }
 
@@ -273,7 +274,7 @@ def _comparing(reading: Reading, options: PlanOptions) -> WriteOptions:
     )
 
 
-def _more_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator[Issue]:
+def _more_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator[Finding]:
     """Issues that matter only for a migration."""
     taken = sorted({*reading.brokers, *reading.assigned}.intersection(options.controller_ids))
     for broker_id in taken:
@@ -296,7 +297,7 @@ def _more_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator
     yield from _unknown_keys(reading)
 
 
-def _epochs(reading: Reading, options: PlanOptions) -> Iterator[Issue]:
+def _epochs(reading: Reading, options: PlanOptions) -> Iterator[Finding]:
     epoch = reading.controller_epoch
     if epoch is not None and options.quorum_epoch is not None and options.quorum_epoch >= epoch:
         message = (
@@ -306,7 +307,7 @@ def _epochs(reading: Reading, options: PlanOptions) -> Iterator[Issue]:
         yield _issue(Severity.NOTE, Category.CLUSTER, "epochs", paths.CONTROLLER_EPOCH, message, "")
 
 
-def _unknown_keys(reading: Reading) -> Iterator[Issue]:
+def _unknown_keys(reading: Reading) -> Iterator[Finding]:
     kinds = {TOPIC: ResourceType.TOPIC, BROKER: ResourceType.BROKER}
     for record in reading.records():
         if (
@@ -326,5 +327,7 @@ def _unknown_keys(reading: Reading) -> Iterator[Issue]:
         yield _issue(Severity.NOTE, category, "unknown-key", path, message, remedy)
 
 
-def _issue(severity: Severity, category: Category, code: str, path: str, message: str, remedy: str) -> Issue:
-    return Issue(category=category, severity=severity, code=code, path=path, words=message, remedy=remedy)
+def _issue(
+    severity: Severity, category: Category, code: str, path: str, message: str, remedy: str
+) -> Finding:
+    return Finding(category=category, severity=severity, code=code, path=path, message=message, remedy=remedy)

@@ -3,13 +3,13 @@
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationState
 from quorate.metadata.records.features import LIGHTWEIGHT
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 from quorate.metadata.zookeeper.znodes import Tree, Znode
@@ -96,7 +96,7 @@ def _is_kafkas(znode: Znode) -> bool:
         return False  # the reader reports it
 
 
-def kafka_brokers(image: MetadataImage, in_zookeeper: frozenset[int]) -> tuple[Issue, ...]:
+def kafka_brokers(image: MetadataImage, in_zookeeper: frozenset[int]) -> tuple[Finding, ...]:
     """Reports Kafka brokers in ZooKeeper mode, which would have no controller once the quorum claims the cluster.
 
     They learn of changes only by LeaderAndIsr, UpdateMetadata and StopReplica, which these controllers do not send.
@@ -111,12 +111,12 @@ def kafka_brokers(image: MetadataImage, in_zookeeper: frozenset[int]) -> tuple[I
     remedy = _AFTER_THE_COPY if image.migration is MigrationState.MIGRATION else _BEFORE_THE_COPY
     gone = ". If the broker is permanently gone, run `quorate brokers unregister --id {}`"
     return tuple(
-        Issue(
+        Finding(
             category=Category.BROKERS,
             severity=Severity.BLOCKER,
             code="kafka-broker",
             path=f"{paths.BROKER_IDS}/{broker_id}",
-            words=f"Broker {broker_id} is Apache Kafka in ZooKeeper mode, which these controllers cannot lead",
+            message=f"Broker {broker_id} is Apache Kafka in ZooKeeper mode, which these controllers cannot lead",
             remedy=remedy + (gone.format(broker_id) if broker_id in registered else ""),
         )
         for broker_id in sorted(registered | live)
@@ -128,12 +128,12 @@ def awaited_brokers(
 ) -> tuple[tuple[str, ...], str]:
     """The brokers that keep the copy from beginning, and a summary. `of_kafka`: see `kafka_znodes`."""
     if issues := kafka_brokers(image, of_kafka):
-        return tuple(issue.words for issue in issues), "Apache Kafka's brokers cannot be migrated"
+        return tuple(issue.message for issue in issues), "Apache Kafka's brokers cannot be migrated"
     return missing_brokers(image, in_zookeeper), "not every broker of ZooKeeper has registered"
 
 
 def blockers(
-    reading: Reading, cluster_id: str, others: Iterable[Issue] = ()
+    reading: Reading, cluster_id: str, others: Iterable[Finding] = ()
 ) -> tuple[Mapping[str, str], ...]:
     """The blockers of the copy, for the status. `others`: blockers that are not in the reading."""
     issues = [*reading.of(Severity.BLOCKER), *others]
@@ -150,22 +150,22 @@ def blockers(
     return tuple(map(blocker_document, issues))
 
 
-def blocker_document(issue: Issue) -> Mapping[str, str]:
+def blocker_document(issue: Finding) -> Mapping[str, str]:
     return {
         "code": issue.code,
         "path": issue.path,
         "category": issue.category.value,
-        "words": issue.words,
+        "words": issue.message,
         "remedy": issue.remedy,
     }
 
 
-def _of_the_cluster(code: str, path: str, message: str, remedy: str) -> Issue:
-    return Issue(
+def _of_the_cluster(code: str, path: str, message: str, remedy: str) -> Finding:
+    return Finding(
         category=Category.CLUSTER,
         severity=Severity.BLOCKER,
         code=code,
         path=path,
-        words=message,
+        message=message,
         remedy=remedy,
     )

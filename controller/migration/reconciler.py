@@ -15,13 +15,13 @@ from quorate.controller.migration.status import MigrationStatus
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions, verify
 from quorate.controller.wording import one_line
 from quorate.metadata.errors import ErrorCode, RequestRejected
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.image.changes import difference
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.layout import WriteOptions
 from quorate.metadata.zookeeper.kafka_znodes.limits import ZnodeLimits, oversized_znodes
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_cluster_id
@@ -71,7 +71,7 @@ class Reconciler:
             return tree, reading
         return await self.decode(await self._read_until_stable(zk, tree), level)
 
-    async def compare_settings(self, reading: Reading) -> list[Issue]:
+    async def compare_settings(self, reading: Reading) -> list[Finding]:
         """Compares the voters' settings with the brokers'. Returns the blockers; the status gets the warnings."""
         issues = settings_issues(reading, await self.settings.ask_voters(), self.status.accepted)
         self.status.warnings = tuple(
@@ -107,7 +107,7 @@ class Reconciler:
         reading: Reading = await self.settings.run_in_thread(partial(read, tree, options))
         self._kept = reading.kept
         self.status.kept = tuple(
-            {"path": issue.path, "words": issue.words} for issue in reading.kept_issues()
+            {"path": issue.path, "words": issue.message} for issue in reading.kept_issues()
         )
         return tree, reading
 

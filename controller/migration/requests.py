@@ -6,7 +6,7 @@ from typing import Final
 
 import trio
 
-from quorate.controller.findings import Finding
+from quorate.controller.findings import HealthProblem
 from quorate.controller.migration import operations
 from quorate.controller.migration.controller_access import ControllerAccess
 from quorate.controller.migration.driver import MigrationDriver
@@ -52,7 +52,7 @@ class MigrationRequests:
     def samples(self, wall_ms: int) -> Iterator[Sample]:
         return migration_samples(self.driver.status, self._controller.image, wall_ms)
 
-    def findings(self, wall_ms: int) -> Iterator[Finding]:
+    def findings(self, wall_ms: int) -> Iterator[HealthProblem]:
         return migration_findings(self.driver.status, self._controller.image, wall_ms)
 
     def submit(self, call: Call) -> None:

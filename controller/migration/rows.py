@@ -16,11 +16,11 @@ from typing import Final, TypeAlias
 import attrs
 
 from quorate.metadata.acls.permissions import Acl
+from quorate.metadata.findings import Category
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.redaction import is_secret_config
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.layout import is_storable, quota_settings
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.security import acl_node, why_no_acl_node

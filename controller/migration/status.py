@@ -15,10 +15,10 @@ from quorate.controller.migration import readiness
 from quorate.controller.migration.operations import order_of
 from quorate.controller.migration.ownership import Ownership
 from quorate.controller.migration.states import DriverState, check_move
+from quorate.metadata.findings import Finding
 from quorate.metadata.ids import NodeId, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.kafka_znodes.issues import Issue
 from quorate.metadata.zookeeper.znodes import SessionState
 
 _S = DriverState
@@ -155,7 +155,7 @@ class MigrationStatus:
             case _:
                 return self.state in _ROLLBACK_STATES
 
-    def kafka_brokers(self, image: MetadataImage) -> tuple[Issue, ...]:
+    def kafka_brokers(self, image: MetadataImage) -> tuple[Finding, ...]:
         """Returns the blockers of `readiness.kafka_brokers`, or none once the migration is over."""
         if not is_migrating(image) or is_handed_back(image):
             return ()
@@ -187,13 +187,13 @@ class MigrationStatus:
             return None
         return f"ZooKeeper is {lag_ms // 1000} s behind the log"
 
-    def _what_to_do(self, order: MigrationOrder, kafka_brokers: Sequence[Issue]) -> str:
+    def _what_to_do(self, order: MigrationOrder, kafka_brokers: Sequence[Finding]) -> str:
         if self._is_unreachable and self.state not in _FINAL_STATES:
             return _DISCONNECTED
         if self.is_failing and self.state is not _S.CLAIM_LOST:
             return _FAILING
         if kafka_brokers and order is not MigrationOrder.ROLL_BACK:
-            return f"{kafka_brokers[0].words}. {kafka_brokers[0].remedy}."
+            return f"{kafka_brokers[0].message}. {kafka_brokers[0].remedy}."
         if self.state is _S.INACTIVE and self.is_active:
             return _CONNECTS
         if self.state is not _S.INACTIVE and not self.matches(order):

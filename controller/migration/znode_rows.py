@@ -25,8 +25,8 @@ from quorate.controller.migration.rows import (
     ids,
     partition_key,
 )
+from quorate.metadata.findings import Category
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.secrets import decode_secret
 from quorate.metadata.zookeeper.znodes import Tree, Znode

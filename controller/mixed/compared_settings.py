@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.mixed.findings import MixedFinding
+from quorate.controller.mixed.findings import Incompatibility
 from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
 from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
@@ -180,7 +180,7 @@ class NodeReport:
     """The settings and findings that a running Quorate controller reports to the commands that change the voters."""
 
     settings: ComparedSettings
-    findings: tuple[MixedFinding, ...] | None
+    findings: tuple[Incompatibility, ...] | None
     """The problems in its log that affect a mixed quorum, or None until it has replayed that log."""
     unmarked_voters: tuple[int, ...] = ()
     """The voters that are registered as Kafka controllers. This identifies a Kafka voter even while it is stopped."""
@@ -217,7 +217,7 @@ class NodeReport:
             },
         )
         listed = document["findings"]
-        findings = None if listed is None else tuple(map(MixedFinding.from_document, listed))
+        findings = None if listed is None else tuple(map(Incompatibility.from_document, listed))
         return cls(
             settings=settings,
             findings=findings,

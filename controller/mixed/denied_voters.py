@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Final, NamedTuple
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.mixed.findings import MixedFinding, denied_voters
+from quorate.controller.mixed.findings import Incompatibility, denied_voters
 from quorate.controller.state_machine import ControllerMachine
 from quorate.controller.wording import one_line
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
@@ -71,7 +71,7 @@ class DeniedVoters:
         leader_id = node.quorum_status().leader_id
         return leader_id < 0 or (leader_id == denial.voter_id and not denial.is_vote)
 
-    def findings(self) -> Iterator[MixedFinding]:
+    def findings(self) -> Iterator[Incompatibility]:
         authorizer = self._config.authorizer
         if self._last is None or authorizer is None:
             return

@@ -18,7 +18,7 @@ from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED
 _UNFINISHED_MIGRATION: Final = (MigrationState.PRE_MIGRATION, MigrationState.MIGRATION)
 
 
-class Severity(enum.StrEnum):
+class VoterSeverity(enum.StrEnum):
     """What a finding means for the controller, the worst first."""
 
     REFUSED = "refused"
@@ -32,15 +32,15 @@ class Severity(enum.StrEnum):
 
     def forbids(self, *, voting: bool) -> bool:
         """Tells whether it rules out a voter, or a standby."""
-        return self is Severity.REFUSED or (voting and self is Severity.NO_VOTE)
+        return self is VoterSeverity.REFUSED or (voting and self is VoterSeverity.NO_VOTE)
 
 
 @attrs.frozen
-class MixedFinding:
+class Incompatibility:
     """One compatibility problem, with its severity, reason and remedy. No text contains a secret."""
 
     code: str
-    severity: Severity
+    severity: VoterSeverity
     what: str
     why: str = attrs.field(kw_only=True)
     remedy: str = attrs.field(kw_only=True)
@@ -57,8 +57,8 @@ class MixedFinding:
         }
 
     @classmethod
-    def from_document(cls, document: dict[str, Any]) -> "MixedFinding":
-        severity = Severity(document["severity"])
+    def from_document(cls, document: dict[str, Any]) -> "Incompatibility":
+        severity = VoterSeverity(document["severity"])
         return cls(
             document["code"], severity, document["what"], why=document["why"], remedy=document["what_to_do"]
         )
@@ -67,16 +67,16 @@ class MixedFinding:
         return f"{self.what} Why it matters: {self.why}. What to do: {self.remedy}."
 
 
-def worst_first(findings: Iterable[MixedFinding]) -> list[MixedFinding]:
+def worst_first(findings: Iterable[Incompatibility]) -> list[Incompatibility]:
     """Returns each finding once, ordered by severity."""
-    order = list(Severity)
+    order = list(VoterSeverity)
     return sorted(dict.fromkeys(findings), key=lambda finding: order.index(finding.severity))
 
 
-def static_voters() -> MixedFinding:
-    return MixedFinding(
+def static_voters() -> Incompatibility:
+    return Incompatibility(
         "static-voters",
-        Severity.NO_VOTE,
+        VoterSeverity.NO_VOTE,
         "The quorum has static voters (kraft.version 0).",
         why="controller.quorum.voters fixes its voters, so none can be added or replaced",
         remedy="for a vote, run `quorate features upgrade --feature kraft.version=1` on Kafka 4.1 or newer; that "
@@ -84,37 +84,37 @@ def static_voters() -> MixedFinding:
     )
 
 
-def recovered_quorum() -> MixedFinding:
-    return MixedFinding(
+def recovered_quorum() -> Incompatibility:
+    return Incompatibility(
         "recovery-id",
-        Severity.NO_VOTE,
+        VoterSeverity.NO_VOTE,
         "The quorum was recovered or restored, and has a recovery id.",
         why="Kafka's controllers do not know that id, and reject the requests of a node that has one",
         remedy="stop all controllers, and convert the log with `quorate storage export-kraft`",
     )
 
 
-def denied_voters(node_id: int, who: str) -> MixedFinding:
-    return MixedFinding(
+def denied_voters(node_id: int, who: str) -> Incompatibility:
+    return Incompatibility(
         "denies-voters",
-        Severity.NO_VOTE,
+        VoterSeverity.NO_VOTE,
         f"Controller {node_id} denies the requests of {who}.",
         why="it can neither vote nor lead, so the quorum survives one failure less than it seems to",
         remedy="give it the super.users of Kafka's controllers, and restart it",
     )
 
 
-def unreadable_log(problem: str) -> MixedFinding:
-    return MixedFinding(
+def unreadable_log(problem: str) -> Incompatibility:
+    return Incompatibility(
         "unreadable-record",
-        Severity.REFUSED,
+        VoterSeverity.REFUSED,
         f"Quorate cannot replay the log: {one_line(problem).rstrip('.')}.",
         why="a voter would exit at that record, and a standby only copies what follows it",
         remedy="use a release of Quorate that knows this release of Kafka",
     )
 
 
-def image_findings(image: MetadataImage, node_id: int) -> Iterator[MixedFinding]:
+def image_findings(image: MetadataImage, node_id: int) -> Iterator[Incompatibility]:
     """Checks the cluster's metadata on behalf of the Quorate controller with this id."""
     for feature, level in sorted(image.features.levels.items()):
         if level > 0 and level not in SUPPORTED.get(feature, ()):
@@ -122,33 +122,33 @@ def image_findings(image: MetadataImage, node_id: int) -> Iterator[MixedFinding]
     if not image.features.levels:  # a log from before Kafka 3.3 has no feature records
         yield _unsupported_level(METADATA_VERSION, image.features.metadata_version)
     if image.migration in _UNFINISHED_MIGRATION:
-        yield MixedFinding(
+        yield Incompatibility(
             "zookeeper-migration",
-            Severity.NO_VOTE,
+            VoterSeverity.NO_VOTE,
             "The migration from ZooKeeper is not finalized.",
             why="a leader of the other kind would not continue it, and ZooKeeper's copy would fall behind",
             remedy="finalize the migration with the controllers that began it",
         )
     lightweight = sorted(broker.id for broker in image.cluster.brokers.values() if broker.is_lightweight)
     if lightweight:
-        yield MixedFinding(
+        yield Incompatibility(
             "lightweight-brokers",
-            Severity.NO_VOTE,
+            VoterSeverity.NO_VOTE,
             f"Lightweight brokers are registered: {listed(lightweight)}.",
             why="they cannot follow a leader of Kafka",
             remedy="stop them, and remove each with `quorate brokers unregister`",
         )
     if image.cluster.broker(node_id) is not None:
-        yield MixedFinding(
+        yield Incompatibility(
             "broker-id",
-            Severity.REFUSED,
+            VoterSeverity.REFUSED,
             f"A broker has the node.id {node_id}.",
             why="Quorate's controller cannot share an id with a broker, not even in place of a node in combined mode",
             remedy="give the controller an unused node.id and an address of its own",
         )
 
 
-def _unsupported_level(feature: str, level: int) -> MixedFinding:
+def _unsupported_level(feature: str, level: int) -> Incompatibility:
     supported = SUPPORTED.get(feature)
     remedy = "use a release of Quorate that supports it"
     if supported is None:
@@ -158,4 +158,4 @@ def _unsupported_level(feature: str, level: int) -> MixedFinding:
         if level < supported.lowest:
             remedy = f"run `quorate features upgrade --feature {feature}={supported.lowest}`"
     what = f"{one_line(feature)} is at level {level}."
-    return MixedFinding("feature-level", Severity.NO_VOTE, what, why=why, remedy=remedy)
+    return Incompatibility("feature-level", VoterSeverity.NO_VOTE, what, why=why, remedy=remedy)

@@ -14,12 +14,12 @@ import structlog
 import trio
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.findings import Finding
+from quorate.controller.findings import HealthProblem
 from quorate.controller.mixed.compared_settings import OBSERVED_REPORT, ComparedSettings, NodeReport
 from quorate.controller.mixed.denied_voters import DeniedVoters
 from quorate.controller.mixed.findings import (
-    MixedFinding,
-    Severity,
+    Incompatibility,
+    VoterSeverity,
     image_findings,
     recovered_quorum,
     static_voters,
@@ -60,9 +60,9 @@ class MixedQuorumWatch:
         self.denied = DeniedVoters(config, machine, self._kafka_voters, self.peers.host_of)
         self.is_yielding = False
         """Whether this voter declines the leadership; `controller.fitness` sets it for the report."""
-        self._advisory: list[MixedFinding] = []
+        self._advisory: list[Incompatibility] = []
         """The findings that fail neither the readiness nor the status: drift, and denied requests."""
-        self._findings: list[MixedFinding] | None = None
+        self._findings: list[Incompatibility] | None = None
         """None: no controller of Kafka is known."""
 
     @functools.cached_property
@@ -82,15 +82,15 @@ class MixedQuorumWatch:
         )
         return {OBSERVED_REPORT: report.text()}
 
-    def status_findings(self) -> Iterator[Finding]:
+    def status_findings(self) -> Iterator[HealthProblem]:
         """Yields the lines for `quorum status`. It has a remark of its own for a log that cannot be replayed."""
         if self._machine.node.replay_problem is not None:
             return
         for finding in self._findings or ():
-            if self._is_blocking(finding) or finding.severity is Severity.WARNING:
-                yield Finding(finding, str(finding), is_outage=self._is_failure(finding))
+            if self._is_blocking(finding) or finding.severity is VoterSeverity.WARNING:
+                yield HealthProblem(finding, str(finding), is_outage=self._is_failure(finding))
 
-    def obstacles_to_leading(self) -> list[MixedFinding]:
+    def obstacles_to_leading(self) -> list[Incompatibility]:
         """Returns why Kafka voters should lead instead of this one, apart from its settings."""
         return [finding for finding in self._findings or () if finding.code in _OBSTACLES_TO_LEADING]
 
@@ -104,14 +104,14 @@ class MixedQuorumWatch:
     def samples(self) -> Iterator[Sample]:
         findings = self._findings or []
         blocking = sum(map(self._is_blocking, findings))
-        warnings = sum(finding.severity is Severity.WARNING for finding in findings)
+        warnings = sum(finding.severity is VoterSeverity.WARNING for finding in findings)
         yield MIXED_FINDINGS.of(blocking, "refused")
         yield MIXED_FINDINGS.of(len(findings) - blocking - warnings, "no-vote")
         yield MIXED_FINDINGS.of(warnings, "warning")
 
     async def run(self) -> None:
         """Updates the findings and logs new ones, until cancelled."""
-        logged: set[tuple[MixedFinding, bool]] = set()
+        logged: set[tuple[Incompatibility, bool]] = set()
         while True:
             self.update()
             present = [(finding, self._is_blocking(finding)) for finding in self._findings or ()]
@@ -128,17 +128,17 @@ class MixedQuorumWatch:
         registered = registered_as_kafka(self._machine.image.cluster, self._machine.node.voters.last)
         return {*registered, *(id for id, answer in self.peers.answers.items() if answer.is_kafka)}
 
-    def _is_failure(self, finding: MixedFinding) -> bool:
+    def _is_failure(self, finding: Incompatibility) -> bool:
         return self._is_blocking(finding) and finding not in self._advisory
 
-    def _is_blocking(self, finding: MixedFinding) -> bool:
+    def _is_blocking(self, finding: Incompatibility) -> bool:
         """Tells whether the finding rules out what this controller is now: a voter, or a standby."""
         return finding.severity.forbids(voting=self._machine.node.is_voter)
 
     def _is_static(self) -> bool:
         return self._machine.caught_up_image is not None and self._machine.node.voters.kraft_version == 0
 
-    def _judge(self) -> list[MixedFinding] | None:
+    def _judge(self) -> list[Incompatibility] | None:
         kafka_peers = [answer for answer in self.peers.answers.values() if answer.is_kafka]
         denials = list(self.denied.findings())
         if not (kafka_peers or denials or self._is_static()) and self._machine.node.replay_problem is None:
@@ -146,11 +146,11 @@ class MixedQuorumWatch:
         compared = settings_findings(
             self.settings, [peer.settings for peer in kafka_peers if peer.settings is not None]
         )
-        visible = [finding for finding in compared if finding.severity is not Severity.UNKNOWN]
+        visible = [finding for finding in compared if finding.severity is not VoterSeverity.UNKNOWN]
         self._advisory = [*denials, *(visible if self._machine.node.is_voter else ())]
         return worst_first([*(self._replayed_findings() or ()), *denials, *visible])
 
-    def _replayed_findings(self) -> list[MixedFinding] | None:
+    def _replayed_findings(self) -> list[Incompatibility] | None:
         """Returns the compatibility problems in the metadata log, or None until it has been replayed."""
         problem = self._machine.node.replay_problem
         if problem is not None:
@@ -168,11 +168,11 @@ class MixedQuorumWatch:
         return findings
 
 
-def _log_finding(finding: MixedFinding, *, is_blocking: bool) -> None:
+def _log_finding(finding: Incompatibility, *, is_blocking: bool) -> None:
     details = {"why": finding.why, "what_to_do": finding.remedy}
     if is_blocking:
         _log.error(f"this controller does not fit Kafka's quorum: {finding.what}", **details)
-    elif finding.severity is Severity.NO_VOTE:
+    elif finding.severity is VoterSeverity.NO_VOTE:
         _log.info(f"this controller can be a standby, but cannot vote yet: {finding.what}", **details)
     else:
         _log.warning(finding.what, **details)

@@ -7,12 +7,12 @@ none could authenticate to another. A standby can wait until they have elected a
 from typing import Final
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.mixed.findings import MixedFinding, Severity
+from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.metadata.server.config.settings import InvalidSettings, Reader
 
-SCRAM_LOGIN: Final = MixedFinding(
+SCRAM_LOGIN: Final = Incompatibility(
     "scram-login",
-    Severity.NO_VOTE,
+    VoterSeverity.NO_VOTE,
     "The controller logs in by SCRAM.",
     why="a controller cannot look up SCRAM credentials before it is in the quorum, so voters that have all stopped "
     "could not elect a leader",

@@ -12,7 +12,7 @@ import attrs
 
 from quorate.controller.mixed import compared_settings as keys
 from quorate.controller.mixed.compared_settings import ComparedSettings, ListenerView, members
-from quorate.controller.mixed.findings import MixedFinding, Severity
+from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.controller.mixed.protections import ADMISSION, DEPENDS_ON_LEADER, has_further_user, rule_of
 from quorate.controller.wording import listed, one_line
 from quorate.metadata.configs.keys import TOPIC_KEYS
@@ -74,12 +74,12 @@ def settings_findings(
     predecessors: Sequence[ComparedSettings],
     handover: Handover = Handover.MIXED_QUORUM,
     accepted: Collection[str] = (),
-) -> list[MixedFinding]:
+) -> list[Incompatibility]:
     """Compares a controller with each predecessor. A finding names all of them that it holds for.
 
     A difference only warns if its key is in `accepted`, or is accepted by the controller's file.
     """
-    holders: dict[tuple[MixedFinding, str], list[int]] = {}
+    holders: dict[tuple[Incompatibility, str], list[int]] = {}
     for old in predecessors:
         noun = "broker" if handover is Handover.MIGRATION else _noun(old)
         for key, finding in _compare(successor, old, handover):
@@ -93,13 +93,13 @@ def settings_findings(
 
 
 def unless_accepted(
-    finding: MixedFinding, key: str, accepted: Collection[str], handover: Handover
-) -> MixedFinding:
+    finding: Incompatibility, key: str, accepted: Collection[str], handover: Handover
+) -> Incompatibility:
     """Returns a blocking finding about a key as a warning if that is accepted, and otherwise says how to accept it."""
-    if finding.severity is not Severity.NO_VOTE:
+    if finding.severity is not VoterSeverity.NO_VOTE:
         return finding
     if key in accepted:
-        return attrs.evolve(finding, severity=Severity.WARNING, what=f"{finding.what} This is accepted.")
+        return attrs.evolve(finding, severity=VoterSeverity.WARNING, what=f"{finding.what} This is accepted.")
     if handover is Handover.MIXED_QUORUM:  # the running controller repeats that check
         how = f"If it is intended, add {key} to {keys.ACCEPTED} in the controller's file"
     else:
@@ -167,7 +167,7 @@ def _listener_values(
 
 def _compare(
     new: ComparedSettings, old: ComparedSettings, handover: Handover
-) -> Iterator[tuple[str, MixedFinding]]:
+) -> Iterator[tuple[str, Incompatibility]]:
     """Yields each finding with the key that accepts it."""
     who = f"{_noun(new)} {new.node_id}"
     if handover is not Handover.MIGRATION:
@@ -194,15 +194,15 @@ def _noun(settings: ComparedSettings) -> str:
     return "Kafka's controller" if settings.is_kafka else "Quorate's controller"
 
 
-def _finding(who: str, difference: Difference, handover: Handover) -> MixedFinding:
+def _finding(who: str, difference: Difference, handover: Handover) -> Incompatibility:
     rule = rule_of(difference.key)
     what = _what(who, difference)
     if difference.blocks(handover):
         allows_more = rule.allows_more(*difference.texts)
-        return MixedFinding(
-            rule.code, Severity.NO_VOTE, what, why=rule.why, remedy=rule.remedy, allows_more=allows_more
+        return Incompatibility(
+            rule.code, VoterSeverity.NO_VOTE, what, why=rule.why, remedy=rule.remedy, allows_more=allows_more
         )
-    return MixedFinding("setting-differs", Severity.WARNING, what, why=rule.why, remedy=rule.remedy)
+    return Incompatibility("setting-differs", VoterSeverity.WARNING, what, why=rule.why, remedy=rule.remedy)
 
 
 def _what(who: str, difference: Difference) -> str:
@@ -233,21 +233,23 @@ def shown(key: str, value: str | None) -> str:
     return "set" if value is None or key in keys.SECRETS else one_line(value)
 
 
-def _plugin(who: str, difference: Difference, handover: Handover) -> MixedFinding:
+def _plugin(who: str, difference: Difference, handover: Handover) -> Incompatibility:
     what = _what(who, difference)
     is_python = difference.new not in ("", STANDARD_AUTHORIZER)
     if is_python and handover is Handover.MIXED_QUORUM:
         why = f"Kafka cannot run a Python class, so {DEPENDS_ON_LEADER}"
-        return MixedFinding(
+        return Incompatibility(
             "python-plugin",
-            Severity.NO_VOTE,
+            VoterSeverity.NO_VOTE,
             what,
             why=why,
             remedy="do without it while any voter is Kafka's",
         )
     if is_python:
         why = "what two classes decide cannot be compared"
-        return MixedFinding("python-plugin", Severity.UNKNOWN, what, why=why, remedy="test the Python class")
+        return Incompatibility(
+            "python-plugin", VoterSeverity.UNKNOWN, what, why=why, remedy="test the Python class"
+        )
     if handover is Handover.MIXED_QUORUM:
         remedy = "do without it on Kafka's controllers, or keep Quorate's controller a standby"
     elif difference.key in _REPLACEABLE:
@@ -256,29 +258,31 @@ def _plugin(who: str, difference: Difference, handover: Handover) -> MixedFindin
         remedy = "keep Kafka's controllers"
     what = f"{difference.name} is {shown(difference.key, difference.old)} on {_OLD}."
     why = f"Quorate cannot run a Java class, so {DEPENDS_ON_LEADER}"
-    return MixedFinding("java-plugin", Severity.NO_VOTE, what, why=why, remedy=remedy, allows_more=True)
+    return Incompatibility(
+        "java-plugin", VoterSeverity.NO_VOTE, what, why=why, remedy=remedy, allows_more=True
+    )
 
 
-def _hidden(names: Sequence[str], handover: Handover) -> MixedFinding:
+def _hidden(names: Sequence[str], handover: Handover) -> Incompatibility:
     remedies = {
         Handover.MIXED_QUORUM: "give each controller's file to `quorate quorum check-controller` with --kafka-config, "
         "on a host that has its truststores and secrets. Compare a JAAS file of the JVM by hand",
         Handover.IMPORT: "compare them by hand before you start the controller",
         Handover.MIGRATION: "run `quorate migrate plan` with --server-properties and --controller-config",
     }
-    return MixedFinding(
+    return Incompatibility(
         "hidden-settings",
-        Severity.UNKNOWN,
+        VoterSeverity.UNKNOWN,
         f"These settings were not compared with {_OLD}: {', '.join(names)}.",
         why="they must be equal, and their values are not visible from here",
         remedy=remedies[handover],
     )
 
 
-def _dynamic(names: Sequence[str]) -> MixedFinding:
-    return MixedFinding(
+def _dynamic(names: Sequence[str]) -> Incompatibility:
+    return Incompatibility(
         "dynamic-configs",
-        Severity.UNKNOWN,
+        VoterSeverity.UNKNOWN,
         f"Dynamic configs override the file of {_OLD}: {one_line(', '.join(names))}.",
         why="Quorate takes these keys only from its file, and does not follow their changes",
         remedy="keep the same values in the file of Quorate's controller",
@@ -287,13 +291,13 @@ def _dynamic(names: Sequence[str]) -> MixedFinding:
 
 def _listeners(
     who: str, new: ComparedSettings, old: ComparedSettings, handover: Handover
-) -> Iterator[tuple[str, MixedFinding]]:
+) -> Iterator[tuple[str, Incompatibility]]:
     is_mixed = handover is Handover.MIXED_QUORUM
     new_first, old_first = (next(iter(side.listeners), "") for side in (new, old))
     if new_first != old_first:
-        finding = MixedFinding(
+        finding = Incompatibility(
             "listener-name",
-            Severity.REFUSED if is_mixed else Severity.WARNING,
+            VoterSeverity.REFUSED if is_mixed else VoterSeverity.WARNING,
             f"{_NAMES} begins with {one_line(new_first)} on {who}, and with {one_line(old_first)} on {_OLD}.",
             why="the nodes look up the controllers' addresses by that name",
             remedy=f"use the same names, in the same order, also in listeners and {_PROTOCOLS}",
@@ -303,18 +307,18 @@ def _listeners(
             return
     for name, own, previous in _listener_pairs(new, old, handover):
         if own is None:
-            finding = MixedFinding(
+            finding = Incompatibility(
                 "listener-name",
-                Severity.NO_VOTE,
+                VoterSeverity.NO_VOTE,
                 f"The listener {one_line(name)} is on {_OLD}, but not on {who}.",
                 why="a broker that uses it could not reach a leader of Quorate",
                 remedy=f"add it to listeners and {_NAMES}",
             )
             yield _NAMES, finding
         elif own.protocol != previous.protocol:
-            finding = MixedFinding(
+            finding = Incompatibility(
                 "security-protocol",
-                Severity.REFUSED if is_mixed and name == old_first else Severity.NO_VOTE,
+                VoterSeverity.REFUSED if is_mixed and name == old_first else VoterSeverity.NO_VOTE,
                 f"The listener {one_line(name)} uses {own.protocol} on {who}, and {previous.protocol} on {_OLD}.",
                 why="a node connects to all controllers with one protocol",
                 remedy=f"give it the same protocol in {_PROTOCOLS}",
@@ -324,14 +328,14 @@ def _listeners(
         yield _NAMES, _further_listener(who, name, old)
 
 
-def _further_listener(who: str, name: str, old: ComparedSettings) -> MixedFinding:
+def _further_listener(who: str, name: str, old: ComparedSettings) -> Incompatibility:
     """Reports a listener that only the successor has. It is only a warning if the predecessor has a PLAINTEXT
     listener, which admits everybody.
     """
     is_open = any(listener.protocol == "PLAINTEXT" for listener in old.listeners.values())
-    return MixedFinding(
+    return Incompatibility(
         "setting-differs" if is_open else ADMISSION,
-        Severity.WARNING if is_open else Severity.NO_VOTE,
+        VoterSeverity.WARNING if is_open else VoterSeverity.NO_VOTE,
         f"The listener {one_line(name)} is on {who}, but not on {_OLD}.",
         why="it may admit clients that the other listeners keep out",
         remedy=f"remove it from listeners and {_NAMES}",

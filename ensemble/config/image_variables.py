@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from quorate.ensemble.config.unused_keys import reason
-from quorate.metadata.server.config.settings import SettingsWarning
+from quorate.metadata.server.config.settings import SettingProblem
 
 _JAAS: Final = "in the JAAS file that java.security.auth.login.config names"
 _REMEDIES: Final = {
@@ -32,14 +32,16 @@ _LINK: Final = "tcp://"
 _OFF_BY_DEFAULT: Final = re.compile(r"ZOO_(ENABLE_(QUORUM_)?AUTH|TLS_\w+_ENABLE)|ZOOKEEPER_SASL_ENABLED")
 
 
-def unused_image_variables(environment: Mapping[str, str]) -> list[SettingsWarning]:
+def unused_image_variables(environment: Mapping[str, str]) -> list[SettingProblem]:
     """Returns a warning for each variable that would configure an Apache ZooKeeper image."""
     warnings = []
     for name, value in sorted(environment.items()):
         remedy = reason(_REMEDIES, name)
         if remedy is not None and _is_setting(name, value.strip()):
             why = f"it is ignored: only container images of Apache's server read it. {remedy}, and unset the variable"
-            warnings.append(SettingsWarning(origin="the environment", key=name[:200], why=why))
+            warnings.append(
+                SettingProblem(origin="the environment", key=name[:200], why=why, is_warning=True)
+            )
     return warnings
 
 

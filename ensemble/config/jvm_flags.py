@@ -18,7 +18,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from quorate.metadata.server.config import files
-from quorate.metadata.server.config.settings import InvalidSettings, SettingsWarning, Text
+from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem, Text
 
 _VARIABLES: Final = ("JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "SERVER_JVMFLAGS", "JVMFLAGS", "_JAVA_OPTIONS")
 """The variables that hold JVM flags. A later one overrides an earlier one."""
@@ -82,10 +82,10 @@ def built_in_properties() -> dict[str, str]:
     return properties
 
 
-def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], list[SettingsWarning]]:
+def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], list[SettingProblem]]:
     """Returns all properties that the flags set. `directory` is that of zoo.cfg, if there is one."""
     variables = {name: Text(os.environ.get(name, ""), name) for name in (*os.environ, *_VARIABLES)}
-    warnings: list[SettingsWarning] = []
+    warnings: list[SettingProblem] = []
     folders = _script_folders(directory)
     for folder in folders:
         variables["ZOOCFGDIR"] = Text(str(folder.absolute()), "ZOOCFGDIR")
@@ -106,13 +106,13 @@ def read_jvm_flags(directory: pathlib.Path | None) -> tuple[dict[str, Text], lis
     return properties, warnings
 
 
-def unused_jvm_flags(environment: Mapping[str, str], remedy: str) -> list[SettingsWarning]:
+def unused_jvm_flags(environment: Mapping[str, str], remedy: str) -> list[SettingProblem]:
     """Returns the warnings about JVM flags in the environment, for a node that applies none of them."""
     variables = {name: Text(value, name) for name, value in environment.items()}
     return list(_unused(variables, {}, remedy))
 
 
-def _search_options(path: pathlib.Path, used: Mapping[str, Text]) -> Iterator[SettingsWarning]:
+def _search_options(path: pathlib.Path, used: Mapping[str, Text]) -> Iterator[SettingProblem]:
     """Warns of each property in a file of flags that is not in effect."""
     if not os.path.isfile(path):
         return
@@ -120,7 +120,7 @@ def _search_options(path: pathlib.Path, used: Mapping[str, Text]) -> Iterator[Se
         lines = files.read_text(path).splitlines()
     except InvalidSettings as error:
         why = f"it is ignored. {error.problems[0].why} {_MOVE_IT}"
-        yield SettingsWarning(origin=str(path), key="(the whole file)", why=why)
+        yield SettingProblem(origin=str(path), key="(the whole file)", why=why, is_warning=True)
         return
     for number, line in enumerate(lines, 1):
         if not line.lstrip().startswith("#"):
@@ -142,14 +142,14 @@ def _split(name: str, value: str) -> list[str]:
     return [_JVM_QUOTED.sub(lambda quoted: quoted[0][1:-1], flag) for flag in _JVM_FLAG.findall(value)]
 
 
-def _read_flags(name: str, text: Text, properties: dict[str, Text]) -> Iterator[SettingsWarning]:
+def _read_flags(name: str, text: Text, properties: dict[str, Text]) -> Iterator[SettingProblem]:
     """Adds the -D flags of one variable to `properties`. Warns of server properties that it cannot evaluate."""
     for flag in _split(name, text.value):
         if match := _PROPERTY.search(flag):
             key, _, value = flag[match.start() + 2 :].partition("=")
             if match.start() or _NEEDS_SHELL.search(value):
                 why = _NOT_READ.format(_why_unknown(value))
-                yield SettingsWarning(origin=text.origin, key=key[:200], why=why)
+                yield SettingProblem(origin=text.origin, key=key[:200], why=why, is_warning=True)
             else:
                 properties[key] = Text(value, text.origin)
         elif flag.startswith("-D"):  # The JAAS file may refer to it.
@@ -167,9 +167,7 @@ def _why_unknown(value: str) -> str:
     return "only a shell can work out this flag"
 
 
-def _unused(
-    variables: Mapping[str, Text], used: Mapping[str, Text], remedy: str
-) -> Iterator[SettingsWarning]:
+def _unused(variables: Mapping[str, Text], used: Mapping[str, Text], remedy: str) -> Iterator[SettingProblem]:
     """Yields a warning for each ZooKeeper or security property in the variables that is not in effect."""
     for name, text in variables.items():
         if name in _NOT_FOR_SERVERS:
@@ -185,16 +183,16 @@ def _unused(
                 why = (
                     "it is ignored: only a JVM has this property. See docs/security.md for the settings here"
                 )
-            yield SettingsWarning(origin=text.origin, key=key[:200], why=why)
+            yield SettingProblem(origin=text.origin, key=key[:200], why=why, is_warning=True)
         if _HOLDS_FLAGS.search(name) and _FILE_OF_FLAGS.search(text.value):
             why = f"it is ignored: the file that {name} names is not read. {remedy}"
-            yield SettingsWarning(origin=text.origin, key="(a file of flags)", why=why)
+            yield SettingProblem(origin=text.origin, key="(a file of flags)", why=why, is_warning=True)
         if _HOLDS_FLAGS.search(name) and _OUTPUT_OF_COMMAND.search(text.value):
             why = f"it is ignored: the command in {name} is not run for its flags. {remedy}"
-            yield SettingsWarning(origin=text.origin, key="(a command)", why=why)
+            yield SettingProblem(origin=text.origin, key="(a command)", why=why, is_warning=True)
 
 
-def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[SettingsWarning]:
+def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[SettingProblem]:
     """Applies a script's plain assignments to `variables`. Warns of other statements that may set flags."""
     depth, room = 0, _MAX_CHARACTERS
     try:
@@ -215,11 +213,11 @@ def _read_script(path: pathlib.Path, variables: dict[str, Text]) -> Iterator[Set
                     variables[name], room = Text(value, origin), room - len(value)
             elif _may_set_flags(tokens):
                 why = _NOT_READ.format("only plain assignments outside of conditions are read")
-                yield SettingsWarning(origin=origin, key="(this line)", why=why)
+                yield SettingProblem(origin=origin, key="(this line)", why=why, is_warning=True)
     except (InvalidSettings, ValueError) as error:
         why = error.problems[0].why if isinstance(error, InvalidSettings) else str(error)
         why = _NOT_READ.format(why[0].lower() + why[1:].removesuffix("."))
-        yield SettingsWarning(origin=str(path), key="(the rest of the file)", why=why)
+        yield SettingProblem(origin=str(path), key="(the rest of the file)", why=why, is_warning=True)
 
 
 def _may_set_flags(tokens: list[str]) -> bool:

@@ -24,13 +24,7 @@ from quorate.ensemble.config.jvm_flags import built_in_properties, is_server_pro
 from quorate.ensemble.config.values import MAX_INT, parse_number, parse_switch
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.server.config import files
-from quorate.metadata.server.config.settings import (
-    InvalidSettings,
-    Problem,
-    SettingsWarning,
-    Text,
-    closest_key,
-)
+from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem, Text, closest_key
 
 _HARMLESS_FLAGS: Final = ("znode.container.checkIntervalMs", "readonlymode.enabled")
 """The JVM flags whose invalid values fall back to the default, as in Java."""
@@ -54,9 +48,9 @@ class KeyReader:
     """The keys of one member, from its zoo.cfg, the command line and the JVM's flags."""
 
     def __init__(self, path: pathlib.Path, overrides: Mapping[str, str]) -> None:
-        self.problems: Final[dict[str, Problem]] = {}
+        self.problems: Final[dict[str, SettingProblem]] = {}
         """The first problem of each key. Any problem stops the start."""
-        self.warnings: Final[list[SettingsWarning]] = []
+        self.warnings: Final[list[SettingProblem]] = []
         self.texts: Final[dict[str, Text]] = {}
         """The value of each key with its origin, by the key without the prefix `zookeeper.`."""
         self._file = str(path)
@@ -78,7 +72,9 @@ class KeyReader:
         for repeated in properties.warnings:
             if repeated.key.startswith("server."):
                 why = "It is given twice. Each member needs an id of its own."
-                self.problems[repeated.key] = Problem(origin=repeated.origin, key=repeated.key, why=why)
+                self.problems[repeated.key] = SettingProblem(
+                    origin=repeated.origin, key=repeated.key, why=why
+                )
             else:
                 self.warnings.append(attrs.evolve(repeated, why="it is given twice; the last value is used"))
         return properties.texts
@@ -186,7 +182,9 @@ class KeyReader:
         else:
             value = text.value[:_MAX_SHOWN]
         origin = self._file if text is None else text.origin
-        self.problems.setdefault(key, Problem(origin=origin, key=key[:_MAX_SHOWN], value=value, why=why))
+        self.problems.setdefault(
+            key, SettingProblem(origin=origin, key=key[:_MAX_SHOWN], value=value, why=why)
+        )
 
     def refuse(self, key: str, why: str, *, hide: bool = False) -> None:
         """Notes a problem for a key that asks for something that is not offered.
@@ -207,7 +205,9 @@ class KeyReader:
         self._warn_at(self.texts[key], key, why)
 
     def _warn_at(self, text: Text, key: str, why: str) -> None:
-        self.warnings.append(SettingsWarning(origin=text.origin, key=key[:_MAX_SHOWN], why=why))
+        self.warnings.append(
+            SettingProblem(origin=text.origin, key=key[:_MAX_SHOWN], why=why, is_warning=True)
+        )
 
     def judge_unused_keys(self) -> None:
         """Ignores or rejects each unused key. Call it after all other keys have been read."""

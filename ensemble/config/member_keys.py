@@ -12,7 +12,7 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.network.addresses import Address, is_wildcard, parse_bind_address
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.server.config import files
-from quorate.metadata.server.config.settings import InvalidSettings, Problem
+from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem
 
 _SERVER_KEYS: Final = r"server\..*"
 _NO_ID: Final = "-1"
@@ -94,7 +94,7 @@ def read_member_id(
         if not servers or member_id in servers or has_invalid_line:
             return member_id
         why = f"It says {member_id}, but there is no line server.{member_id}. The members are {listed_ids}."
-    keys.problems["myid"] = Problem(origin=str(path), key="myid", why=why)
+    keys.problems["myid"] = SettingProblem(origin=str(path), key="myid", why=why)
     return fallback
 
 

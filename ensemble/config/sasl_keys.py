@@ -17,7 +17,7 @@ from quorate.metadata.network.security import jaas
 from quorate.metadata.network.security.kerberos import library
 from quorate.metadata.network.security.kerberos.names import DEFAULT_RULES, NameMapping, Rules, parse_rules
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
-from quorate.metadata.server.config.settings import SettingsWarning
+from quorate.metadata.server.config.settings import SettingProblem
 
 JAAS_FILE: Final = "java.security.auth.login.config"
 QUORUM_SERVER_SECTION: Final = "quorum.auth.server.saslLoginContext"
@@ -69,7 +69,7 @@ def _warn_of_default_file(keys: KeyReader) -> None:
     path = os.path.join(home, ".java.login.config")
     if os.path.isfile(path):
         why = f"it is ignored. If it is meant for this server, name it in {JAAS_FILE}"
-        keys.warnings.append(SettingsWarning(origin=path, key="(the whole file)", why=why))
+        keys.warnings.append(SettingProblem(origin=path, key="(the whole file)", why=why, is_warning=True))
 
 
 def _read_jaas_file(keys: KeyReader, value: str, section: str) -> ClientSaslSettings:

@@ -19,7 +19,7 @@ from quorate.ensemble.config.member_config import MemberConfig
 from quorate.ensemble.config.values import MAX_INT, parse_host, parse_switch
 from quorate.metadata.network.addresses import Address, is_wildcard
 from quorate.metadata.network.security.file_names import parse_path
-from quorate.metadata.server.config.settings import InvalidSettings, SettingsWarning
+from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem
 from quorate.metadata.zookeeper.sessions import TICK_MS
 
 OWN_KEYS: Final = {
@@ -37,7 +37,7 @@ _OWN_FILE: Final = re.compile(r"meta\.properties|(snapshot|journal)\.[0-9a-f]{16
 
 def read_zoo_cfg(
     path: pathlib.Path, overrides: Mapping[str, str] | None = None
-) -> tuple[MemberConfig, list[SettingsWarning]]:
+) -> tuple[MemberConfig, list[SettingProblem]]:
     """Returns the member's configuration, and the warnings about it.
 
     `overrides` are the keys from the command line. Relative paths begin at the working directory, as in Apache's

@@ -10,7 +10,13 @@ from collections.abc import Callable, Iterable
 import attrs
 
 from quorate.metadata.server.config import providers as config_providers
-from quorate.metadata.server.config.settings import InvalidSettings, Problem, RawSettings, Reader, closest_key
+from quorate.metadata.server.config.settings import (
+    InvalidSettings,
+    RawSettings,
+    Reader,
+    SettingProblem,
+    closest_key,
+)
 from quorate.metadata.server.config.unused_keys import check_unknown
 from quorate.metadata.zookeeper.client.connect_settings import (
     IGNORED,
@@ -46,7 +52,7 @@ def zookeeper_settings(
     warn(str(problem) for problem in config_providers.unresolved(raw) if problem.key in KEYS)
     texts = {key: text.value.strip() for key, text in raw.texts.items()}
     reader = Reader(raw)
-    problems: list[Problem] = []
+    problems: list[SettingProblem] = []
 
     def reject(key: str, why: str) -> None:
         if key == SET_ACL:
@@ -54,7 +60,7 @@ def zookeeper_settings(
         if any(problem.key == key for problem in problems):
             return
         value = "[hidden]" if key in SECRET and key in texts else texts.get(key)
-        problems.append(Problem(origin=raw.file, key=key, value=value, why=why))
+        problems.append(SettingProblem(origin=raw.file, key=key, value=value, why=why))
 
     for key in texts:
         if key in _UNSUPPORTED and key not in _KNOWN:
@@ -78,7 +84,7 @@ def require_credentials_for_acls(settings: ConnectSettings, given: RawSettings) 
     """Raises `InvalidSettings` if new znodes are to be restricted to the client, but it has no credentials."""
     if settings.acl == KafkaAcls(set_acl=True) and not authenticates(settings):
         why = "it requires SASL credentials or a client certificate; add one, or remove this key"
-        raise InvalidSettings([Problem(origin=given.file, key=SET_ACL, value="true", why=why)])
+        raise InvalidSettings([SettingProblem(origin=given.file, key=SET_ACL, value="true", why=why)])
 
 
 def reject_foreign_keys(given: RawSettings) -> None:
@@ -94,6 +100,6 @@ def reject_foreign_keys(given: RawSettings) -> None:
             advice = (
                 "the keys begin with `zookeeper.`" if suggestion is None else f"did you mean {suggestion}?"
             )
-            problems.append(Problem(origin=given.file, key=key, why=f"it is unknown; {advice}"))
+            problems.append(SettingProblem(origin=given.file, key=key, why=f"it is unknown; {advice}"))
     if problems:
         raise InvalidSettings(problems)

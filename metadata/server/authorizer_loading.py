@@ -6,7 +6,7 @@ from quorate.metadata.server.access.authorizer import is_python_class
 from quorate.metadata.server.access.hook import AuthorizerHook
 from quorate.metadata.server.config.node import NodeConfig
 from quorate.metadata.server.config.python_classes import import_class
-from quorate.metadata.server.config.settings import InvalidSettings, Problem
+from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem
 
 
 def load_hook(config: NodeConfig) -> AuthorizerHook | None:
@@ -27,7 +27,7 @@ def load_hook(config: NodeConfig) -> AuthorizerHook | None:
                 raise TypeError("its method configure must not be async")
             authorizer.configure({**config.static, **config.authorizer_configs})
     except (Exception, SystemExit) as error:  # it is the operator's code
-        problem = Problem(
+        problem = SettingProblem(
             origin="the configuration",
             key="authorizer.class.name",
             value=config.authorizer_class,

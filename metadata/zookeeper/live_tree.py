@@ -9,10 +9,10 @@ from typing import Final, Protocol, TypeVar
 
 import attrs
 
+from quorate.metadata.findings import Category
 from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.categories import category_of
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.znodes import Tree, Znode
 
 T = TypeVar("T")

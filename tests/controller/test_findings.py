@@ -8,7 +8,13 @@ import trio
 import trio.testing
 from structlog.testing import capture_logs
 
-from quorate.controller.findings import FORGET_AFTER_MS, MAX_REMEMBERED, RETURNS_LOGGED, Finding, FindingsLog
+from quorate.controller.findings import (
+    FORGET_AFTER_MS,
+    MAX_REMEMBERED,
+    RETURNS_LOGGED,
+    FindingsLog,
+    HealthProblem,
+)
 from quorate.controller.findings_watch import FindingsWatch
 from quorate.metadata.acls.permissions import Operation
 from quorate.metadata.protocol.brokers import Listener, UnregisterBrokerRequest
@@ -28,7 +34,7 @@ def leading(*broker_ids: int, **settings: Any) -> HostedController:
     return node
 
 
-def findings(node: HostedController) -> list[Finding]:
+def findings(node: HostedController) -> list[HealthProblem]:
     return FindingsWatch(node.config, node.machine).findings()
 
 
@@ -254,7 +260,7 @@ async def test_the_log_has_each_finding_about_brokers_when_it_appears(
 
 
 def test_a_finding_that_comes_and_goes_is_logged_a_few_times_and_again_after_a_long_absence() -> None:
-    log, one = FindingsLog(), [Finding("subject", "Text.")]
+    log, one = FindingsLog(), [HealthProblem("subject", "Text.")]
     assert log.news(one, 0) == ["Text."]
     assert log.news(one, 2 * FORGET_AFTER_MS) == []
     times_ms = range(2 * FORGET_AFTER_MS, 5 * FORGET_AFTER_MS, 15_000)
@@ -268,6 +274,6 @@ def test_a_finding_that_comes_and_goes_is_logged_a_few_times_and_again_after_a_l
 
 def test_ever_new_findings_fill_neither_the_log_nor_the_memory() -> None:
     log = FindingsLog()
-    lines = [log.news([Finding((turn, n), "") for n in range(20)], turn) for turn in range(100)]
+    lines = [log.news([HealthProblem((turn, n), "") for n in range(20)], turn) for turn in range(100)]
     assert sum(map(len, lines)) == MAX_REMEMBERED
-    assert log.news([Finding("later", "Text.")], 2 * FORGET_AFTER_MS) == ["Text."]
+    assert log.news([HealthProblem("later", "Text.")], 2 * FORGET_AFTER_MS) == ["Text."]

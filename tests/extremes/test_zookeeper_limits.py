@@ -7,12 +7,12 @@ from hypothesis import strategies as st
 from quorate.controller.handlers import migration_guard
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.findings import Category
 from quorate.metadata.protocol import quotas, tokens, topics
 from quorate.metadata.protocol.table import has_error
 from quorate.metadata.records import MigrationOrder
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Put, Writer
 from tests.controller.migration.stages import copied
 from tests.extremes.client import SETTINGS, Client

@@ -10,8 +10,8 @@ from trio.testing import MockClock
 
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.findings import Severity
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from tests.metadata.zookeeper.faulty import Call, Fault
 from tests.rigs.sizes import size
 from tests.zookeeper_mode.cluster import (

@@ -45,10 +45,11 @@ from quorate.admin.text.wording import plural
 from quorate.controller.migration.broker_settings import settings_issues
 from quorate.controller.migration.plan import Estimate, Plan, PlanOptions, Sample, planned
 from quorate.controller.mixed.compared_settings import ComparedSettings, Texts
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.server.config import files as config_files
 from quorate.metadata.server.config import providers
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, IssueCollector, Severity, in_order
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector, in_order
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 
@@ -245,7 +246,7 @@ def _plan_offline(
     raise_blockers(issues)
 
 
-def _with_brokers_zookeeper(issue: Issue, files: Mapping[str, Mapping[str, str]], source: str) -> Issue:
+def _with_brokers_zookeeper(issue: Finding, files: Mapping[str, Mapping[str, str]], source: str) -> Finding:
     """If the issue is that the tree has no cluster, suggests a broker's zookeeper.connect as its remedy."""
     if (issue.code, issue.path) == ("no-znode", paths.CLUSTER_ID):
         for path, settings in files.items():
@@ -275,10 +276,10 @@ def _foreseen(
     lost: frozenset[int],
     of: ControllersOf,
     choices: ControllerChoices,
-) -> list[Issue]:
+) -> list[Finding]:
     """Predicts the issues that `convert` and `prepare` will report."""
     olds = {path: surveyed.old_config(log_dirs.configured_id(file), file) for path, file in files.items()}
-    issues = IssueCollector(frozenset(), forecast(surveyed, olds))
+    issues = FindingCollector(frozenset(), forecast(surveyed, olds))
     check_absent(surveyed.reading, lost, issues)
     check_lost(surveyed.reading, lost, surveyed.reading.brokers, issues)
     for path, old in olds.items():

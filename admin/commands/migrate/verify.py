@@ -26,12 +26,12 @@ from quorate.controller.migration.checks import Facts, Outcome
 from quorate.controller.migration.difference import Difference
 from quorate.controller.migration.verify import Phase, Verification, VerifyOptions
 from quorate.controller.migration.verify import verify as compare
+from quorate.metadata.findings import Category
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import read_meta
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_migration
 from quorate.metadata.zookeeper.znodes import Tree
 

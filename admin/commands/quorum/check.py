@@ -20,17 +20,17 @@ from quorate.admin.mixed_quorum.file_check import ControllerFile, Verdict, check
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile, Place, WrittenFile, read_kafka_file, write_from
 from quorate.admin.mixed_quorum.new_directory import unit_advice
 from quorate.admin.text.wording import printable
-from quorate.controller.mixed.findings import Severity
+from quorate.controller.mixed.findings import VoterSeverity
 from quorate.library.cluster.access import ClientSettings
 from quorate.metadata.explained import ExplainedError, error_text
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import parse_server
 
 _LABELS: Final = {
-    Severity.REFUSED: "Refused",
-    Severity.NO_VOTE: "Cannot vote yet",
-    Severity.WARNING: "Warning",
-    Severity.UNKNOWN: "Not checked",
+    VoterSeverity.REFUSED: "Refused",
+    VoterSeverity.NO_VOTE: "Cannot vote yet",
+    VoterSeverity.WARNING: "Warning",
+    VoterSeverity.UNKNOWN: "Not checked",
 }
 
 KafkaConfigOption = Annotated[
@@ -243,7 +243,7 @@ def _conclusion(verdict: Verdict) -> Iterator[str]:
     if not verdict.allows(voting=False):
         return
     name = f"Controller {verdict.node_id}"
-    is_complete = all(finding.severity is not Severity.UNKNOWN for finding in verdict.findings)
+    is_complete = all(finding.severity is not VoterSeverity.UNKNOWN for finding in verdict.findings)
     caveat = "" if is_complete else ", as far as it was checked"
     if not verdict.allows(voting=True):
         if not verdict.replaces_voter:

@@ -21,7 +21,7 @@ from quorate.admin.directories.backup import read_backup
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.kafka_disks import log_dirs, segments
 from quorate.admin.kafka_disks.checked_files import content_digest
-from quorate.admin.kafka_disks.host_blockers import Blocked, Blocker, raise_if_any
+from quorate.admin.kafka_disks.host_blockers import Blocked, host_blocker, raise_if_any
 from quorate.admin.kafka_disks.journal import REVERTED, Journal, journal_bytes
 from quorate.admin.kafka_disks.log_dirs import METADATA_LOG, Broker, LogDir, Progress
 from quorate.admin.kafka_disks.meta_properties import META
@@ -34,6 +34,7 @@ from quorate.admin.offline_migration.repairs.damage import Holding, Log, read_ho
 from quorate.admin.offline_migration.repairs.exchange import Exchange
 from quorate.admin.offline_migration.repairs.replacement import Replacement
 from quorate.admin.text.wording import plural
+from quorate.metadata.findings import Finding
 
 
 @attrs.frozen(kw_only=True)
@@ -118,7 +119,7 @@ def repair_brokers(order: RepairRequest, *, dry_run: bool, progress: Progress) -
             repairs = _decide(order, exchange, progress)
         except Unreadable as error:
             remedy = "put the directory back from the disk's snapshot, or copy it again"
-            blocker = Blocker(code="unreadable", path=error.path, words=error.why, remedy=remedy)
+            blocker = host_blocker(code="unreadable", path=error.path, message=error.why, remedy=remedy)
             raise Blocked(None, [blocker]) from None
         if not dry_run:
             _apply(repairs, order, exchange, progress)
@@ -181,10 +182,10 @@ def _examine(broker: Broker, order: RepairRequest, progress: Progress) -> Broker
             for log_dir in broker.directories
         )
     ):
-        blocker = Blocker(
+        blocker = host_blocker(
             code="other-manifest",
             path=str(broker.config),
-            words="the manifest is not for this broker with these log directories",
+            message="the manifest is not for this broker with these log directories",
             remedy="give the manifest of the last `convert`, and the file that `inspect` had",
         )
         raise Blocked(broker.id, [blocker])
@@ -216,26 +217,29 @@ def _with_sources(repair: BrokerRepair, local: Mapping[str, Log], exchange: Exch
     return attrs.evolve(repair, replacements=replacements, lacks=lacks)
 
 
-def _obstacles(repair: BrokerRepair, order: RepairRequest) -> Iterator[Blocker]:
+def _obstacles(repair: BrokerRepair, order: RepairRequest) -> Iterator[Finding]:
     for planned in repair.replacements:
         if planned.new_messages and not order.sets_aside_new_messages:
-            yield Blocker(
+            yield host_blocker(
                 code="new-messages",
                 path=planned.path,
-                words=f"clients have written {plural(planned.new_messages, 'message')} at the offsets of the old ones",
+                message=f"clients have written {plural(planned.new_messages, 'message')} "
+                "at the offsets of the old ones",
                 remedy="add --set-aside-new-messages: their files are kept, but no broker serves them",
             )
     owners = Counter(stray.path for holding in repair.holdings for stray in holding.strays)
     for path in (path for path, count in owners.items() if count > 1):
         message = "Kafka has cut its name, which now fits several topics"
         remedy = "move its topic's empty replica out of the log directory, and give this directory that name"
-        yield Blocker(code="ambiguous-stray", path=path, words=message, remedy=remedy)
+        yield host_blocker(code="ambiguous-stray", path=path, message=message, remedy=remedy)
     for directory in repair.broker.directories if repair.has_run else ():
         aside = pathlib.Path(order.aside_of(directory.path))
         existing = next(path for path in (aside, *aside.parents) if path.exists())
         if not existing.is_dir() or not os.access(existing, os.W_OK):
             message = "this folder for the replaced replicas cannot be written"
-            yield Blocker(code="owner", path=str(aside), words=message, remedy="name another with --aside")
+            yield host_blocker(
+                code="owner", path=str(aside), message=message, remedy="name another with --aside"
+            )
 
 
 def _apply(

@@ -16,7 +16,7 @@ import attrs
 
 from quorate.admin.kafka_disks import log_dirs, segments
 from quorate.admin.kafka_disks.checked_files import content_digest
-from quorate.admin.kafka_disks.host_blockers import Blocker, raise_if_any
+from quorate.admin.kafka_disks.host_blockers import host_blocker, raise_if_any
 from quorate.admin.kafka_disks.log_dirs import START_OFFSETS, LogDir, Progress
 from quorate.admin.kafka_disks.segments import Batch, Unreadable
 from quorate.admin.offline_migration import host_files
@@ -59,7 +59,7 @@ def undelete_broker(
     raise_if_any(
         broker.id,
         (
-            Blocker(code="other-manifest", path=log_dir.path, words=message, remedy=remedy)
+            host_blocker(code="other-manifest", path=log_dir.path, message=message, remedy=remedy)
             for log_dir in broker.directories
             if (kept := log_dir.journal or log_dir.reverted) is None or kept.manifest != digest
         ),

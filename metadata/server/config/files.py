@@ -16,9 +16,8 @@ from typing import Any, Final
 from quorate.metadata.server.config.settings import (
     INVISIBLE,
     InvalidSettings,
-    Problem,
     RawSettings,
-    SettingsWarning,
+    SettingProblem,
     Text,
     bare_value,
 )
@@ -86,12 +85,12 @@ def read_text(path: pathlib.Path) -> str:
     invalid_byte = _INVALID_BYTE.search(content)
     if invalid_byte is not None:
         line = len(_LINE_END.findall(content, 0, invalid_byte.start())) + 1
-        raise InvalidSettings([Problem(origin=f"{path}:{line}", key="(this line)", why=_NOT_UTF8)])
+        raise InvalidSettings([SettingProblem(origin=f"{path}:{line}", key="(this line)", why=_NOT_UTF8)])
     return content
 
 
 def unreadable(file: str, why: str) -> InvalidSettings:
-    return InvalidSettings([Problem(origin=file, key="(the whole file)", why=why)])
+    return InvalidSettings([SettingProblem(origin=file, key="(the whole file)", why=why)])
 
 
 _RETYPE: Final = "Retype the line: text that is copied from a web page often has such characters"
@@ -126,7 +125,7 @@ def _content(path: pathlib.Path) -> str:
 
 def _check_encoding(texts: Mapping[str, Text]) -> None:
     problems = [
-        Problem(origin=text.origin, key=_INVALID_BYTE.sub("?", key), why=_NOT_UTF8)
+        SettingProblem(origin=text.origin, key=_INVALID_BYTE.sub("?", key), why=_NOT_UTF8)
         for key, text in texts.items()
         if _INVALID_BYTE.search(key + text.value)
     ]
@@ -168,9 +167,9 @@ def _toml_settings(content: str, file: str) -> RawSettings:
         text, origin = _toml_text(value), f"{file}:{lines[key]}"
         if text is None:
             why = "The value must be a string, a number, true, false, or a list of these."
-            problems.append(Problem(origin=origin, key=key, why=why))
+            problems.append(SettingProblem(origin=origin, key=key, why=why))
         elif key in texts:
-            problems.append(Problem(origin=origin, key=key, why="It is given twice."))
+            problems.append(SettingProblem(origin=origin, key=key, why="It is given twice."))
         else:
             texts[key] = Text(text, origin)
     if problems:
@@ -241,8 +240,8 @@ _ESCAPED = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 def parse_properties(content: str, file: str) -> RawSettings:
     """Parses text as java.util.Properties does, with comments, three separators, continued lines and escapes."""
     texts: dict[str, Text] = {}
-    warnings: list[SettingsWarning] = []
-    problems: list[Problem] = []
+    warnings: list[SettingProblem] = []
+    problems: list[SettingProblem] = []
     number = 1
     # The line break at the end keeps a last line that ends with a backslash, as in Java.
     for match in _LOGICAL_LINE.finditer(content + "\n"):
@@ -260,14 +259,14 @@ def parse_properties(content: str, file: str) -> RawSettings:
             if INVISIBLE.search(pair[1]):
                 raise ValueError(f"The key contains an invisible character. {_RETYPE}")
         except ValueError as error:
-            problems.append(Problem(origin=origin, key=pair[1], why=f"{error}."))
+            problems.append(SettingProblem(origin=origin, key=pair[1], why=f"{error}."))
             continue
         if _SPACE_AFTER_BACKSLASH.search(pair[2]):
             why = "A backslash continues a value only if its line ends with it. Remove the spaces after it."
-            problems.append(Problem(origin=origin, key=key, why=why))
+            problems.append(SettingProblem(origin=origin, key=key, why=why))
         if key in texts:
             why = "it is given twice; the last value is used, as in Kafka"
-            warnings.append(SettingsWarning(origin=origin, key=key, why=why))
+            warnings.append(SettingProblem(origin=origin, key=key, why=why, is_warning=True))
         texts[key] = text
     if problems:
         raise InvalidSettings(problems)

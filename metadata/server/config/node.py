@@ -51,7 +51,7 @@ from quorate.metadata.server.config.quorum import QuorumSettings
 from quorate.metadata.server.config.settings import (
     OWN_PREFIX,
     Reader,
-    SettingsWarning,
+    SettingProblem,
     at_least,
     own_setting,
     plugin_setting,
@@ -275,7 +275,7 @@ class NodeConfig:
     @classmethod
     def load(
         cls, path: pathlib.Path, environ: Mapping[str, str], host_name: str | None = None
-    ) -> tuple[Self, tuple[SettingsWarning, ...]]:
+    ) -> tuple[Self, tuple[SettingProblem, ...]]:
         """Loads a file, with the overrides of the environment. `host_name`: for listeners without a host.
 
         Raises:
@@ -286,7 +286,7 @@ class NodeConfig:
     @classmethod
     def from_file(
         cls, raw: settings.RawSettings, environ: Mapping[str, str], host_name: str | None = None
-    ) -> tuple[Self, tuple[SettingsWarning, ...]]:
+    ) -> tuple[Self, tuple[SettingProblem, ...]]:
         """Loads the settings of a file that was already read, as `load` does. A pipe can be read only once."""
         raw = settings.overlay(raw, environ, cls.known_keys())
         return cls.from_raw(config_providers.resolved(raw, environ), host_name)
@@ -298,7 +298,7 @@ class NodeConfig:
         host_name: str | None = None,
         *,
         also_used: Collection[str] = (),
-    ) -> tuple[Self, tuple[SettingsWarning, ...]]:
+    ) -> tuple[Self, tuple[SettingProblem, ...]]:
         """Validates raw settings. `also_used`: keys that another component reads from the same file.
 
         Raises:

@@ -17,13 +17,7 @@ import attrs
 
 from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.server.config.files import read_properties, read_text
-from quorate.metadata.server.config.settings import (
-    InvalidSettings,
-    Problem,
-    RawSettings,
-    SettingsWarning,
-    Text,
-)
+from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, SettingProblem, Text
 
 PREFIX: Final = "config.providers."
 _NAMES: Final = "config.providers"
@@ -52,11 +46,11 @@ def resolved(raw: RawSettings, environ: Mapping[str, str]) -> RawSettings:
     return attrs.evolve(expanded, warnings=(*expanded.warnings, *warnings)) if warnings else expanded
 
 
-def unresolved(raw: RawSettings) -> list[SettingsWarning]:
+def unresolved(raw: RawSettings) -> list[SettingProblem]:
     """A warning for each key of resolved settings whose value still has a placeholder."""
     why = "its ${…} is taken as plain text: " + (_NOT_REPLACED if _NAMES in raw.texts else _NO_PROVIDERS)
     return [
-        SettingsWarning(origin=text.origin, key=key, why=why)
+        SettingProblem(origin=text.origin, key=key, why=why, is_warning=True)
         for key, text in raw.texts.items()
         if has_placeholder(key, text.value)
     ]
@@ -94,13 +88,13 @@ def _can_reread(text: Text) -> bool:
 
 
 def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict[str, Text]:
-    problems: list[Problem] = []
+    problems: list[SettingProblem] = []
     providers: dict[str, _Lookup] = {}
     for name in filter(None, (part.strip() for part in names.cleaned.split(","))):
         try:
             providers[name] = _provider(name, raw, environ)
         except ValueError as error:
-            problems.append(Problem(origin=names.origin, key=f"{PREFIX}{name}.class", why=f"{error}."))
+            problems.append(SettingProblem(origin=names.origin, key=f"{PREFIX}{name}.class", why=f"{error}."))
     texts = {
         key: text if key.startswith(_NAMES) else _replaced(key, text, providers, problems)
         for key, text in raw.texts.items()
@@ -110,7 +104,7 @@ def _provided(raw: RawSettings, names: Text, environ: Mapping[str, str]) -> dict
     return texts
 
 
-def _replaced(key: str, text: Text, providers: Mapping[str, _Lookup], problems: list[Problem]) -> Text:
+def _replaced(key: str, text: Text, providers: Mapping[str, _Lookup], problems: list[SettingProblem]) -> Text:
     files: dict[pathlib.Path, None] = {}
 
     def look_up(match: re.Match[str]) -> str:
@@ -122,7 +116,7 @@ def _replaced(key: str, text: Text, providers: Mapping[str, _Lookup], problems: 
         except ValueError as error:
             # The text around the placeholder may be a secret.
             shown = match[0] if match[0] == text.value else f"…{match[0]}…"
-            problems.append(Problem(origin=text.origin, key=key, value=shown, why=f"{error}."))
+            problems.append(SettingProblem(origin=text.origin, key=key, value=shown, why=f"{error}."))
             return match[0]
         if file is not None:
             files[file] = None

@@ -4,8 +4,8 @@
 type, default, allowed values, unit and description. Most keys are Kafka's, and take these from Kafka's definitions
 (`metadata.configs`).
 
-`Reader` converts the values and collects every `Problem`, so that an operator sees all of them at once. A node's fields
-are declared with `setting()`, in `node`, `controller.config` and `broker.config`.
+`Reader` converts the values and collects every `SettingProblem`, so that an operator sees all of them at once. A node's
+fields are declared with `setting()`, in `node`, `controller.config` and `broker.config`.
 """
 
 import functools
@@ -34,15 +34,21 @@ OWN_PREFIX: Final = "quorate."
 
 
 @attrs.frozen(kw_only=True)
-class Problem:
-    """An error that keeps a node from starting. `origin`: the file or variable. `value`: None if none is shown."""
+class SettingProblem:
+    """An error or a warning about one configuration key."""
 
     origin: str
+    """The file or environment variable that sets the key."""
     key: str
     value: str | None = None
+    """The value to show in an error; None if none is shown."""
     why: str
+    is_warning: bool = False
+    """Whether the node can start despite the problem."""
 
     def __str__(self) -> str:
+        if self.is_warning:
+            return f"{self.origin}: {self.key}: {self.why}"
         assignment = self.key if self.value is None else f"{self.key} = {self.value}"
         return f"{self.origin}: {assignment}\n    {self.why}"
 
@@ -55,7 +61,7 @@ class InvalidSettings(ExplainedError):
 
     kind = Kind.SETTINGS
 
-    def __init__(self, problems: Iterable[Problem], warnings: Iterable["SettingsWarning"] = ()) -> None:
+    def __init__(self, problems: Iterable[SettingProblem], warnings: Iterable[SettingProblem] = ()) -> None:
         self.problems = tuple(problems)
         count = "1 problem" if len(self.problems) == 1 else f"{len(self.problems)} problems"
         lines = [*map(str, self.problems), *(f"warning: {warning}" for warning in warnings)]
@@ -68,18 +74,6 @@ class InvalidSettings(ExplainedError):
     def text(self) -> str:
         """Formats the error. Each problem starts with its file and line number, where editors look for them."""
         return f"{self.what.removesuffix('.')}:\n{self.why}"
-
-
-@attrs.frozen(kw_only=True)
-class SettingsWarning:
-    """A problem that does not keep the node from starting."""
-
-    origin: str
-    key: str
-    why: str
-
-    def __str__(self) -> str:
-        return f"{self.origin}: {self.key}: {self.why}"
 
 
 # --- raw values
@@ -110,8 +104,8 @@ class RawSettings:
 
     file: str
     texts: Mapping[str, Text]
-    warnings: tuple[SettingsWarning, ...] = ()
-    problems: tuple[Problem, ...] = ()
+    warnings: tuple[SettingProblem, ...] = ()
+    problems: tuple[SettingProblem, ...] = ()
     """Problems found by `cleaned`. These keys are still validated, and a problem found then takes precedence."""
 
     @classmethod
@@ -129,7 +123,7 @@ class RawSettings:
             if text.bare is not None and is_strict(key):
                 texts[key] = Text(text.bare, text.origin)
                 problems.append(
-                    Problem(origin=text.origin, key=key, value=text.value, why=_why_not_bare(text))
+                    SettingProblem(origin=text.origin, key=key, value=text.value, why=_why_not_bare(text))
                 )
         return attrs.evolve(self, texts=texts, problems=tuple(problems))
 
@@ -189,7 +183,7 @@ def overlay(raw: RawSettings, environ: Mapping[str, str], known: Iterable[str]) 
             texts[keys[name]] = Text(value, f"environment variable {name}", bare_value(value))
         else:
             why = f"this variable names no key and is ignored{_did_you_mean(closest_key(name, keys))}"
-            warnings.append(SettingsWarning(origin="environment", key=name, why=why))
+            warnings.append(SettingProblem(origin="environment", key=name, why=why, is_warning=True))
     return attrs.evolve(raw, texts=texts, warnings=tuple(warnings))
 
 
@@ -363,14 +357,14 @@ class Reader:
         self.raw = raw
         self.values: dict[str, Any] = {}
         """The parsed values by key. A key with a problem has no value."""
-        self._problems: dict[str, Problem] = {}
+        self._problems: dict[str, SettingProblem] = {}
         self._causes: set[str] = set()
         self._secret_keys: set[str] = set()
-        self._misspelt: dict[str, Problem] = {}
-        self._warnings: list[SettingsWarning] = list(raw.warnings)
+        self._misspelt: dict[str, SettingProblem] = {}
+        self._warnings: list[SettingProblem] = list(raw.warnings)
 
     @property
-    def problems(self) -> tuple[Problem, ...]:
+    def problems(self) -> tuple[SettingProblem, ...]:
         by_key = {problem.key: problem for problem in self.raw.problems} | self._problems
         if by_key:
             by_key = self._misspelt | by_key
@@ -378,7 +372,7 @@ class Reader:
         return tuple(by_key[key] for key in keys)
 
     @property
-    def warnings(self) -> tuple[SettingsWarning, ...]:
+    def warnings(self) -> tuple[SettingProblem, ...]:
         return tuple(dict.fromkeys(self._warnings))
 
     def given(self, key: str) -> bool:
@@ -413,7 +407,7 @@ class Reader:
         self._problems.setdefault(key, self._problem(key, why, hide))
         self.values.pop(key, None)
 
-    def _problem(self, key: str, why: str, hide: bool) -> Problem:
+    def _problem(self, key: str, why: str, hide: bool) -> SettingProblem:
         text = self.raw.texts.get(key)
         if key in self._secret_keys and text is not None and text.value.strip():
             hide = True
@@ -422,12 +416,14 @@ class Reader:
         origin = self.raw.file if text is None else text.origin
         if hide and text is not None and has_placeholder(key, text.value):
             why += " Its value has a ${…} that no provider of config.providers has replaced."
-        return Problem(origin=origin, key=key, value=value, why=why)
+        return SettingProblem(origin=origin, key=key, value=value, why=why)
 
     def warn(self, key: str, why: str) -> None:
         text = self.raw.texts.get(key)
         self._warnings.append(
-            SettingsWarning(origin=self.raw.file if text is None else text.origin, key=key, why=why)
+            SettingProblem(
+                origin=self.raw.file if text is None else text.origin, key=key, why=why, is_warning=True
+            )
         )
 
     def unknown(self, key: str, meant: str | None, role: str) -> None:
@@ -439,7 +435,7 @@ class Reader:
         self._misspelt[key] = self._unknown(key, meant, role)
         self.warn(key, f"a {role} has no such key, so it is ignored{_did_you_mean(meant)}")
 
-    def _unknown(self, key: str, meant: str | None, role: str) -> Problem:
+    def _unknown(self, key: str, meant: str | None, role: str) -> SettingProblem:
         """Builds the problem for an unknown key. Its value is hidden, because it may be a secret."""
         return self._problem(key, f"A {role} has no such key{_did_you_mean(meant)}", hide=True)
 

@@ -18,9 +18,9 @@ from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.zookeeper.client.own_ensemble import (
     STRANGERS,
-    Finding,
     Marks,
     OnLowerZxid,
+    ProbeOutcome,
     Server,
     compare,
     is_own_gone,
@@ -41,7 +41,7 @@ _Connect = Callable[[], tuple[float, float]]
 
 
 class _Visit(NamedTuple):
-    finding: Finding
+    finding: ProbeOutcome
     at_s: float
 
 
@@ -111,7 +111,7 @@ class EnsembleGuard:
             if not self._may_be_refusal_of_zxid(error):
                 self._note_failure(server)
                 raise
-            if self._admit(server, connect) is Finding.OWN:
+            if self._admit(server, connect) is ProbeOutcome.OWN:
                 raise
         self.admitted = server
         raise SessionExpiredError
@@ -130,10 +130,12 @@ class EnsembleGuard:
         return 0.0 if self._outage_began_s is None else system.elapsed_s() - self._outage_began_s
 
     def _note_failure(self, server: Server) -> None:
-        finding = Finding.NO_SERVER if self._client._connection._socket is None else Finding.NOT_SERVING
+        finding = (
+            ProbeOutcome.NO_SERVER if self._client._connection._socket is None else ProbeOutcome.NOT_SERVING
+        )
         self._visits[server] = _Visit(finding, system.elapsed_s())
 
-    def _admit(self, server: Server, connect: _Connect) -> Finding:
+    def _admit(self, server: Server, connect: _Connect) -> ProbeOutcome:
         """Examines a server and adopts its ensemble as the client's own, or raises ConnectionDropped."""
         last = self._visits.get(server)
         if last is not None and last.finding in STRANGERS:
@@ -146,7 +148,7 @@ class EnsembleGuard:
             seen = self._examine(server, connect)
             finding = compare(own, seen, before)
         except AuthFailedError:
-            finding = Finding.OTHER_LOGINS
+            finding = ProbeOutcome.OTHER_LOGINS
         except Exception:
             self._note_failure(server)
             raise
@@ -157,13 +159,15 @@ class EnsembleGuard:
         self._zxid = self._client.last_zxid = min(self._zxid, seen.zxid)
         return finding
 
-    def _is_own_gone(self, stranger: Finding) -> bool:
+    def _is_own_gone(self, stranger: ProbeOutcome) -> bool:
         findings = [
             self._visits[server].finding if server in self._visits else None for server in self._servers
         ]
-        return is_own_gone(stranger, [*findings, *[Finding.NO_SERVER] * self._unresolved], self._waited_s())
+        return is_own_gone(
+            stranger, [*findings, *[ProbeOutcome.NO_SERVER] * self._unresolved], self._waited_s()
+        )
 
-    def _meet_stranger(self, server: Server, finding: Finding, seen: Marks, *, is_new: bool) -> None:
+    def _meet_stranger(self, server: Server, finding: ProbeOutcome, seen: Marks, *, is_new: bool) -> None:
         """Handles a server of another ensemble. Raises ConnectionDropped unless the client moves to it."""
         name, _, port = server
         description = f"ZooKeeper server {Address(name, port)} {finding.value}"
@@ -171,11 +175,11 @@ class EnsembleGuard:
             if is_new:
                 _log.warning("The %s. The client looks for its ensemble at its other addresses.", description)
             raise ConnectionDropped(description)
-        if finding is Finding.OTHER_MEMBERS:
+        if finding is ProbeOutcome.OTHER_MEMBERS:
             _log.warning(
                 "The %s. The client takes it for a recovery, and opens a new session there.", description
             )
-        elif finding is Finding.LOWER_ZXID:
+        elif finding is ProbeOutcome.LOWER_ZXID:
             description += (
                 f" ({seen.zxid} after {self._zxid}), so it has lost data or belongs to another ensemble"
             )

@@ -33,7 +33,7 @@ class OnLowerZxid(enum.Enum):
     FAIL = "it gives up for good"
 
 
-class Finding(enum.Enum):
+class ProbeOutcome(enum.Enum):
     """What a connection attempt found at a server's address."""
 
     OWN = "belongs to the ensemble"
@@ -44,7 +44,7 @@ class Finding(enum.Enum):
     LOWER_ZXID = "has a zxid below one that this client has seen"
 
 
-STRANGERS: Final = frozenset({Finding.OTHER_MEMBERS, Finding.OTHER_LOGINS, Finding.LOWER_ZXID})
+STRANGERS: Final = frozenset({ProbeOutcome.OTHER_MEMBERS, ProbeOutcome.OTHER_LOGINS, ProbeOutcome.LOWER_ZXID})
 
 
 class Marks(NamedTuple):
@@ -64,20 +64,20 @@ def members_in(config: bytes | None, server: Server) -> frozenset[bytes]:
     return frozenset(members or [f"{name}:{port}".encode()])
 
 
-def compare(own: Marks, seen: Marks, before: Finding | None) -> Finding:
+def compare(own: Marks, seen: Marks, before: ProbeOutcome | None) -> ProbeOutcome:
     """Decides whether a server belongs to the client's ensemble.
 
     `before` is the last finding at that address. A foreign ensemble whose zxid has since caught up still does not
     count as a recovery.
     """
     if seen.zxid < own.zxid:
-        return Finding.LOWER_ZXID
+        return ProbeOutcome.LOWER_ZXID
     if own.members and seen.members and own.members.isdisjoint(seen.members):
-        return Finding.LOWER_ZXID if before is Finding.LOWER_ZXID else Finding.OTHER_MEMBERS
-    return Finding.OWN
+        return ProbeOutcome.LOWER_ZXID if before is ProbeOutcome.LOWER_ZXID else ProbeOutcome.OTHER_MEMBERS
+    return ProbeOutcome.OWN
 
 
-def is_own_gone(stranger: Finding, findings: Collection[Finding | None], waited_s: float) -> bool:
+def is_own_gone(stranger: ProbeOutcome, findings: Collection[ProbeOutcome | None], waited_s: float) -> bool:
     """Whether the client should give up its ensemble, by the table in the module docstring.
 
     `findings` has one entry for each address, which is None if it has not been tried in this outage.
@@ -85,9 +85,9 @@ def is_own_gone(stranger: Finding, findings: Collection[Finding | None], waited_
     strangers = sum(finding in STRANGERS for finding in findings)
     if strangers == len(findings):
         return True
-    if None in findings or Finding.OWN in findings:
+    if None in findings or ProbeOutcome.OWN in findings:
         return False
-    if stranger is not Finding.LOWER_ZXID:
+    if stranger is not ProbeOutcome.LOWER_ZXID:
         return waited_s >= RECOVERY_WAIT_S
-    may_lack_quorum = Finding.NOT_SERVING in findings and 2 * strangers <= len(findings)
+    may_lack_quorum = ProbeOutcome.NOT_SERVING in findings and 2 * strangers <= len(findings)
     return waited_s >= RESTART_WAIT_S and not may_lack_quorum

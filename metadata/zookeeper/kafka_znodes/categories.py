@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from quorate.metadata.findings import Category
 from quorate.metadata.zookeeper.kafka_znodes import paths
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 
 
 def category_of(path: str) -> Category:

@@ -1,54 +1,12 @@
 """The problems found in Kafka's znodes. The reader collects all of them, instead of failing at the first."""
 
-import enum
 from collections.abc import Iterable, Mapping
 from typing import Final
 
 import attrs
 
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-
-
-class Category(enum.StrEnum):
-    """Kinds of metadata, as named in reports and progress."""
-
-    CLUSTER = "cluster"
-    BROKERS = "brokers"
-    TOPICS = "topics"
-    PARTITIONS = "partitions"
-    TOPIC_CONFIGS = "topic configs"
-    BROKER_CONFIGS = "broker configs"
-    QUOTAS = "quotas"
-    CREDENTIALS = "credentials"
-    PRODUCER_IDS = "producer ids"
-    ACLS = "acls"
-    TOKENS = "tokens"
-
-
-class Severity(enum.StrEnum):
-    """How an issue affects a migration."""
-
-    BLOCKER = "blocker"
-    """Must be fixed, or skipped explicitly (lenient), before the migration."""
-    WARNING = "warning"
-    """Does not prevent the migration, but should be checked before it."""
-    NOTE = "note"
-    """Normal, but easily overlooked."""
-
-
-@attrs.frozen(kw_only=True)
-class Issue:
-    """One issue of one znode."""
-
-    category: Category
-    severity: Severity
-    code: str
-    path: str
-    words: str
-    """Describes the issue; contains no secret."""
-    remedy: str
-    """What the operator should do, or an empty string if nothing is needed."""
-
 
 # Remedies for undecodable znodes: what is at stake, and a fix that loses nothing. None removes a znode whose absence
 # Kafka would take for "never existed".
@@ -105,11 +63,11 @@ def remedy_for(category: Category, code: str) -> str:
 
 
 @attrs.define
-class IssueCollector:
+class FindingCollector:
     """Collects the issues of a tree. In the `lenient` categories, undecodable parts are skipped with a warning."""
 
     lenient: frozenset[Category]
-    found: list[Issue] = attrs.Factory(list)
+    found: list[Finding] = attrs.Factory(list)
 
     def undecodable(
         self, category: Category, path: str, error: ZnodeFormatError, left_out: str = "It is left out"
@@ -121,8 +79,8 @@ class IssueCollector:
         else:
             self.block(category, path, error.code, str(error), remedy)
 
-    def block(self, category: Category, path: str, code: str, words: str, remedy: str) -> None:
-        self._add(Severity.BLOCKER, category, path, code, words, remedy)
+    def block(self, category: Category, path: str, code: str, message: str, remedy: str) -> None:
+        self._add(Severity.BLOCKER, category, path, code, message, remedy)
 
     def warn(self, category: Category, path: str, code: str, message: str, remedy: str) -> None:
         self._add(Severity.WARNING, category, path, code, message, remedy)
@@ -133,21 +91,21 @@ class IssueCollector:
     def _add(
         self, severity: Severity, category: Category, path: str, code: str, message: str, remedy: str
     ) -> None:
-        issue = Issue(
-            category=category, severity=severity, code=code, path=path, words=message, remedy=remedy
+        issue = Finding(
+            category=category, severity=severity, code=code, path=path, message=message, remedy=remedy
         )
         self.found.append(issue)
 
-    def sorted(self) -> tuple[Issue, ...]:
+    def sorted(self) -> tuple[Finding, ...]:
         """Returns the issues with blockers first, then by category and path."""
         return in_order(self.found)
 
 
-def in_order(issues: Iterable[Issue]) -> tuple[Issue, ...]:
+def in_order(issues: Iterable[Finding]) -> tuple[Finding, ...]:
     """Sorts issues with blockers first, then by category and path."""
     severities, categories = list(Severity), list(Category)
 
-    def place(issue: Issue) -> tuple[int, int, str, str]:
+    def place(issue: Finding) -> tuple[int, int, str, str]:
         severity, category = severities.index(issue.severity), categories.index(issue.category)
         return severity, category, issue.path, issue.code
 

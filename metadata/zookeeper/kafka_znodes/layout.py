@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 import attrs
 
 from quorate.metadata.acls.permissions import Acl
+from quorate.metadata.findings import Category
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
@@ -15,7 +16,6 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
 from quorate.metadata.zookeeper.kafka_znodes.configs import encode_credential, quota_text
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.nodes import ProducerIdBlock
 from quorate.metadata.zookeeper.kafka_znodes.read_configs import is_password
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, Entropy, encode_secret

@@ -6,6 +6,7 @@ import attrs
 
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
+from quorate.metadata.findings import Category
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import (
@@ -27,7 +28,7 @@ from quorate.metadata.zookeeper.kafka_znodes.configs import (
     decode_config,
 )
 from quorate.metadata.zookeeper.kafka_znodes.formats import INT64_MAX, ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_producer_ids
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch, ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.secrets import CBC, cipher_of, decode_secret, looks_encrypted
@@ -62,7 +63,7 @@ class ConfigsReader:
 
     child_index: ChildIndex
     options: ReadOptions
-    issues: IssueCollector
+    issues: FindingCollector
     kept: Kept = NOTHING_KEPT
     """The data that stays in ZooKeeper and is not copied. It is set once `clients` is exhausted."""
 

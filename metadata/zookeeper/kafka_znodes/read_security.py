@@ -8,12 +8,13 @@ from typing import Final
 import attrs
 
 from quorate.metadata.acls.permissions import Acl, Pattern
+from quorate.metadata.findings import Category
 from quorate.metadata.image.writer import acl_record
 from quorate.metadata.records import AnyDataRecord, DelegationTokenRecord
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch
 from quorate.metadata.zookeeper.kafka_znodes.security import (
     RESOURCE_NODES,
@@ -41,7 +42,7 @@ class SecurityReader:
     """Reads literal and prefixed ACLs, and tokens."""
 
     child_index: ChildIndex
-    issues: IssueCollector
+    issues: FindingCollector
     cluster_id: str | None
 
     def acls(self) -> Iterator[Batch]:

@@ -7,6 +7,7 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.findings import Category
 from quorate.metadata.ids import FIRST_FREE_UUID, MIGRATING_DIRECTORY, uuid_to_text
 from quorate.metadata.image.configs import TOPIC
 from quorate.metadata.image.topics import MAX_PARTITIONS_PER_TOPIC
@@ -23,7 +24,7 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
 from quorate.metadata.zookeeper.kafka_znodes.formats import INT32_MAX, ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 from quorate.metadata.zookeeper.kafka_znodes.reading import Batch, ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.topics import (
     PartitionState,
@@ -49,7 +50,7 @@ class TopicsReader:
 
     child_index: ChildIndex
     options: ReadOptions
-    issues: IssueCollector
+    issues: FindingCollector
     controller_epoch: int | None
     """The value of `/controller_epoch`."""
     pending: list[str] = attrs.Factory(list)

@@ -9,11 +9,12 @@ from typing import Final, TypeVar
 
 import attrs
 
+from quorate.metadata.findings import Category
 from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.admin_nodes import decode_partitions, decode_reassignment
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, IssueCollector
+from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 from quorate.metadata.zookeeper.kafka_znodes.nodes import (
     ControllerZnode,
     MigrationZnode,
@@ -46,7 +47,7 @@ _EPOCH: Final = (
 def read(tree: Tree, options: ReadOptions) -> Reading:
     """Reads all znodes; what cannot be decoded becomes an issue."""
     child_index = ChildIndex(tree)
-    issues = IssueCollector(options.lenient)
+    issues = FindingCollector(options.lenient)
     cluster = _ClusterReader(child_index, issues)
     cluster_id = cluster.cluster_id()
     epoch = cluster.controller_epoch()
@@ -88,7 +89,7 @@ class _ClusterReader:
     """Reads znodes of the cluster as a whole, which are not copied."""
 
     child_index: ChildIndex
-    issues: IssueCollector
+    issues: FindingCollector
 
     def _decoded(
         self,

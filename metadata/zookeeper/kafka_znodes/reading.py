@@ -5,10 +5,10 @@ from typing import Final
 
 import attrs
 
+from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.records.features import DEFAULT_METADATA_VERSION
 from quorate.metadata.zookeeper.kafka_znodes.clients import Kept
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Issue, Severity
 from quorate.metadata.zookeeper.kafka_znodes.nodes import BrokerZnode, ControllerZnode, MigrationZnode
 
 _OF_KEPT: Final = frozenset({"second-znode", "unheeded-quota", "unknown-quota"})
@@ -69,14 +69,14 @@ class Reading:
     batches: tuple[Batch, ...]
     kept: Kept
     """Data that is in no record, and that writes to ZooKeeper preserve."""
-    issues: tuple[Issue, ...]
+    issues: tuple[Finding, ...]
 
     def records(self) -> Iterator[AnyDataRecord]:
         return (record for batch in self.batches for record in batch.records)
 
-    def kept_issues(self) -> tuple[Issue, ...]:
+    def kept_issues(self) -> tuple[Finding, ...]:
         """The issues of `kept`."""
         return tuple(issue for issue in self.issues if issue.code in _OF_KEPT)
 
-    def of(self, severity: Severity) -> tuple[Issue, ...]:
+    def of(self, severity: Severity) -> tuple[Finding, ...]:
         return tuple(issue for issue in self.issues if issue.severity is severity)

@@ -9,6 +9,7 @@ that partition again.
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, TypeVar
 
+from quorate.metadata.findings import Category
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.partition import PartitionRegistration
@@ -18,7 +19,6 @@ from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
 from quorate.metadata.zookeeper.kafka_znodes.clients import find_clients, kept_in
 from quorate.metadata.zookeeper.kafka_znodes.configs import client_config, decode_config, encode_config
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.layout import (
     WriteOptions,
     acls_by_node,

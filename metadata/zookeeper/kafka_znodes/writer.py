@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
 from typing import Final
 
+from quorate.metadata.findings import Category
 from quorate.metadata.image.changes import Changes, difference
 from quorate.metadata.image.configs import BROKER, TOPIC
 from quorate.metadata.image.image import MetadataImage
@@ -20,7 +21,6 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 from quorate.metadata.zookeeper.kafka_znodes.clients import NOTHING_KEPT, Kept
 from quorate.metadata.zookeeper.kafka_znodes.configs import encode_config, encode_config_change
 from quorate.metadata.zookeeper.kafka_znodes.formats import ZnodeFormatError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.layout import (
     WriteOptions,
     acls_by_node,

@@ -10,8 +10,8 @@ from typing import Final, Protocol
 
 import attrs
 
+from quorate.metadata.findings import Category
 from quorate.metadata.zookeeper.kafka_znodes.child_index import ChildIndex
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.znodes import Create, Delete, Op, SetData, Tree, op_bytes
 
 MAX_WRITE_OPS: Final = 500

@@ -13,7 +13,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.network.connection import ConnectFailed, FailureKind
 from quorate.metadata.raft.log.errors import NotFormatted
-from quorate.metadata.server.config.settings import InvalidSettings, Problem
+from quorate.metadata.server.config.settings import InvalidSettings, SettingProblem
 from quorate.metadata.zookeeper import znodes
 
 _SILENT = NoResponse(
@@ -32,7 +32,7 @@ _SILENT = NoResponse(
         (RequestRejected(ErrorCode.invalid_config, "no such key"), 1, "INVALID_CONFIG: no such key"),
         (RemoteProtocolError("garbage"), 1, "why: garbage"),
         (NotFormatted("Empty.", where="/d", why="nothing", remedy="format it"), 1, "what to do: format it"),
-        (InvalidSettings([Problem(origin="f", key="node.id", why="It is missing.")]), 1, "f: node.id"),
+        (InvalidSettings([SettingProblem(origin="f", key="node.id", why="It is missing.")]), 1, "f: node.id"),
         (OSError(errno.ENOSPC, "No space left on device", "/d/x"), 1, "what to do: free space on that disk"),
         (RuntimeError("can't start new thread"), 1, "ulimit -u"),
         (RuntimeError("x"), 1, "this is a bug in quorate"),
@@ -85,7 +85,7 @@ def test_every_kind_of_error_has_an_exit_code():
 
 
 def test_unusable_settings_are_reported_as_refused_with_their_parts():
-    document = InvalidSettings([Problem(origin="f:1", key="node.id", why="It is missing.")]).document()
+    document = InvalidSettings([SettingProblem(origin="f:1", key="node.id", why="It is missing.")]).document()
 
     assert (document["kind"], document["where"]) == ("refused", "f:1")
     assert document["what"] == "This configuration cannot be used (1 problem)."

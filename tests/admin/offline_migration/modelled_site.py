@@ -35,10 +35,10 @@ from quorate.admin.recovery.new_quorum import with_recovery
 from quorate.admin.recovery.plan import beginning_of
 from quorate.admin.recovery.recover import choice_of_backup
 from quorate.admin.recovery.restore import restore
+from quorate.metadata.findings import Severity
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, Offset, OffsetAndEpoch, uuid_to_text
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.records import PartitionChangeRecord
-from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from quorate.metadata.zookeeper.kafka_znodes.topics import decode_state, decode_topic
 from quorate.metadata.zookeeper.live_tree import read_tree
 from quorate.metadata.zookeeper.znodes import Create, Delete

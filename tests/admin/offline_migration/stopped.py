@@ -7,8 +7,8 @@ from typing import Any
 from quorate.admin.kafka_disks.inventory import DirectoryInventory, Inventory, Replica
 from quorate.admin.offline_migration.conversion import Conversion, Order, convert
 from quorate.admin.offline_migration.formats import Controller, ControllersOf, Target
+from quorate.metadata.findings import Finding, Severity
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.zookeeper.kafka_znodes.issues import Issue, Severity
 from quorate.metadata.zookeeper.znodes import Znode
 from tests.metadata.zookeeper.kafka_znodes.trees import Content, made
 
@@ -79,7 +79,7 @@ def converting(znodes: dict[str, Znode] | None = None, *inventories: Inventory, 
     return convert(znodes or tree(), order(*inventories, **changes))
 
 
-def found(issues: Sequence[Issue], severity: Severity) -> list[tuple[str, str]]:
+def found(issues: Sequence[Finding], severity: Severity) -> list[tuple[str, str]]:
     return [(one.code, one.path) for one in issues if one.severity is severity]
 
 

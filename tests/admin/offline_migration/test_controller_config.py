@@ -8,7 +8,7 @@ from quorate.admin.offline_migration.controller_config import ControllerChoices,
 from quorate.admin.offline_migration.formats import Controller, ControllersOf
 from quorate.admin.offline_migration.inspection import relevant
 from quorate.controller.config import ControllerConfig
-from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
+from quorate.metadata.findings import Severity
 from tests.admin.offline_migration.stopped import blockers, broker, config, converting, found, tree
 
 THREE = tuple(Controller(id=100 + n, host="127.0.0.1", port=9093 + n) for n in range(3))

@@ -9,10 +9,10 @@ from quorate.admin.kafka_disks.checked_files import content_digest
 from quorate.admin.kafka_disks.inventory import Replica
 from quorate.admin.offline_migration import survey
 from quorate.admin.offline_migration.formats import Controller, ControllersOf, Target
+from quorate.metadata.findings import Severity
 from quorate.metadata.ids import MIGRATING_DIRECTORY, uuid_to_text
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.records import NO_LEADER, PartitionRecord, TopicRecord
-from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.admin.offline_migration.stopped import (
     CONFIG,
@@ -366,7 +366,7 @@ def test_a_config_that_the_target_rejects_blocks(path: str, values: dict[str, st
     done = converting(tree({path: config(values)}))
 
     assert blockers(done) == [("invalid-config", path)]
-    assert next(iter(values)) in done.issues[0].words
+    assert next(iter(values)) in done.issues[0].message
 
 
 def test_kafka_3_9_keeps_what_only_4_rejects() -> None:

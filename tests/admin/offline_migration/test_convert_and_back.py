@@ -21,6 +21,7 @@ from quorate.admin.recovery.new_quorum import with_recovery
 from quorate.admin.recovery.plan import beginning_of
 from quorate.admin.recovery.recover import choice_of_backup
 from quorate.admin.recovery.restore import restore
+from quorate.metadata.findings import Severity
 from quorate.metadata.ids import Endpoint, NodeId, uuid_from_text
 from quorate.metadata.raft.log.initial_voters import InitialVoter
 from quorate.metadata.records import (
@@ -30,7 +31,6 @@ from quorate.metadata.records import (
     TopicRecord,
 )
 from quorate.metadata.zookeeper.kafka_znodes.configs import decode_config
-from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_controller, decode_producer_ids
 from quorate.metadata.zookeeper.kafka_znodes.topics import decode_state
 from quorate.metadata.zookeeper.znodes import ZooKeeperError

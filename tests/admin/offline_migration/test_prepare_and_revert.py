@@ -159,7 +159,7 @@ def test_a_running_broker_blocks_every_step_but_the_list_of_strays(host, manifes
         ):
             blocker = host.blocked(step)
             assert (blocker.code, blocker.path) == ("running", f"{host.dirs[1]}/.lock")
-            assert str(pid) in blocker.words
+            assert str(pid) in blocker.message
     host.prepare(manifest)
     host.start_in_kraft_mode()
     with running_broker(host.dirs[1]):
@@ -450,7 +450,7 @@ def test_revert_refuses_a_release_that_would_lose_groups_or_transactions(
 
 def test_without_a_release_revert_assumes_the_oldest_possible(tmp_path):
     old = started_with(tmp_path / "2.0", "__consumer_offsets", 1, 3, cluster_id=None)
-    assert "Kafka 2.0.0, which this broker may have run" in old.blocked(old.revert).words
+    assert "Kafka 2.0.0, which this broker may have run" in old.blocked(old.revert).message
     assert started_with(tmp_path / "2.4", "__consumer_offsets", 1, 3).revert().release == (2, 4, 0)
     new = started_with(
         tmp_path / "3.5", "__consumer_offsets", 1, 4, settings="inter.broker.protocol.version=3.5-IV2"

@@ -6,9 +6,9 @@ from quorate.admin.kafka_disks.effective import ran_with
 from quorate.admin.kafka_disks.log_dirs import read_settings
 from quorate.admin.offline_migration.formats import Target
 from quorate.admin.offline_migration.server_properties import Choices, Protocol, forecast, rewrite
+from quorate.metadata.findings import Severity
 from quorate.metadata.server.config.files import escaped, read_statements
 from quorate.metadata.server.config.unused_keys import REMOVED_KEYS
-from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from tests.admin.offline_migration import stopped
 from tests.admin.offline_migration.hosts import manifest_of
 
@@ -39,8 +39,8 @@ def convert(tmp_path):
         assert "hunter2" not in repr((made.changes, made.notices, made.blockers))
         if choices is None:
             foreseen = forecast(str(old), ran, manifest_of(**manifest).target)
-            assert [(one.code, one.words) for one in foreseen] == [
-                (one.code, one.words) for one in made.blockers
+            assert [(one.code, one.message) for one in foreseen] == [
+                (one.code, one.message) for one in made.blockers
             ]
         return after, made
 

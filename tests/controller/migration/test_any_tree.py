@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 from quorate.controller.migration.checks import Facts
 from quorate.controller.migration.plan import PlanOptions, Sample, planned
 from quorate.controller.migration.verify import VerifyOptions, verify
+from quorate.metadata.findings import Severity
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import EMPTY_PROVENANCE, MetadataImage
 from quorate.metadata.image.replay import ReplayError
-from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile

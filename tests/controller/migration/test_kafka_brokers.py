@@ -7,9 +7,9 @@ import trio
 from quorate.controller.migration.plan import plan
 from quorate.controller.migration.states import DriverState as S
 from quorate.metadata.errors import ErrorCode
+from quorate.metadata.findings import Severity
 from quorate.metadata.protocol.migration import ROLL_BACK, RUN, STATUS
 from quorate.metadata.records import MigrationOrder, MigrationState
-from quorate.metadata.zookeeper.kafka_znodes.issues import Severity
 from tests.controller.migration.rig import Migration, kafka_tree
 from tests.controller.migration.stages import OPTIONS
 from tests.controller.migration.steering import copied, driven, ready, steer

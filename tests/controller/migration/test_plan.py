@@ -8,7 +8,7 @@ import attrs
 import pytest
 
 from quorate.controller.migration.plan import Sample, plan
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Severity
+from quorate.metadata.findings import Category, Severity
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.controller.migration.stages import OPTIONS
@@ -109,11 +109,13 @@ def test_plan_lists_every_blocker_warning_and_note() -> None:
         ("note", "reassigning"),
         ("note", "unknown-key"),
     ]
-    assert all(issue.words and issue.path.startswith("/") for issue in found.issues)
+    assert all(issue.message and issue.path.startswith("/") for issue in found.issues)
     assert all(issue.remedy for issue in found.of(Severity.BLOCKER))
     (missing,) = (issue for issue in found.issues if issue.code == "missing-broker")
-    assert "Broker 9 holds 1 replica and is not registered. A migration does not wait for it" in missing.words
-    assert missing.words.endswith("Topics: dead")
+    assert (
+        "Broker 9 holds 1 replica and is not registered. A migration does not wait for it" in missing.message
+    )
+    assert missing.message.endswith("Topics: dead")
     assert not found.can_run
     assert found.claimed_epoch == 61
 
@@ -146,8 +148,8 @@ def test_value_too_long_for_a_record_is_a_blocker() -> None:
 
     [found] = plan(tree, OPTIONS).of(Severity.BLOCKER)
     assert (found.code, found.path) == ("malformed-record", "/config/topics/orders")
-    assert "32767 bytes" in found.words
-    assert "cleanup.policy" in found.words
+    assert "32767 bytes" in found.message
+    assert "cleanup.policy" in found.message
     assert plan(healthy_and({"/config/topics/orders": '{"version":1,"config":{}}'}), OPTIONS).can_run
 
 

@@ -13,6 +13,7 @@ import pytest
 from quorate.controller.migration.checks import Facts, Outcome
 from quorate.controller.migration.difference import Kind
 from quorate.controller.migration.verify import EXPECTED, Phase, Verification, VerifyOptions, verify
+from quorate.metadata.findings import Category
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.records import (
@@ -30,7 +31,6 @@ from quorate.metadata.records import (
     UserScramCredentialRecord,
     ZkMigrationStateRecord,
 )
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from quorate.metadata.zookeeper.znodes import Tree, Znode

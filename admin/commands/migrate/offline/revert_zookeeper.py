@@ -91,7 +91,7 @@ def revert_zookeeper(
     printer.show(document, *_lines(rollback, waits_for, dry_run))
     for issue in rollback.issues:
         if issue.code == "already-started":  # scripts know its exit code
-            raise Refused(f"{issue.words}.", where=issue.path, remedy=issue.remedy)
+            raise Refused(f"{issue.message}.", where=issue.path, remedy=issue.remedy)
     raise_blockers(rollback.issues)
 
 

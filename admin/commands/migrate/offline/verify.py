@@ -24,7 +24,7 @@ from quorate.admin.offline_migration.observation import (
     observe_settings,
 )
 from quorate.admin.offline_migration.verification import (
-    Finding,
+    CheckSummary,
     Strays,
     findings,
     holding,
@@ -187,7 +187,7 @@ def _local_strays(manifest: Manifest) -> Strays:
     }
 
 
-def _document(finding: Finding) -> dict[str, Any]:
+def _document(finding: CheckSummary) -> dict[str, Any]:
     return {
         "about": finding.about,
         "outcome": finding.outcome.value,
@@ -199,7 +199,7 @@ def _document(finding: Finding) -> dict[str, Any]:
 
 
 def _lines(
-    manifest: Manifest, checks: Sequence[Finding], holding_brokers: Sequence[int]
+    manifest: Manifest, checks: Sequence[CheckSummary], holding_brokers: Sequence[int]
 ) -> Iterator[str | Table]:
     yield f"Cluster {manifest.cluster_id}, compared with the manifest"
     yield Table(

@@ -10,7 +10,13 @@ import quorate
 from quorate.ensemble.main import running_server
 from quorate.metadata.zookeeper import messages
 from quorate.metadata.zookeeper.client import ensemble_guard, own_ensemble
-from quorate.metadata.zookeeper.client.own_ensemble import Finding, Marks, compare, is_own_gone, members_in
+from quorate.metadata.zookeeper.client.own_ensemble import (
+    Marks,
+    ProbeOutcome,
+    compare,
+    is_own_gone,
+    members_in,
+)
 from quorate.metadata.zookeeper.client.queue_client import QueueClient
 from quorate.metadata.zookeeper.client.session import connected, started
 from quorate.metadata.zookeeper.interface import ConnectSettings
@@ -76,7 +82,7 @@ async def test_a_session_outlasts_a_restart_beside_a_stranger(nursery, tmp_path,
             await zookeeper.sync()
             caplog.clear()
             await own.stop()
-        finding = Finding.OTHER_MEMBERS if zxid_is_higher else Finding.LOWER_ZXID
+        finding = ProbeOutcome.OTHER_MEMBERS if zxid_is_higher else ProbeOutcome.LOWER_ZXID
         await until(lambda: finding.value in caplog.text)
         assert zookeeper.state is SessionState.SUSPENDED
         await own.start(tmp_path / "own")
@@ -93,7 +99,7 @@ async def test_the_members_are_known_without_multi_reads(nursery, tmp_path, monk
 
     monkeypatch.setattr(messages, "_multi_read", unknown)
     async with left_with_a_stranger(nursery, tmp_path, 40) as (zookeeper, session, _):
-        warning = Finding.OTHER_MEMBERS.value
+        warning = ProbeOutcome.OTHER_MEMBERS.value
         await until(lambda: warning in caplog.text or zookeeper.session_id not in (0, session))
 
         assert zookeeper.session_id == 0
@@ -127,16 +133,16 @@ async def test_an_emptied_server_is_a_warning_or_an_error(nursery, tmp_path, cap
 @pytest.mark.parametrize(
     ("others", "waited_s", "is_gone"),
     [
-        ([Finding.LOWER_ZXID], 0, True),
+        ([ProbeOutcome.LOWER_ZXID], 0, True),
         ([None], math.inf, False),
-        ([Finding.NO_SERVER], 0, False),
-        ([Finding.NO_SERVER], math.inf, True),
-        ([Finding.NO_SERVER, Finding.NOT_SERVING], math.inf, False),
-        ([Finding.LOWER_ZXID, Finding.NOT_SERVING], math.inf, True),
+        ([ProbeOutcome.NO_SERVER], 0, False),
+        ([ProbeOutcome.NO_SERVER], math.inf, True),
+        ([ProbeOutcome.NO_SERVER, ProbeOutcome.NOT_SERVING], math.inf, False),
+        ([ProbeOutcome.LOWER_ZXID, ProbeOutcome.NOT_SERVING], math.inf, True),
     ],
 )
 def test_a_lower_zxid_is_the_last_resort(others, waited_s, is_gone):
-    assert is_own_gone(Finding.LOWER_ZXID, [Finding.LOWER_ZXID, *others], waited_s) == is_gone
+    assert is_own_gone(ProbeOutcome.LOWER_ZXID, [ProbeOutcome.LOWER_ZXID, *others], waited_s) == is_gone
 
 
 def test_one_shared_member_shows_the_own_ensemble():
@@ -145,9 +151,9 @@ def test_one_shared_member_shows_the_own_ensemble():
 
     own = marks(b"server.1=a:2888:3888:participant\nserver.2=[::1]:2888:3888\nversion=1")
 
-    assert compare(own, marks(b"server.7=[::1]:2888:3999"), None) is Finding.OWN
-    assert compare(own, marks(b"server.1=a:2889:3888"), None) is Finding.OTHER_MEMBERS
-    assert compare(own, marks(b""), Finding.LOWER_ZXID) is Finding.LOWER_ZXID
+    assert compare(own, marks(b"server.7=[::1]:2888:3999"), None) is ProbeOutcome.OWN
+    assert compare(own, marks(b"server.1=a:2889:3888"), None) is ProbeOutcome.OTHER_MEMBERS
+    assert compare(own, marks(b""), ProbeOutcome.LOWER_ZXID) is ProbeOutcome.LOWER_ZXID
 
 
 def test_a_wildcard_address_names_no_member():

@@ -5,9 +5,9 @@ from collections.abc import Mapping
 
 import pytest
 
+from quorate.metadata.findings import Category
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.zookeeper.kafka_znodes.categories import category_of
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.writer import writes
 from quorate.metadata.zookeeper.kafka_znodes.writes import Notify, Put, Remove, Step, Write

@@ -2,6 +2,7 @@
 
 import pytest
 
+from quorate.metadata.findings import Category
 from quorate.metadata.records import (
     AccessControlEntryRecord,
     ClientQuotaRecord,
@@ -11,7 +12,6 @@ from quorate.metadata.records import (
     TopicRecord,
     UserScramCredentialRecord,
 )
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from tests.metadata.zookeeper.kafka_znodes.edges import found, of, read_with
 from tests.metadata.zookeeper.kafka_znodes.trees import SCRAM_CREDENTIAL, Content, entropy

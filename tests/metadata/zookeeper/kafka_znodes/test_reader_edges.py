@@ -2,9 +2,9 @@
 
 import pytest
 
+from quorate.metadata.findings import Category, Severity
 from quorate.metadata.ids import uuid_from_text
 from quorate.metadata.records import ConfigRecord, PartitionRecord, TopicRecord
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Severity
 from quorate.metadata.zookeeper.kafka_znodes.reader import read
 from quorate.metadata.zookeeper.kafka_znodes.reading import ReadOptions
 from tests.metadata.zookeeper.kafka_znodes.edges import found, of, read_with

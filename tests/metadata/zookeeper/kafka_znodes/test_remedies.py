@@ -4,7 +4,8 @@ import re
 
 import pytest
 
-from quorate.metadata.zookeeper.kafka_znodes.issues import Category, Severity, remedy_for
+from quorate.metadata.findings import Category, Severity
+from quorate.metadata.zookeeper.kafka_znodes.issues import remedy_for
 from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_producer_ids
 from quorate.metadata.zookeeper.kafka_znodes.security import AclNode, decode_acls
 from tests.metadata.zookeeper.kafka_znodes.edges import read_with
