@@ -41,7 +41,7 @@ async def read_rights_warnings(session: Session, moves: Sequence[Move], *, is_th
             for topic in (await session.write(request)).topics
             if _lacks(topic.topic_authorized_operations, Operation.ALTER_CONFIGS)
         ]
-    return [f"this login cannot carry the plan out: it lacks {first_names(missing)}"] if missing else []
+    return [f"this principal cannot run the plan: it lacks {first_names(missing)}"] if missing else []
 
 
 def _lacks(authorized: int, operation: Operation) -> bool:
