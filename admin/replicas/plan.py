@@ -132,13 +132,13 @@ def plan_onto(
     listed = set(brokers)
     partitions = _topic_partitions(view, topics)
     _require_usable_list(view, partitions, listed)
-    named = View(
+    topics_view = View(
         brokers=view.brokers
         if rack_aware
         else {id: attrs.evolve(broker, rack=None) for id, broker in view.brokers.items()},
         assignments={partition: view.assignments[partition] for partition in partitions},
     )
-    layout = _layout(named, partitions, listed)
+    layout = _layout(topics_view, partitions, listed)
     running = listed & view.receivers
     if len(partitions) < len(running) or all(layout.totals[broker] for broker in running):
         for topic in layout.topics:
@@ -189,15 +189,19 @@ def _spread(layout: Layout, other_leaders: Counter[int], *, keepers: set[int], t
 
 
 def _topic_partitions(view: View, topics: Collection[str] | None) -> list[TopicPartition]:
-    wanted = None if topics is None else set(topics)
-    return sorted(partition for partition in view.assignments if wanted is None or partition[0] in wanted)
+    topic_names = None if topics is None else set(topics)
+    return sorted(
+        partition for partition in view.assignments if topic_names is None or partition[0] in topic_names
+    )
 
 
 def _leaders_outside(view: View, topics: Collection[str] | None) -> Counter[int]:
     if topics is None:
         return Counter()
-    inside = set(topics)
-    return Counter(replicas[0] for (topic, _), replicas in view.assignments.items() if topic not in inside)
+    topic_names = set(topics)
+    return Counter(
+        replicas[0] for (topic, _), replicas in view.assignments.items() if topic not in topic_names
+    )
 
 
 def _layout(view: View, partitions: Sequence[TopicPartition], receivers: set[int]) -> Layout:
@@ -247,12 +251,12 @@ def _moves(partitions: Sequence[TopicPartition], layout: Layout) -> list[Move]:
 def _receivers(view: View, to: Collection[int] | None) -> set[int]:
     if to is None:
         return set(view.receivers)
-    unable = set(to) - view.receivers
-    cordoned = unable & view.cordoned
-    if unable - cordoned:
+    unavailable = set(to) - view.receivers
+    cordoned = unavailable & view.cordoned
+    if unavailable - cordoned:
         raise Refused(
             "Not all brokers of --to can take replicas.",
-            why=f"these are fenced or not registered: {broker_names(unable - cordoned)}",
+            why=f"these are fenced or not registered: {broker_names(unavailable - cordoned)}",
             remedy="start them, or name others",
         )
     if cordoned:

@@ -130,8 +130,8 @@ class Planner:
             )
         return possible
 
-    async def _wait_for_targets(self, targets: Collection[int], patience_s: float) -> None:
-        deadline_s = trio.current_time() + patience_s
+    async def _wait_for_targets(self, targets: Collection[int], timeout_s: float) -> None:
+        deadline_s = trio.current_time() + timeout_s
         announced: set[int] = set()
         while True:
             view = (await read_cluster(self.session, (), expected_brokers=targets)).view
@@ -147,9 +147,9 @@ class Planner:
                 raise outside_plan(f"target broker {broker_names(down)} is {status}")
             if down != announced:
                 announced = down
-                patience = duration_text(deadline_s - trio.current_time())
+                remaining_time = duration_text(deadline_s - trio.current_time())
                 self.report(
-                    f"Waiting up to {patience} for target broker {broker_names(down)}, which is {status}."
+                    f"Waiting up to {remaining_time} for target broker {broker_names(down)}, which is {status}."
                 )
             await trio.sleep(_TARGET_POLL_S)
 

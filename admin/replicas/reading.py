@@ -42,17 +42,19 @@ class Replicas:
 
     def origin(self, topic_partition: TopicPartition) -> tuple[int, ...]:
         """Returns the replicas that the partition has if its reassignment is cancelled."""
-        moving = self.ongoing.get(topic_partition)
-        if moving is None:
+        reassignment = self.ongoing.get(topic_partition)
+        if reassignment is None:
             return self.partitions[topic_partition].replica_nodes
-        return tuple(broker for broker in moving.replicas if broker not in moving.adding_replicas)
+        return tuple(broker for broker in reassignment.replicas if broker not in reassignment.adding_replicas)
 
     def target(self, topic_partition: TopicPartition) -> tuple[int, ...]:
         """Returns the replicas that the partition has when its reassignment has ended."""
-        moving = self.ongoing.get(topic_partition)
-        if moving is None:
+        reassignment = self.ongoing.get(topic_partition)
+        if reassignment is None:
             return self.partitions[topic_partition].replica_nodes
-        return tuple(broker for broker in moving.replicas if broker not in moving.removing_replicas)
+        return tuple(
+            broker for broker in reassignment.replicas if broker not in reassignment.removing_replicas
+        )
 
 
 @attrs.frozen(kw_only=True)
@@ -135,8 +137,8 @@ async def _lightweight_beside_kafka(session: Session, brokers: BrokerList) -> li
     lightweight = [id for id, broker in brokers.by_id.items() if broker.kind == "lightweight"]
     has_kafka = any(broker.kind == "kafka" for broker in brokers.by_id.values())
     # Kafka's nodes do not list the kinds.
-    untold = {id: address for id, address in brokers.running.items() if not brokers.by_id[id].kind}
-    for id, response in (await session.ask_each(untold, lambda _: API_VERSIONS)).items():
+    of_unknown_kind = {id: address for id, address in brokers.running.items() if not brokers.by_id[id].kind}
+    for id, response in (await session.ask_each(of_unknown_kind, lambda _: API_VERSIONS)).items():
         if isinstance(response, Failure):
             continue
         if any(api.api_key == _PRODUCE for api in response.api_keys):

@@ -67,8 +67,8 @@ async def predict_failures(session: Session, orders: Assignments) -> dict[TopicP
     brokers = await read_brokers(session)
     unlisted = await read_unlisted(session, brokers, (id for order in orders.values() for id in order))
     all_unregistered = {id for id, status in unlisted.items() if status is BrokerStatus.UNREGISTERED}
-    impatient = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _CORDON_TIMEOUT_MS))
-    disks = await read_disks(impatient, brokers.running_with_data, with_replicas=False)
+    short_timeout_session = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _CORDON_TIMEOUT_MS))
+    disks = await read_disks(short_timeout_session, brokers.running_with_data, with_replicas=False)
     all_cordoned = {id for id, directories in disks.items() if directories.is_cordoned}
     failures = {}
     for topic_partition, order in orders.items():
@@ -142,11 +142,11 @@ async def _reassign_without_resizing(
 
 async def _cancel_copying(session: Session, targets: Assignments) -> list[TopicPartition]:
     """Cancels the reassignments to these targets that did not complete at once, and returns their partitions."""
-    moving = Replicas(partitions={}, ongoing=await read_reassignments(session))
+    current = Replicas(partitions={}, ongoing=await read_reassignments(session))
     copying = [
         topic_partition
-        for topic_partition in moving.ongoing
-        if moving.target(topic_partition) == targets.get(topic_partition)
+        for topic_partition in current.ongoing
+        if current.target(topic_partition) == targets.get(topic_partition)
     ]
     if copying:
         errors = await reassign(session, dict.fromkeys(copying))

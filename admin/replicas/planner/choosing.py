@@ -49,11 +49,11 @@ def shrink(
 ) -> None:
     """Keeps `factor` of the replicas: the leader, then `min_isr` that are in sync, then as many racks as possible."""
     present = layout.replicas[partition]
-    kept: Replicas = (leader,)
-    while len(kept) < factor:
-        candidates = layout.racks.emptiest(in_sync if len(kept) < min_isr else present, kept)
-        kept += (_least_loaded(layout, partition, candidates.intersection(in_sync) or candidates),)
-    layout.assign(partition, kept)
+    remaining: Replicas = (leader,)
+    while len(remaining) < factor:
+        candidates = layout.racks.emptiest(in_sync if len(remaining) < min_isr else present, remaining)
+        remaining += (_least_loaded(layout, partition, candidates.intersection(in_sync) or candidates),)
+    layout.assign(partition, remaining)
     # Later steps may only exchange one follower that is in sync for another.
     layout.allowed[partition] = in_sync
     layout.pinned[partition] = (leader,)

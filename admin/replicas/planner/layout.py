@@ -34,8 +34,8 @@ class Racks:
     def closed_to(self, broker: int, replicas: Replicas) -> frozenset[int]:
         """The brokers on which the replica of `broker` would share its rack with more replicas than now."""
         used = self.used_by(replicas)
-        own = self.of[broker]
-        return self._fuller(used, used.count(own) - 1, own)
+        own_rack = self.of[broker]
+        return self._fuller(used, used.count(own_rack) - 1, own_rack)
 
     def emptiest(self, candidates: Iterable[int], replicas: Collection[int]) -> set[int]:
         """Returns the candidates that have no replica yet and whose rack has the fewest of `replicas`."""
@@ -111,8 +111,8 @@ class Layout:
                 counts[broker] += 1
         self.replicas[partition] = replicas
 
-    def assign_all(self, wanted: Iterable[Replicas]) -> None:
-        for partition, replicas in enumerate(wanted):
+    def assign_all(self, assignments: Iterable[Replicas]) -> None:
+        for partition, replicas in enumerate(assignments):
             if replicas != self.replicas[partition]:
                 self.assign(partition, replicas)
 
@@ -120,8 +120,8 @@ class Layout:
         return [partition for partition in partitions if self.replicas[partition] != self.before[partition]]
 
     def _counters(self, partition: int) -> tuple[Counter[int], ...]:
-        kept = self._counts.get(self.topic_of[partition])
-        return (self.totals,) if kept is None else (self.totals, kept)
+        topic_counts = self._counts.get(self.topic_of[partition])
+        return (self.totals,) if topic_counts is None else (self.totals, topic_counts)
 
 
 def replaced(replicas: Replicas, old: int, new: int) -> Replicas:

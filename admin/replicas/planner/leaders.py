@@ -23,11 +23,12 @@ def balance_leaders(layout: Layout, other_leaders: Counter[int], *, topics_first
         replicas=first,
         # A partition that is reassigned anyway can get any leader for free.
         before=[
-            leader if now == before else now
-            for leader, now, before in zip(first, layout.replicas, layout.before, strict=True)
+            leader if current == before else current
+            for leader, current, before in zip(first, layout.replicas, layout.before, strict=True)
         ],
         allowed=[
-            now if allowed else () for now, allowed in zip(layout.replicas, layout.allowed, strict=True)
+            current if allowed else ()
+            for current, allowed in zip(layout.replicas, layout.allowed, strict=True)
         ],
         pinned=[()] * len(first),
         totals=other_leaders + Counter(leader for (leader,) in first),
@@ -58,9 +59,9 @@ def trade_leaders(layout: Layout) -> bool:
     ranked = sorted(layout.brokers, key=leaders.__getitem__)
     traded = False
     for giver, taker in product(reversed(ranked), ranked):
-        given, returned = iter(led[giver]), iter(followed[taker])
+        led_partitions, followed_partitions = iter(led[giver]), iter(followed[taker])
         while leaders[giver] > mean > leaders[taker] and leaders[giver] - leaders[taker] > 1:
-            if not _trade(layout, giver, given, taker, returned):
+            if not _trade(layout, giver, led_partitions, taker, followed_partitions):
                 break
             leaders[giver] -= 1
             leaders[taker] += 1
@@ -68,14 +69,20 @@ def trade_leaders(layout: Layout) -> bool:
     return traded
 
 
-def _trade(layout: Layout, giver: int, given: Iterable[int], taker: int, returned: Iterable[int]) -> bool:
-    there = next((index for index in given if _can_pass(layout, index, giver, taker, leads=True)), None)
-    if there is None:
+def _trade(
+    layout: Layout, giver: int, led_partitions: Iterable[int], taker: int, followed_partitions: Iterable[int]
+) -> bool:
+    sent_partition = next(
+        (index for index in led_partitions if _can_pass(layout, index, giver, taker, leads=True)), None
+    )
+    if sent_partition is None:
         return False
-    layout.shift(there, giver, taker)
-    back = next((index for index in returned if _can_pass(layout, index, taker, giver, leads=False)), None)
-    layout.shift(there if back is None else back, taker, giver)
-    return back is not None
+    layout.shift(sent_partition, giver, taker)
+    returned_partition = next(
+        (index for index in followed_partitions if _can_pass(layout, index, taker, giver, leads=False)), None
+    )
+    layout.shift(sent_partition if returned_partition is None else returned_partition, taker, giver)
+    return returned_partition is not None
 
 
 def _can_pass(layout: Layout, partition: int, giver: int, taker: int, *, leads: bool) -> bool:

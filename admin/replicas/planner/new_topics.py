@@ -27,10 +27,10 @@ def is_well_placed(layout: Layout, topic: range, running: set[int]) -> bool:
     if shares_racks:
         tolerance += isqrt(max(counts.values())) - 1
     for zone in zones:
-        held = [counts[broker] for broker in zone]
-        if max(held) - min(held) > tolerance:
+        zone_counts = [counts[broker] for broker in zone]
+        if max(zone_counts) - min(zone_counts) > tolerance:
             return False
         most_followed = max(counts[broker] - leaders[broker] for broker in zone)
-        if min(held) == 0 and most_followed > (2 if shares_racks else 1):
+        if min(zone_counts) == 0 and most_followed > (2 if shares_racks else 1):
             return False
     return True
