@@ -32,7 +32,10 @@ from quorate.admin.text.wording import plural
 
 
 def plan_drain(view: View, drained: Collection[int], *, to: Collection[int] | None = None) -> list[Move]:
-    """Moves only the replicas of the drained brokers. Each keeps its position, so other preferred leaders stay."""
+    """Plans a drain, which moves only the replicas of the drained brokers.
+
+    Each replacement takes the same position in the replica list, so the other preferred leaders stay.
+    """
     leaving = set(drained)
     affected = sorted(
         partition for partition, replicas in view.assignments.items() if not leaving.isdisjoint(replicas)
@@ -52,7 +55,9 @@ def plan_drain(view: View, drained: Collection[int], *, to: Collection[int] | No
 def plan_factor(
     view: View, topics: Collection[str], factor: int, *, to: Collection[int] | None = None
 ) -> list[Move]:
-    """Only adds or removes replicas, and replaces those of unregistered brokers in the partitions that change.
+    """Plans a change of the replication factor.
+
+    It only adds or removes replicas, and replaces those of unregistered brokers in the partitions that change.
 
     A lower factor keeps the leader and `min.insync.replicas` replicas that are in sync, even if that costs a rack.
     """
@@ -88,7 +93,7 @@ def plan_factor(
 def plan_rebalance(
     view: View, topics: Collection[str] | None = None, *, to: Collection[int] | None = None
 ) -> list[Move]:
-    """Repairs racks, and evens out replicas and preferred leaders.
+    """Plans a rebalance, which restores rack diversity and evens out replicas and preferred leaders.
 
     A registered broker that cannot get replicas keeps those that it has, and an unregistered one loses them.
     A partition stays as it is if it has no leader to copy from, or a replica on a cordoned broker.
@@ -125,7 +130,7 @@ def plan_rebalance(
 def plan_onto(
     view: View, topics: Collection[str], brokers: Collection[int], *, rack_aware: bool = True
 ) -> list[Move]:
-    """Spreads the topics over these brokers, whatever else they hold.
+    """Plans an assignment that spreads the topics over these brokers, ignoring the replicas of other topics.
 
     A topic stays as it is if the controller could have placed it so, unless that leaves a broker idle.
     """

@@ -58,7 +58,7 @@ class Planner:
     _warned: set[str] = attrs.field(factory=set, init=False)
 
     async def plan(self, state: MoveState, *, may_wait: bool = True) -> Plan:
-        """Returns the moves that are left beside the batch of the state, within the limits of a confirmed plan.
+        """Plans the moves that remain besides the state's current batch, within the limits of any confirmed plan.
 
         Raises:
             Refused: the goal cannot be reached now.

@@ -136,7 +136,7 @@ async def _lightweight_beside_kafka(session: Session, brokers: BrokerList) -> li
     """Returns the lightweight brokers if Kafka brokers exist too. The controller then rejects them in assignments."""
     lightweight = [id for id, broker in brokers.by_id.items() if broker.kind == "lightweight"]
     has_kafka = any(broker.kind == "kafka" for broker in brokers.by_id.values())
-    # Kafka's nodes do not list the kinds.
+    # Kafka nodes do not report a broker's kind, so ask each broker whether it supports Produce.
     of_unknown_kind = {id: address for id, address in brokers.running.items() if not brokers.by_id[id].kind}
     for id, response in (await session.ask_each(of_unknown_kind, lambda _: API_VERSIONS)).items():
         if isinstance(response, Failure):
@@ -151,7 +151,8 @@ async def _lightweight_beside_kafka(session: Session, brokers: BrokerList) -> li
 async def with_min_isr(session: Session, reading: Reading, topics: Collection[str]) -> View:
     """Returns the view with the min.insync.replicas of these topics.
 
-    The default may be in a broker's file, which no other node knows. So all are asked, and the highest value counts.
+    The default may be in a broker's static configuration, which no other node knows. All running brokers are
+    therefore asked, and the highest value counts.
     """
     if not topics:
         return reading.view

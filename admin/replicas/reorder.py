@@ -131,7 +131,7 @@ def _conflict(current: Replicas, topic_partition: TopicPartition, order: tuple[i
 async def _reassign_without_resizing(
     session: Session, targets: Assignments
 ) -> dict[TopicPartition, ItemError]:
-    """Has the controller guard the replication factor, which Kafka supports from 4.1 on."""
+    """Reassigns partitions, and asks the controller to reject a change of the replication factor (Kafka 4.1+)."""
     try:
         return await reassign(session, targets, may_resize=False)
     except RequestRejected as rejection:

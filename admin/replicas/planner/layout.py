@@ -1,4 +1,4 @@
-"""The replicas while they are being planned, and where each of them may go (pure)."""
+"""The planner's working state: the replica assignment, and the brokers to which each replica may move (pure)."""
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence

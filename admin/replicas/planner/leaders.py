@@ -72,6 +72,7 @@ def trade_leaders(layout: Layout) -> bool:
 def _trade(
     layout: Layout, giver: int, led_partitions: Iterable[int], taker: int, followed_partitions: Iterable[int]
 ) -> bool:
+    """Moves a leading replica from `giver` to `taker`, and a follower back. Returns False if either is impossible."""
     sent_partition = next(
         (index for index in led_partitions if _can_pass(layout, index, giver, taker, leads=True)), None
     )

@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 from quorate.admin.replicas.planner.layout import Layout, replaced
 
 _Path: TypeAlias = tuple[tuple[int, int, int], ...]
-"""The partition, the giver and the taker of each step."""
+"""A sequence of replica moves, each a partition, its source broker (giver) and its destination broker (taker)."""
 
 _FIRST_SAMPLE: Final = 128
 """A search first tries this many replicas of each broker, and eight times as many whenever that was not enough."""
