@@ -145,7 +145,7 @@ class Throttle:
             left = ", ".join(map(str, sorted({rate.broker for rate in self._state.rates})))
             raise Refused(
                 f"The throttle's rate is still set on broker {left}. It slows no replica that has moved.",
-                why="one of Kafka's brokers changes only its own configs, and that broker is not running",
+                why="a Kafka broker changes only its own configs, and that broker is not running",
                 remedy=f"repeat the command when it runs; if it never will, delete {self._file.path}",
             )
 
