@@ -69,19 +69,19 @@ class Mover:
         """
         state = file.state
         throttle = Throttle(self.session, file)
-        done: list[Move] = []
+        completed: list[Move] = []
         try:
             if state.batch:
                 self.report(f"Resuming the {self.goal.noun} in {file.path}.")
                 await self._throttle_batch(file, throttle)
-                done += await self._finish_batch(
+                completed += await self._finish_batch(
                     file, throttle, Progress(state.batch, {}, trio.current_time())
                 )
             plan = await self.planner.plan(state)
             if state.limits is None:
                 await confirm(plan)
                 state.limits, state.has_ended = plan.limits, False
-            plan = await self._reach_goal(file, throttle, plan, done)
+            plan = await self._reach_goal(file, throttle, plan, completed)
         except Refused:
             if not await self._ongoing_moves(state):
                 try:
@@ -90,7 +90,7 @@ class Mover:
                     self.session.reporter.warn([str(leftover)])
             raise
         await self._release(file, throttle)
-        return Plan(moves=done, leaderless=plan.leaderless)
+        return Plan(moves=completed, leaderless=plan.leaderless)
 
     async def cancel(self, file: StateFile) -> list[Move]:
         """Cancels the moves that are in progress, and returns them. Partitions that have moved stay where they are."""
@@ -106,27 +106,29 @@ class Mover:
             raise
         return cancelled
 
-    async def _reach_goal(self, file: StateFile, throttle: Throttle, plan: Plan, done: list[Move]) -> Plan:
+    async def _reach_goal(
+        self, file: StateFile, throttle: Throttle, plan: Plan, completed: list[Move]
+    ) -> Plan:
         """Follows the plan and those that replace it, and returns the last one."""
         for _ in range(_MAX_PLANS):
             if not plan.moves:
                 return plan
-            is_complete = await self._follow(file, throttle, plan, done)
+            is_complete = await self._follow(file, throttle, plan, completed)
             if is_complete and not self.goal.follows_new_partitions:
                 return plan
             plan = await self.planner.plan(file.state)
             if plan.moves or not is_complete:
-                left = plural(len(plan.moves), "partition")
+                remaining = plural(len(plan.moves), "partition")
                 self.report(
-                    f"The cluster has changed. Within the limits of the confirmed plan, {left} can still move."
+                    f"The cluster has changed. Within the limits of the confirmed plan, {remaining} can still move."
                 )
         raise outside_plan(
             f"topics or brokers change faster than the replicas move: {_MAX_PLANS} plans were outdated"
         )
 
-    async def _follow(self, file: StateFile, throttle: Throttle, plan: Plan, done: list[Move]) -> bool:
+    async def _follow(self, file: StateFile, throttle: Throttle, plan: Plan, completed: list[Move]) -> bool:
         """Carries out the valid moves of a plan, and adds them to `done`. Returns whether all were valid."""
-        total = len(done) + len(plan.moves)
+        total = len(completed) + len(plan.moves)
         progress = Progress(plan.moves, await read_sizes(self.session, plan.moves), trio.current_time())
         for first in range(0, len(plan.moves), self.batch_size):
             planned = plan.moves[first : first + self.batch_size]
@@ -135,12 +137,12 @@ class Mover:
                 planned, plan.limits, is_rack_aware=file.state.is_rack_aware
             )
             if batch:
-                done += await self._move_batch(file, throttle, batch, plan.limits, progress)
-                left = progress.after_batch(trio.current_time())
-                self.report(f"Moved {len(done):,} of {plural(total, 'partition')}. {left}".rstrip())
-        if len(done) < total:
+                completed += await self._move_batch(file, throttle, batch, plan.limits, progress)
+                estimate = progress.after_batch(trio.current_time())
+                self.report(f"Moved {len(completed):,} of {plural(total, 'partition')}. {estimate}".rstrip())
+        if len(completed) < total:
             await trio.sleep(_LONGEST_PAUSE_S)  # the next plan could be as stale as this one
-        return len(done) == total
+        return len(completed) == total
 
     async def _move_batch(
         self, file: StateFile, throttle: Throttle, batch: list[Move], limits: PlanLimits, progress: Progress
@@ -152,9 +154,9 @@ class Mover:
         started = [move for move in batch if move.place not in errors]
         limits.record_started(started)
         file.save()
-        done = await self._finish_batch(file, throttle, progress, started)
+        completed = await self._finish_batch(file, throttle, progress, started)
         _check_rejections([*errors.values()], len(batch))
-        return done
+        return completed
 
     async def _throttle_batch(self, file: StateFile, throttle: Throttle) -> None:
         if file.state.throttle is not None:
@@ -179,15 +181,15 @@ class Mover:
         if started is None:
             started = await self._ongoing_moves(file.state)
         await self._wait_while_ongoing(file.state, throttle, progress)
-        done = await self._wait_until_shown(started)
+        completed = await self._wait_until_shown(started)
         if file.state.limits is not None:
-            file.state.limits.record_completed(done)
+            file.state.limits.record_completed(completed)
         if self.goal.elects_leaders:
             await self._elect_leaders(file.state.batch)
         await throttle.release_replicas()
         file.state.batch = []
         file.save()
-        return done
+        return completed
 
     async def _ongoing_moves(self, state: MoveState) -> list[Move]:
         if not state.batch:

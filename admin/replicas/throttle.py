@@ -95,21 +95,21 @@ class Throttle:
 
     async def release_replicas(self) -> None:
         """Removes the command's entries from the topics. A list that has no others is deleted."""
-        own = self._state.replicas
+        own_entries = self._state.replicas
         had_listed, self._has_listed = self._has_listed, False
-        if own:
+        if own_entries:
             async with self._file.lock_directory(self._lock_timeout_s):
-                await self._unlist_replicas(own, had_listed=had_listed)
+                await self._unlist_replicas(own_entries, had_listed=had_listed)
 
-    async def _unlist_replicas(self, own: Sequence[OwnReplicas], *, had_listed: bool) -> None:
-        lists = await self._read_lists(entry.topic for entry in own)
+    async def _unlist_replicas(self, own_entries: Sequence[OwnReplicas], *, had_listed: bool) -> None:
+        lists = await self._read_lists(entry.topic for entry in own_entries)
         if had_listed:
             self._warn_of_deletion(
-                {added.topic for added in own if _lacks(lists, added)},
+                {added.topic for added in own_entries if _lacks(lists, added)},
                 "so part of this batch may have been copied at full speed",
             )
         changes = defaultdict[str, list[IncrementalAlterableConfig]](list)
-        for added in own:
+        for added in own_entries:
             listed = lists.get((added.topic, added.key))
             if listed is None or listed.isdisjoint(added.entries):
                 continue
@@ -122,8 +122,11 @@ class Throttle:
         await self._alter_topics(changes)
 
         async def are_gone() -> bool:
-            now = await self._read_lists(changes)
-            return all(now.get((added.topic, added.key), set()).isdisjoint(added.entries) for added in own)
+            current = await self._read_lists(changes)
+            return all(
+                current.get((added.topic, added.key), set()).isdisjoint(added.entries)
+                for added in own_entries
+            )
 
         await self._until(are_gone, "the throttled replicas")
         self._state.replicas = []
@@ -136,15 +139,15 @@ class Throttle:
             Refused: a broker that is down keeps a rate of the command. The others have lost theirs.
         """
         for broker in sorted({rate.broker for rate in self._state.rates}):
-            own = [rate for rate in self._state.rates if rate.broker == broker]
+            own_rates = [rate for rate in self._state.rates if rate.broker == broker]
             async with self._file.lock_directory(self._lock_timeout_s):
-                if await self._restore(broker, own):
+                if await self._restore(broker, own_rates):
                     self._state.rates = [rate for rate in self._state.rates if rate.broker != broker]
                     self._file.save()
         if self._state.rates:
-            left = ", ".join(map(str, sorted({rate.broker for rate in self._state.rates})))
+            broker_ids = ", ".join(map(str, sorted({rate.broker for rate in self._state.rates})))
             raise Refused(
-                f"The throttle's rate is still set on broker {left}. It slows no replica that has moved.",
+                f"The throttle's rate is still set on broker {broker_ids}. It slows no replica that has moved.",
                 why="a Kafka broker changes only its own configs, and that broker is not running",
                 remedy=f"repeat the command when it runs; if it never will, delete {self._file.path}",
             )
@@ -157,23 +160,23 @@ class Throttle:
         values: dict[str, str | None] = {}
         for key in RATES:
             config = configs.get(key)
-            own = claims([self._state], broker, key)
-            holder = claim_of(_own_value(config), [*own, *claims(peers, broker, key)])
+            own_rates = claims([self._state], broker, key)
+            holder = claim_of(_own_value(config), [*own_rates, *claims(peers, broker, key)])
             must_join = holder is not None and not sharing(holder, [self._state])
             if broker in self._limited and not must_join:
-                if not _is_missing(config, bytes_per_s, is_own=bool(own)):
+                if not _is_missing(config, bytes_per_s, is_own=bool(own_rates)):
                     continue
                 self._session.reporter.warn([f"the {key} of broker {broker} was deleted, and is set again"])
             if holder is not None:
-                wanted = bytes_per_s if holder.ceiling is None else min(bytes_per_s, holder.ceiling)
-                rate = attrs.evolve(holder, values=(*holder.values, str(wanted)))
+                target_rate = bytes_per_s if holder.ceiling is None else min(bytes_per_s, holder.ceiling)
+                rate = attrs.evolve(holder, values=(*holder.values, str(target_rate)))
             elif (first := self._first_claim(broker, key, config, bytes_per_s)) is not None:
                 rate = first
             else:
                 continue
-            if rate.previous is not None and not own and await self._has_foreign_move(broker):
+            if rate.previous is not None and not own_rates and await self._has_foreign_move(broker):
                 self._state.shared_brokers = sorted({*self._state.shared_brokers, broker})
-            self._state.rates = [*(other for other in self._state.rates if other not in own), rate]
+            self._state.rates = [*(other for other in self._state.rates if other not in own_rates), rate]
             values[key] = min(rate.values[-1], needed_by_peers(rate, peers) or rate.values[-1], key=int)
             if values[key] != rate.values[-1]:
                 self._session.reporter.warn(
@@ -189,8 +192,12 @@ class Throttle:
         states = [self._state, *self._file.read_peers().values()]
         ongoing = await read_reassignments(self._session)
         states += self._file.read_peers().values()
-        known = {move.place for state in states for move in state.batch}
-        foreign = [partition for partition in ongoing.keys() - known if broker in ongoing[partition].replicas]
+        managed_partitions = {move.place for state in states for move in state.batch}
+        foreign = [
+            partition
+            for partition in ongoing.keys() - managed_partitions
+            if broker in ongoing[partition].replicas
+        ]
         try:
             lists = await self._read_lists(topic for topic, _ in foreign)
         except Refused:
@@ -205,41 +212,41 @@ class Throttle:
         self, broker: int, key: str, config: DescribeConfigsResourceResult | None, bytes_per_s: int
     ) -> OwnRate | None:
         """Returns the rate to set, or warns and returns None if the broker keeps the rate of somebody else."""
-        wanted = str(bytes_per_s)
+        target_rate = str(bytes_per_s)
         if config is None:
-            return OwnRate(broker=broker, key=key, values=(wanted,), previous=None, ceiling=None)
+            return OwnRate(broker=broker, key=key, values=(target_rate,), previous=None, ceiling=None)
         if config.value is not None and int(config.value) > bytes_per_s:
             return OwnRate(
                 broker=broker,
                 key=key,
-                values=(wanted,),
+                values=(target_rate,),
                 previous=_own_value(config),
                 ceiling=int(config.value),
             )
-        if config.value != wanted:
+        if config.value != target_rate:
             self._session.reporter.warn(
                 [f"broker {broker} keeps its {key} of {config.value or 'a hidden value'}"]
             )
         return None
 
-    async def _restore(self, broker: int, own: Sequence[OwnRate]) -> bool:
+    async def _restore(self, broker: int, own_rates: Sequence[OwnRate]) -> bool:
         """Gives up the claims on a broker. Returns False if that has to wait until the broker runs."""
         peers = self._file.read_peers()
         if broker in self.addresses:
-            own = await self._unchanged_rates(broker, own, peers.values())
-        needed = {rate.key: value for rate in own if (value := needed_by_peers(rate, peers.values()))}
+            own_rates = await self._unchanged_rates(broker, own_rates, peers.values())
+        needed = {rate.key: value for rate in own_rates if (value := needed_by_peers(rate, peers.values()))}
         if needed:
             names = first_names(
                 [
                     name
                     for name, state in peers.items()
-                    if not state.has_ended and any(sharing(rate, [state]) for rate in own)
+                    if not state.has_ended and any(sharing(rate, [state]) for rate in own_rates)
                 ]
             )
             self._session.reporter.warn(
                 [f"broker {broker} stays throttled until the move in {names} is completed or cancelled"]
             )
-        originals = {rate.key: rate.previous for rate in own if rate.key not in needed}
+        originals = {rate.key: rate.previous for rate in own_rates if rate.key not in needed}
         values = {**needed, **await self._safe_to_restore(broker, originals)}
         if not values:
             return True
@@ -256,17 +263,17 @@ class Throttle:
         return all(result.error_code is ErrorCode.none for result in response.responses)
 
     async def _unchanged_rates(
-        self, broker: int, own: Sequence[OwnRate], peers: Collection[MoveState]
+        self, broker: int, own_rates: Sequence[OwnRate], peers: Collection[MoveState]
     ) -> list[OwnRate]:
         """Returns the rates that only this command and its peers have changed, and warns of the others."""
         configs = await self._read_rates(broker)
-        if broker in self._limited and any(rate.key not in configs for rate in own):
+        if broker in self._limited and any(rate.key not in configs for rate in own_rates):
             self._session.reporter.warn(
                 [f"another tool deleted the throttle rate of broker {broker} during the move"]
             )
         unchanged: list[OwnRate] = []
         originals: dict[str, str | None] = {}
-        for rate in own:
+        for rate in own_rates:
             value = _own_value(configs.get(rate.key))
             if claim_of(value, [rate, *sharing(rate, peers)]):
                 unchanged.append(rate)
@@ -356,13 +363,13 @@ class Throttle:
         changes = defaultdict[str, list[IncrementalAlterableConfig]](list)
         for added in missing:
             changes[added.topic].append(_change(added.key, AlterOperation.APPEND, ",".join(added.entries)))
-        gone = await self._alter_topics(changes)
+        deleted_topics = await self._alter_topics(changes)
         if self._has_listed:
-            self._warn_of_deletion(changes.keys() - gone, "so they are set again")
+            self._warn_of_deletion(changes.keys() - deleted_topics, "so they are set again")
 
         async def are_listed() -> bool:
-            now = await self._read_lists(changes)
-            return all(added.topic in gone or not _lacks(now, added) for added in missing)
+            current = await self._read_lists(changes)
+            return all(added.topic in deleted_topics or not _lacks(current, added) for added in missing)
 
         await self._until(are_listed, "the throttled replicas")
 
@@ -408,16 +415,16 @@ class Throttle:
         )
         if not resources:
             return ()
-        gone = []
+        deleted_topics = []
         for result in (
             await self._session.write(IncrementalAlterConfigsRequest(resources=resources))
         ).responses:
             if result.error_code is ErrorCode.unknown_topic_or_partition:
-                gone.append(result.resource_name)
+                deleted_topics.append(result.resource_name)
             else:
                 what = f"Could not change the throttle of topic {result.resource_name}."
                 check_response(what, result.error_code, result.error_message)
-        return gone
+        return deleted_topics
 
     async def _until(self, is_visible: Callable[[], Awaitable[bool]], what: str) -> None:
         deadline_s = trio.current_time() + self._session.timeout_ms / 1000
