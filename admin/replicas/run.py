@@ -127,7 +127,7 @@ class Mover:
         )
 
     async def _follow(self, file: StateFile, throttle: Throttle, plan: Plan, completed: list[Move]) -> bool:
-        """Carries out the valid moves of a plan, and adds them to `done`. Returns whether all were valid."""
+        """Runs the valid moves of a plan, and adds them to `completed`. Returns whether all were valid."""
         total = len(completed) + len(plan.moves)
         progress = Progress(plan.moves, await read_sizes(self.session, plan.moves), trio.current_time())
         for first in range(0, len(plan.moves), self.batch_size):

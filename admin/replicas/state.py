@@ -76,7 +76,7 @@ class MoveState:
     brokers: list[int]
     """The brokers that are drained, in ascending order. Release 0.4.0 has these in place of `goal`."""
     receivers: list[int] | None = None
-    """The brokers that may get replicas; None: all that run."""
+    """The brokers that may get replicas, or None for all running brokers."""
     throttle: int | None = None
     batch: list[Move] = attrs.Factory(list)
     """The reassignments that may be in progress."""
@@ -325,7 +325,7 @@ def _parse_limits(document: Any) -> PlanLimits:
 
 @contextlib.contextmanager
 def locked(path: pathlib.Path) -> Iterator[None]:
-    """Locks a file beside the state file, because that one is replaced by each change."""
+    """Holds the lock of a state file. The lock is a separate file, because each save replaces the state file."""
     if path.is_dir():
         raise Refused(
             "The state file is a directory.", where=str(path), remedy="name a file with --state-file"

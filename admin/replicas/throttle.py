@@ -1,4 +1,4 @@
-"""Replication throttles (KIP-73), set and removed without harm to those of others.
+"""Sets and removes replication throttles (KIP-73), and preserves those of operators and other tools.
 
 A throttle has two halves: a rate on each broker, and lists of the replicas that it applies to on each topic. As with
 kafka-reassign-partitions, all present replicas of a partition are throttled as leaders, and the new ones as followers.
@@ -58,7 +58,7 @@ _Lists: TypeAlias = Mapping[tuple[str, str], set[str]]
 
 
 class Throttle:
-    """The throttles of one command."""
+    """Sets, repairs and removes the replication throttles of one command."""
 
     def __init__(self, session: Session, file: StateFile) -> None:
         self._session = session
@@ -349,6 +349,7 @@ class Throttle:
     # ---- replicas ------------------------------------------------------------------------------------
 
     async def _list_replicas(self, moves: Sequence[Move]) -> None:
+        """Adds the replicas of these moves to their topics' throttled replica lists, and records the added entries."""
         lists = await self._read_lists(move.topic for move in moves)
         missing = [
             OwnReplicas(topic=topic, key=key, entries=tuple(sorted(entries - lists.get((topic, key), set()))))
