@@ -122,7 +122,7 @@ class ClusterSource:
 async def newest(
     source: LogSource, min_records: int, count: Callable[[RecordBatch], int]
 ) -> list[RecordBatch]:
-    """Returns the last batches that together have `min_records` records, or all batches if there are fewer.
+    """Returns the last batches that together have `min_records` records, or else all batches.
 
     `count` counts the records of a batch.
     """

@@ -96,7 +96,7 @@ class Salvage:
             raise StorageRefused(
                 "This release cannot replay the newest records of this log",
                 where=self.files.path,
-                why=f"the log is intact, but the Kafka controllers have written an unknown record: {self.unknown_record}",
+                why=f"the log is intact, but Kafka controllers have written an unknown record: {self.unknown_record}",
                 remedy="use a later release of Quorate. To continue without the records from there on, name this\n"
                 "directory in --from of `quorate storage recover`",
             )
