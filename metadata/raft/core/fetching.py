@@ -263,9 +263,9 @@ def _loss_of_commits(core: CoreState, response: FetchResponse) -> str | None:
     Truncating might then destroy the last copy of those records, so the follower objects (`set_back`).
     """
     if response.diverging is not None:
-        committed, truncation_offset = set_back.committed_end(core), _cut(core, response.diverging)
-        if truncation_offset < committed:
-            return f"the leader lacks its committed records from offset {truncation_offset} on, below the high watermark {committed}"
+        committed, end = set_back.committed_end(core), _cut(core, response.diverging)
+        if end < committed:
+            return f"the leader lacks its committed records from offset {end} on, below the high watermark {committed}"
         if committed == core.log.end.offset > 0:
             return f"the leader lacks its last committed record, which ends at {core.log.end}"
     elif (offered := response.snapshot_id) is not None:
@@ -294,17 +294,17 @@ def _cut(core: CoreState, diverging: OffsetAndEpoch) -> Offset:
 
 def _truncate(core: CoreState, diverging: OffsetAndEpoch) -> None:
     """Truncates a log that diverges from the leader's. Can take several rounds."""
-    log, truncation_offset = core.log, _cut(core, diverging)
-    if truncation_offset >= log.end.offset:
+    log, end = core.log, _cut(core, diverging)
+    if end >= log.end.offset:
         return
     was_voter = core.is_voter
-    core.note(f"truncates its log from {log.end} to {truncation_offset}: it diverges from the leader's")
-    log.epochs = log.epochs.truncated_to(truncation_offset)
-    log.voters = log.voters.truncated_to(truncation_offset)
-    log.end = OffsetAndEpoch(truncation_offset, core.log.epoch_before(truncation_offset))
-    log.flushed_end = min(log.flushed_end, truncation_offset)
+    core.note(f"truncates its log from {log.end} to {end}: it diverges from the leader's")
+    log.epochs = log.epochs.truncated_to(end)
+    log.voters = log.voters.truncated_to(end)
+    log.end = OffsetAndEpoch(end, core.log.epoch_before(end))
+    log.flushed_end = min(log.flushed_end, end)
     log.generation += 1
-    core.effects.truncate_to = truncation_offset
+    core.effects.truncate_to = end
     if was_voter and not core.is_voter:
         joining.forget(core)
 
