@@ -97,12 +97,12 @@ class ResponseWriter:
     def _new_template(self, response: FetchResponse, version: int) -> "_ResponseTemplate | None":
         if response.diverging is not None or response.snapshot_id is not None:
             return None
-        like = attrs.evolve(response, batches=())
-        value = response_to_wire(like)
+        sample = attrs.evolve(response, batches=())
+        value = response_to_wire(sample)
         if not isinstance(value, wire.FetchResponse):
             return None
         try:
-            return _ResponseTemplate(version, like, _response_layout(version, value))
+            return _ResponseTemplate(version, sample, _response_layout(version, value))
         except _NotTemplatable:
             return None
 
@@ -227,16 +227,16 @@ class _SentTemplate:
     version: int
 
     def matches(self, request: FetchRequest, version: int) -> bool:
-        like = self.like
+        sample = self.like
         return (
-            request.replica is like.replica
-            and request.epoch == like.epoch
-            and request.last_fetched_epoch == like.last_fetched_epoch
-            and request.max_bytes == like.max_bytes
-            and request.history_id == like.history_id
-            and request.accepted_by == like.accepted_by
-            and request.last_append_ms == like.last_append_ms
-            and request.objects is like.objects
+            request.replica is sample.replica
+            and request.epoch == sample.epoch
+            and request.last_fetched_epoch == sample.last_fetched_epoch
+            and request.max_bytes == sample.max_bytes
+            and request.history_id == sample.history_id
+            and request.accepted_by == sample.accepted_by
+            and request.last_append_ms == sample.last_append_ms
+            and request.objects is sample.objects
             and version == self.version
         )
 
@@ -267,31 +267,31 @@ class _ReceivedTemplate:
         )
 
     def _message(self, wait_ms: int, offset: int, watermark: int) -> FetchRequest | None:
-        like = self.raft_message
-        if like is None:
+        sample = self.raft_message
+        if sample is None:
             return None
         return FetchRequest(
-            replica=like.replica,
-            epoch=like.epoch,
+            replica=sample.replica,
+            epoch=sample.epoch,
             offset=Offset(offset),
-            last_fetched_epoch=like.last_fetched_epoch,
+            last_fetched_epoch=sample.last_fetched_epoch,
             max_wait_ms=wait_ms,
-            max_bytes=like.max_bytes,
+            max_bytes=sample.max_bytes,
             high_watermark=None if watermark == wire.NOT_TRACKED else Offset(watermark),
-            history_id=like.history_id,
-            accepted_by=like.accepted_by,
-            last_append_ms=like.last_append_ms,
-            objects=like.objects,
-            read_round=like.read_round,
+            history_id=sample.history_id,
+            accepted_by=sample.accepted_by,
+            last_append_ms=sample.last_append_ms,
+            objects=sample.objects,
+            read_round=sample.read_round,
         )
 
 
 def _received_template(frame: bytes, decoded: RequestFrame) -> _ReceivedTemplate | None:
     """Builds a template from a received Fetch. Returns None unless it has one partition and Quorate's encoding."""
-    like: wire.FetchRequest = decoded.body
-    if len(like.topics) != 1 or len(like.topics[0].partitions) != 1:
+    sample: wire.FetchRequest = decoded.body
+    if len(sample.topics) != 1 or len(sample.topics[0].partitions) != 1:
         return None
-    marked = _with_numbers(like, _MARK_WAIT, _MARK_OFFSET, _MARK_WATERMARK)
+    marked = _with_numbers(sample, _MARK_WAIT, _MARK_OFFSET, _MARK_WATERMARK)
     try:
         written = encode_request(marked, decoded.api_version, _MARK_NUMBER, decoded.client_id)
         layout = _request_layout(written[_SIZE_BYTES:])
@@ -300,21 +300,21 @@ def _received_template(frame: bytes, decoded: RequestFrame) -> _ReceivedTemplate
     if len(frame) != layout.size or layout.read(frame) is None:
         return None
     try:
-        raft_message = request_from_wire(like)
+        raft_message = request_from_wire(sample)
     except RequestRejected:
         raft_message = None
     return _ReceivedTemplate(
         layout,
         decoded.api_version,
         decoded.client_id,
-        like,
+        sample,
         raft_message if isinstance(raft_message, FetchRequest) else None,
     )
 
 
-def _with_numbers(like: wire.FetchRequest, wait_ms: int, offset: int, watermark: int) -> wire.FetchRequest:
+def _with_numbers(sample: wire.FetchRequest, wait_ms: int, offset: int, watermark: int) -> wire.FetchRequest:
     """Copies a request with a new wait, offset and high watermark, at a third of the cost of `attrs.evolve`."""
-    topic = like.topics[0]
+    topic = sample.topics[0]
     partition = topic.partitions[0]
     new_partition = wire.FetchPartition(
         partition=partition.partition,
@@ -327,22 +327,22 @@ def _with_numbers(like: wire.FetchRequest, wait_ms: int, offset: int, watermark:
         high_watermark=watermark,
     )
     return wire.FetchRequest(
-        cluster_id=like.cluster_id,
-        replica_state=like.replica_state,
+        cluster_id=sample.cluster_id,
+        replica_state=sample.replica_state,
         max_wait_ms=wait_ms,
-        min_bytes=like.min_bytes,
-        max_bytes=like.max_bytes,
-        isolation_level=like.isolation_level,
-        session_id=like.session_id,
-        session_epoch=like.session_epoch,
+        min_bytes=sample.min_bytes,
+        max_bytes=sample.max_bytes,
+        isolation_level=sample.isolation_level,
+        session_id=sample.session_id,
+        session_epoch=sample.session_epoch,
         topics=(wire.FetchTopic(topic_id=topic.topic_id, partitions=(new_partition,)),),
-        forgotten_topics_data=like.forgotten_topics_data,
-        rack_id=like.rack_id,
-        accepted_by=like.accepted_by,
-        last_append_ms=like.last_append_ms,
-        objects=like.objects,
-        read_round=like.read_round,
-        history_id=like.history_id,
+        forgotten_topics_data=sample.forgotten_topics_data,
+        rack_id=sample.rack_id,
+        accepted_by=sample.accepted_by,
+        last_append_ms=sample.last_append_ms,
+        objects=sample.objects,
+        read_round=sample.read_round,
+        history_id=sample.history_id,
     )
 
 
@@ -431,15 +431,15 @@ class _ResponseTemplate:
     layout: _ResponseLayout
 
     def matches(self, response: FetchResponse, version: int) -> bool:
-        like = self.like
+        sample = self.like
         return (
-            response.leader is like.leader
-            and response.log_start == like.log_start
-            and response.error is like.error
+            response.leader is sample.leader
+            and response.log_start == sample.log_start
+            and response.error is sample.error
             and response.diverging is None
             and response.snapshot_id is None
-            and response.recovery_id == like.recovery_id
-            and response.history_id == like.history_id
+            and response.recovery_id == sample.recovery_id
+            and response.history_id == sample.history_id
             and version == self.version
         )
 
@@ -475,12 +475,16 @@ def _response_template(
     Raises _NotTemplatable unless that is a leader's successful response in Quorate's encoding.
     """
     try:
-        like = response_from_wire(response, listener)
+        sample = response_from_wire(response, listener)
     except RemoteProtocolError:
         raise _NotTemplatable from None
-    if not isinstance(like, FetchResponse):
+    if not isinstance(sample, FetchResponse):
         raise _NotTemplatable
-    template = _ResponseTemplate(version, attrs.evolve(like, batches=()), _response_layout(version, response))
-    if template.read(frame) != like:  # an error, a diverging epoch, a snapshot, `began_ms`; another encoding
+    template = _ResponseTemplate(
+        version, attrs.evolve(sample, batches=()), _response_layout(version, response)
+    )
+    if (
+        template.read(frame) != sample
+    ):  # an error, a diverging epoch, a snapshot, `began_ms`; another encoding
         raise _NotTemplatable
     return template

@@ -136,8 +136,8 @@ class VoterHistory:
 
     def at(self, end: Offset) -> tuple[int, VoterSet]:
         """The kraft.version and voters for a snapshot that ends at `end`."""
-        cut = self.truncated_to(end)
-        return cut.kraft_version, cut.last
+        history = self.truncated_to(end)
+        return history.kraft_version, history.last
 
 
 NO_VOTERS: Final = VoterHistory()

@@ -39,8 +39,8 @@ class DiskSpeed:
     @property
     def median_ms(self) -> int | None:
         """The median latency of recent flushes, or None if there were too few."""
-        seen = list(self._spent_ms)
-        return round(median(seen)) if len(seen) >= _NEEDS else None
+        latencies_ms = list(self._spent_ms)
+        return round(median(latencies_ms)) if len(latencies_ms) >= _NEEDS else None
 
     @property
     def slow(self) -> bool:

@@ -139,17 +139,17 @@ class FlushThread:
                 durable()
             self._notify(token, self._failed.set)
 
-    def _end(self, flush: Flush, spent: float, token: trio.lowlevel.TrioToken) -> None:
-        slow = spent > self._patience_s
-        self.seconds.add(spent)
-        self.speed.add(spent)
+    def _end(self, flush: Flush, elapsed_s: float, token: trio.lowlevel.TrioToken) -> None:
+        slow = elapsed_s > self._patience_s
+        self.seconds.add(elapsed_s)
+        self.speed.add(elapsed_s)
         self.slow += slow
         with self._handshake:
             awaited, self._awaited = self._awaited, False
-        in_vain = (
+        timed_out = (
             self._waited_inline and not awaited
         )  # however fast the disk was: this thread may have been scheduled late
-        self._adapt_waiting(slow=slow or in_vain)
+        self._adapt_waiting(slow=slow or timed_out)
         self._ended.release()
         if not awaited and self._error is None:
             self._notify(token, partial(self._report, flush))

@@ -69,15 +69,15 @@ class BatchRun:
         first = bisect_right(self._bases, start) - 1
         if first < 0 or self._batches[first].end_offset <= start:
             raise ValueError(f"no batch holds offset {start}")
-        taken: list[RecordBatch] = []
+        batches: list[RecordBatch] = []
         size = 0
         for index in range(first, min(len(self._batches), first + max_batches)):
             batch = self._batches[index]
             size += len(batch.data)
-            if batch.end_offset > end or (taken and size > max_bytes):
+            if batch.end_offset > end or (batches and size > max_bytes):
                 break
-            taken.append(batch)
-        return taken
+            batches.append(batch)
+        return batches
 
     def truncate_to(self, end: Offset) -> None:
         """Removes the batches at or after `end`, a batch boundary."""
