@@ -1,7 +1,7 @@
-"""Executes effects: one after the other, on the log and through an `EffectHandler` (pure).
+"""Executes the Raft core's effects in order, on the log and through an `EffectHandler` (pure).
 
-Safety depends on the order, that of the fields of `Effects`. Any exception here ends the process: the core has already
-changed its state, and a core that is ahead of its disk must never send again.
+Safety depends on the order, which is that of the fields of `Effects`. Any exception here makes the process exit:
+the core has already changed its state, and a core that is ahead of its disk must never send again.
 """
 
 import uuid

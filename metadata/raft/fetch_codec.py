@@ -183,7 +183,7 @@ class _RequestLayout:
         )
         self.size = self._struct.size
         self._constants = self._struct.unpack(frame)[::2]
-        """These are the bytes before, between and after the numbers."""
+        """The constant bytes before, between and after the numbers."""
 
     def write(self, number: int, wait_ms: int, offset: int, watermark: int) -> bytes:
         head, before_wait, before_offset, before_watermark, rest = self._constants

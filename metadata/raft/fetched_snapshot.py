@@ -1,4 +1,4 @@
-"""Stores the chunks of the leader's snapshot, converted if the leader has its snapshots in another form (pure)."""
+"""Stores the chunks of the leader's snapshot, converting them if the leader uses another format (pure)."""
 
 from collections.abc import Callable
 from typing import Protocol

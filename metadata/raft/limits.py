@@ -16,9 +16,9 @@ class ReplicaLimits:
     events_ms: int = 50
     """How long a turn takes events from the inbox."""
     apply_ms: int = 2
-    """How long it applies committed records, or loads a snapshot."""
+    """How long a turn applies committed records, or loads a snapshot."""
     reads_ms: int = 5
-    """How long it serves confirmed reads."""
+    """How long a turn serves confirmed reads."""
     bytes_per_read: int = 256 * 1024
     batches_per_read: int = MAX_BATCHES_PER_READ
     """The maximum number of batches in one read of the log by the applier."""

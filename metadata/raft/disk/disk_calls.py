@@ -1,4 +1,4 @@
-"""Calls that wait for the disk, other than flushes of the log: votes, truncations, snapshots, deletions (shell).
+"""Runs blocking disk calls other than log flushes in a thread: votes, truncations, snapshots, deletions (shell).
 
 The core must not go on before such a call has ended. But if the event loop made the call, a stalled disk would also
 stop the probes and metrics that report it. So a thread makes it, and the loop waits only for a limited time.

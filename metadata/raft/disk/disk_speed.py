@@ -47,7 +47,7 @@ class DiskSpeed:
         return is_slow(self.median_ms, self.slow_ms)
 
     def status_change(self, now_ms: int, overdue_ms: int | None = None) -> str | None:
-        """The message to log now: at a change, and once a minute while the disk is slow or a flush is overdue."""
+        """Returns the message to log, if any: on a change, and once a minute while the disk is slow or stalled."""
         was_overdue, self._reported_overdue = self._reported_overdue, overdue_ms is not None
         if overdue_ms is not None:
             if was_overdue and now_ms < self._report_at_ms:

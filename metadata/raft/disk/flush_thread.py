@@ -53,7 +53,7 @@ class FlushThread:
         self.speed = DiskSpeed(_SLOW_MS) if speed is None else speed
         """Detects a slow disk."""
         self.slow = 0
-        """Flushes that took longer than the inline timeout."""
+        """The number of flushes that took longer than the inline timeout."""
         self._flush_log = flush_log
         self._on_flushed = on_flushed
         self._queue: queue.SimpleQueue[Flush | Callable[[], None] | None] = queue.SimpleQueue()
@@ -68,9 +68,7 @@ class FlushThread:
         self._error: BaseException | None = None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Runs the thread until cancelled. Re-raises the error of a failed flush, after which the process must
-        exit.
-        """
+        """Runs the thread until cancelled. Re-raises a failed flush's error, after which the process must exit."""
         token = trio.lowlevel.current_trio_token()
         thread = threading.Thread(target=self._work, args=(token,), name="flush", daemon=True)
         thread.start()
@@ -140,6 +138,7 @@ class FlushThread:
             self._notify(token, self._failed.set)
 
     def _end(self, flush: Flush, elapsed_s: float, token: trio.lowlevel.TrioToken) -> None:
+        """Records a flush's latency, and reports its end to the inline waiter or to the event loop."""
         slow = elapsed_s > self._patience_s
         self.seconds.add(elapsed_s)
         self.speed.add(elapsed_s)

@@ -32,6 +32,7 @@ class Threshold:
         return self.min_bytes * 5 // 4
 
     def is_above(self, free_bytes: int) -> bool:
+        """Whether this threshold is above the free space, so that space is short."""
         return free_bytes < (self.clears_at_bytes if self.is_crossed else self.min_bytes)
 
     def update(self, free_bytes: int, reclaimable_bytes: int, now_ms: int) -> None:

@@ -33,7 +33,7 @@ class BatchRun:
 
     @property
     def start(self) -> Offset | None:
-        """The first offset; None: it is empty."""
+        """The first offset, or None if there are no batches."""
         return self._batches[0].base_offset if self._batches else None
 
     def copy(self) -> Self:
@@ -49,19 +49,19 @@ class BatchRun:
         self.byte_count += len(batch.data)
 
     def at(self, base: Offset) -> RecordBatch | None:
-        """The batch that starts exactly there."""
+        """Returns the batch whose base offset is `base`, or None."""
         index = bisect_left(self._bases, base)
         exists = index < len(self._bases) and self._bases[index] == base
         return self._batches[index] if exists else None
 
     def count_below(self, offset: Offset) -> int:
-        """How many batches start below it."""
+        """Returns the number of batches that start below `offset`."""
         return bisect_left(self._bases, offset)
 
     def read(
         self, start: Offset, end: Offset, max_bytes: int, max_batches: int = ANY_COUNT
     ) -> list[RecordBatch]:
-        """Whole batches below `end`, from the one that contains `start`: at least one, then as many as fit.
+        """Returns whole batches below `end`, from the one that contains `start`: at least one, then as many as fit.
 
         Raises:
             ValueError: `start` is before the first batch or after the last.

@@ -73,7 +73,7 @@ class Quorum(enum.Enum):
 
 @attrs.frozen(kw_only=True)
 class FormatPlan:
-    """What to format. `endpoint`: this controller's endpoint on its first controller listener, as advertised."""
+    """The arguments of a format. `endpoint` is the advertised address of this node's first controller listener."""
 
     directory: Path
     cluster_id: str
@@ -393,7 +393,7 @@ def _forget_history(elections: QuorumStateFile, *, epochs_too: bool) -> None:
 
 
 def _election(files: Files, log: Survey, directory: Path, *, is_controller: bool) -> ElectionState | None:
-    """The persistent election state; None: there is none, and the node may start without it.
+    """Reads the election state. Returns None if it is unusable and the node may start without it.
 
     A controller may be a voter, and a voter needs its state. A broker never votes.
     """
@@ -449,7 +449,7 @@ class DirectoryInfo:
 
     meta: MetaProperties
     election: ElectionState | None
-    """None: the file is missing or corrupt."""
+    """The election state, or None if the quorum-state file is missing or corrupt."""
     log: RecoveryReport
     kraft_version: int
     voters: VoterSet

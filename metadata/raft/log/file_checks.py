@@ -1,7 +1,7 @@
 """Checks that a running node's files are still the ones in its directory.
 
-A process keeps writing and flushing a file that has lost its name. Its acknowledgements would look durable, and the
-next start would find nothing. So a node checks its files every second, and ends if one that it needs has changed.
+A process can keep writing and flushing a file that was unlinked. Its acknowledgements would look durable, but the
+next start would find nothing. So a node checks its files every second, and exits if one that it needs has changed.
 """
 
 import errno
