@@ -227,15 +227,15 @@ class RealFiles:
 
 
 @contextlib.contextmanager
-def failing_storage(doing: str, path: Path) -> Iterator[None]:
+def failing_storage(action: str, path: Path) -> Iterator[None]:
     """Converts the system's errors to `StorageFailed`, with a text for operators."""
     try:
         yield
     except OSError as error:
-        raise storage_failed(doing, path, error) from error
+        raise storage_failed(action, path, error) from error
 
 
-def storage_failed(doing: str, path: Path, error: OSError) -> StorageFailed:
+def storage_failed(action: str, path: Path, error: OSError) -> StorageFailed:
     name = errno.errorcode.get(error.errno or 0, "no error number")
     if error.errno == errno.ENOSPC:
         why = "the file system is full, and the node's reserve is used up or too small"
@@ -252,7 +252,7 @@ def storage_failed(doing: str, path: Path, error: OSError) -> StorageFailed:
             "check the system log for disk errors, then start the node again;\n"
             "it reads the whole log and refuses to start if acknowledged data is missing"
         )
-    what = f"{doing} failed: {error.strerror or error} ({name})"
+    what = f"{action} failed: {error.strerror or error} ({name})"
     return StorageFailed(what, where=str(path), why=why, remedy=remedy)
 
 

@@ -169,8 +169,8 @@ def survey(files: Files, directory: Path, mode: Mode) -> Survey:
             for base in sorted(base for name in names if (base := segment_base(name)) is not None):
                 surveyor.take(base)
             surveyed = surveyor.finish(mark, newest)
-            for held in snapshots:
-                surveyed.history.add_snapshot(held)
+            for snapshot in snapshots:
+                surveyed.history.add_snapshot(snapshot)
             _compare_with_snapshot(surveyed, newest, directory)
         except BaseException:
             surveyor.close()
