@@ -181,7 +181,7 @@ def _free_in_steps(fd: int, directory: Path) -> None:
 
 
 def _held_if_large(path: Path) -> contextlib.AbstractContextManager[object]:
-    """Keeps a large file open while it loses its name, so that `RealFile.close` frees it."""
+    """Keeps a large file open while it is unlinked, so that `RealFile.close` frees its space."""
     with contextlib.suppress(OSError):
         if os.lstat(path).st_size > _LARGE_BYTES:
             return contextlib.closing(RealFile(os.open(path, os.O_RDWR), path))

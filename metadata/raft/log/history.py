@@ -22,7 +22,7 @@ from quorate.metadata.records.declare import Record
 
 @attrs.frozen
 class HeldSnapshot:
-    """A complete snapshot, and its control records for the quorum."""
+    """The metadata of a complete snapshot that the log stores, including its KRaftVersion and Voters records."""
 
     id: OffsetAndEpoch
     control: tuple[Record, ...]

@@ -91,7 +91,7 @@ def staging_meta(files: Files, directory: Path, meta: MetaProperties) -> Iterato
 
 
 def read_meta(files: Files, directory: Path, form: str = FORMAT) -> MetaProperties:
-    """The identity of a directory that has this format.
+    """Reads the meta.properties of a directory, which must have the format `form`.
 
     Raises:
         NotFormatted, HalfFormatted, IdentityLost, ForeignDirectory: there is none, each with its own remedy.
@@ -254,7 +254,7 @@ def check_identity(meta: MetaProperties, directory: Path, *, node_id: NodeId, cl
 
 
 def locked_by(files: Files, directory: Path) -> str | None:
-    """The id of the process that uses a directory; None: there is none. Changes nothing."""
+    """Returns the id of the process that has locked a directory, or None. It changes nothing."""
     path = directory / LOCK
     with failing_storage("Checking the lock", path):
         try:

@@ -62,7 +62,7 @@ class InitialVoter:
 
 
 def own_entry(voters: Sequence[InitialVoter], node_id: NodeId, own: Endpoint | None) -> InitialVoter:
-    """This node's entry, if it may be formatted with this list. `own`: the endpoint that its configuration advertises.
+    """Validates the initial controllers, and returns this node's entry. `own` is its advertised endpoint.
 
     Raises:
         FormatRefused: these voters could never elect a leader, or not with this node.

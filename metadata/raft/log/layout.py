@@ -86,13 +86,13 @@ def snapshot_name(snapshot_id: OffsetAndEpoch) -> str:
 
 
 def segment_base(name: str) -> Offset | None:
-    """The base offset in a file name; None: not a segment."""
+    """Returns the base offset in a segment's file name, or None if it is not a segment's."""
     match = _SEGMENT.fullmatch(name)
     return Offset(int(match[1])) if match else None
 
 
 def snapshot_id_of(name: str) -> OffsetAndEpoch | None:
-    """The snapshot id in a file name; None: not a snapshot."""
+    """Returns the snapshot id in a file name, or None if it is not a snapshot's."""
     match = _SNAPSHOT.fullmatch(name)
     return OffsetAndEpoch(Offset(int(match[1])), Epoch(int(match[2]))) if match else None
 
@@ -125,7 +125,7 @@ def pack_mark(flushed_to: Offset) -> bytes:
 
 
 def unpack_mark(content: bytes) -> Offset | None:
-    """The offset in the flushed mark; None if it is invalid: it is optional, and not written durably."""
+    """Returns the offset in the flushed mark, or None if it is invalid. The mark is not always written durably."""
     if len(content) < MARK_BYTES:
         return None
     flushed_to, crc = _MARK.unpack_from(content)

@@ -174,7 +174,7 @@ class MemoryLog:
         self._flushed_end = max(self._flushed_end, min(end, self.end_offset))
 
     def at(self, base: Offset) -> RecordBatch | None:
-        """The batch that starts exactly there."""
+        """Returns the batch whose base offset is `base`, or None."""
         return self._batches.at(base)
 
     def crash(self, rng: random.Random) -> None:

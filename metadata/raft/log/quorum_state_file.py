@@ -62,7 +62,7 @@ class QuorumStateFile:
                 raise FileLost(self._path, "replaced")
 
     def read(self) -> ElectionState:
-        """The last election state.
+        """Reads the stored election state.
 
         Raises:
             QuorumStateRefused: missing, corrupt, or of another format.

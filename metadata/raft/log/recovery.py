@@ -48,7 +48,7 @@ _NEWER_RELEASE: Final = (
 
 @attrs.frozen(kw_only=True)
 class TornTail:
-    """The truncated part (or the part to truncate): bytes that were never flushed, so never acknowledged."""
+    """The end of a log that recovery truncates: bytes that were never flushed, and so never acknowledged."""
 
     name: str
     position: int
@@ -273,6 +273,7 @@ class _Surveyor:
             segment.close()
 
     def take(self, base: Offset) -> None:
+        """Opens and reads the next segment. After a torn tail, it only searches the segment for flushed offsets."""
         segment = Segment.open(self._files, self._directory, base, self._mode)
         end = self._history.end_offset
         if not self._segments:
@@ -386,6 +387,7 @@ class _Surveyor:
             self._bound(flushed_to, f"the batch at byte {at} of {segment.path.name}")
 
     def _bound(self, flushed_to: Offset, source: str) -> None:
+        """Raises the offset up to which the log is known to have been flushed, and remembers the evidence."""
         if flushed_to > self._flushed_to:
             self._flushed_to = flushed_to
             self._bound_source = source

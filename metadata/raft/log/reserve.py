@@ -13,7 +13,7 @@ _T = TypeVar("_T")
 
 
 class Reserve:
-    """A file that only occupies disk space.
+    """A preallocated file whose space is released when the disk is full.
 
     When a write finds the disk full, the file is deleted and the write retried, once. Until the file exists again,
     `free_bytes` returns 0. So the node rejects writes and a leader resigns, with disk space left for its votes.

@@ -61,7 +61,7 @@ class Window:
 
 
 def scan(file: File, base: Offset, position: int, size: int) -> Iterator[Found | Stop]:
-    """The batches from `position` (a batch boundary) up to `size`, then one Stop."""
+    """Yields the valid batches from `position`, a batch boundary, up to `size`, and then one `Stop`."""
     window = Window(file, size)
     while position < size:
         try:

@@ -138,7 +138,7 @@ class Segment:
         raise AssertionError  # for type checkers: `check` has raised
 
     def cut(self, position: int, end: Offset) -> None:
-        """Removes everything from `position` on, durably: it reads as zeros afterwards."""
+        """Durably truncates the segment at the byte `position`, where the offset `end` begins."""
         self.file.ftruncate(position)
         self.file.fsync()
         self.allocated = self.size = position
