@@ -396,12 +396,12 @@ def response_to_wire(response: raft.Response) -> WireResponse:
         case raft.RemoveVoterResponse():
             return wire.RemoveRaftVoterResponse(error_code=response.error, error_message=response.message)
         case raft.UpdateVoterResponse():
-            where = leader.endpoint
+            endpoint = leader.endpoint
             current = wire.CurrentLeader(
                 leader_id=leader_id,
                 leader_epoch=leader.epoch,
-                host="" if where is None else where.host,
-                port=0 if where is None else where.port,
+                host="" if endpoint is None else endpoint.host,
+                port=0 if endpoint is None else endpoint.port,
             )
             return wire.UpdateRaftVoterResponse(error_code=response.error, current_leader=current)
         case raft.VersionsResponse():

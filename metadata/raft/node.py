@@ -185,8 +185,8 @@ class RaftNode(Replica):
         if self._in_turn:
             self._unfinished = True
             return
-        resting, self._sleeping = self._sleeping, None
-        if resting is None or self.flushes.running:
+        sleep_scope, self._sleeping = self._sleeping, None
+        if sleep_scope is None or self.flushes.running:
             self.turn_later()
             return
         try:
@@ -200,9 +200,9 @@ class RaftNode(Replica):
         else:
             until_s = self._wakes_at_s()
             # Never moved later: an occasional needless wakeup is cheaper than moving it at every turn.
-            if until_s < resting.deadline:
-                resting.deadline = until_s
-            self._sleeping = resting
+            if until_s < sleep_scope.deadline:
+                sleep_scope.deadline = until_s
+            self._sleeping = sleep_scope
 
     def _take_turn(self) -> None:
         self._in_turn, self._unfinished = True, False

@@ -234,16 +234,16 @@ class SegmentedLog:
             self._raise_if_failed()
             check(self._flushing is None, "two flushes at once")
             active = self._segments[-1]
-            todo = tuple(self._unflushed)
+            unflushed = tuple(self._unflushed)
             new_names, end = self._new_names, self._written_end
             self._unflushed.clear()
             self._new_names = False
-            self._flushing = todo
+            self._flushing = unflushed
         try:
-            self._flush(todo, active, new_names=new_names)
+            self._flush(unflushed, active, new_names=new_names)
             self._flushed_end = end
             durable()  # callers need not wait for the mark
-            if todo:
+            if unflushed:
                 # Before the flush ends: a mark written during a truncation could exceed the new end.
                 try:
                     write_fully(self._mark, [pack_mark(end)], 0)
@@ -256,8 +256,8 @@ class SegmentedLog:
             for segment in dropped:
                 segment.close()
 
-    def _flush(self, todo: Sequence[Segment], active: Segment, *, new_names: bool) -> None:
-        for segment in todo:
+    def _flush(self, unflushed: Sequence[Segment], active: Segment, *, new_names: bool) -> None:
+        for segment in unflushed:
             try:
                 if segment is active:
                     self._allocate_ahead(segment)
@@ -292,8 +292,8 @@ class SegmentedLog:
         self._history.on_truncate(end)
         self._probe.forget()
         keep = max(1, bisect_right(self._segments, end - 1, key=_BASE))
-        kept, removed = self._segments[:keep], self._segments[keep:]
-        last = kept[-1]
+        remaining, removed = self._segments[:keep], self._segments[keep:]
+        last = remaining[-1]
         with self._failing("Truncating the log", last.path):
             last.reopen()
             position = last.position_of(end)
@@ -302,17 +302,17 @@ class SegmentedLog:
             write_mark(self._files, self._directory, min(self._flushed_end, end), durable=True)
             remove_segments(self._files, self._directory, removed)
             last.cut(position, end)
-        self._segments = kept
+        self._segments = remaining
         self._tail.truncate_to(end)
         self._forget_unflushed(end)
 
     def _forget_unflushed(self, end: Offset) -> None:
-        kept = set(self._segments)
+        remaining = set(self._segments)
         self._recent = [
-            recent for recent in self._recent if recent in kept and recent is not self._segments[-1]
+            recent for recent in self._recent if recent in remaining and recent is not self._segments[-1]
         ]
         with self._lock:
-            self._unflushed = {segment: None for segment in self._unflushed if segment in kept}
+            self._unflushed = {segment: None for segment in self._unflushed if segment in remaining}
             self._written_end = end
             self._flushed_end = min(self._flushed_end, end)
 
@@ -329,7 +329,7 @@ class SegmentedLog:
 
     def _read_files(self, start: Offset, end: Offset, max_bytes: int, max_batches: int) -> list[RecordBatch]:
         first = bisect_right(self._segments, start, key=_BASE) - 1
-        taken: list[RecordBatch] = []
+        batches: list[RecordBatch] = []
         size = 0
         for entry in self._batches_from(max(first, 0), start):
             batch = entry.batch
@@ -338,13 +338,13 @@ class SegmentedLog:
             if batch.base_offset > start:
                 break
             size += len(batch.data)
-            if batch.end_offset > end or (taken and size > max_bytes) or len(taken) == max_batches:
-                return taken
-            taken.append(batch)
+            if batch.end_offset > end or (batches and size > max_bytes) or len(batches) == max_batches:
+                return batches
+            batches.append(batch)
             start = batch.end_offset
-        if not taken:
+        if not batches:
             raise ValueError(f"no batch holds offset {start}")
-        return taken
+        return batches
 
     def _batches_from(self, first: int, start: Offset) -> Iterator[Found]:
         for segment in self._segments[first:]:
@@ -362,9 +362,9 @@ class SegmentedLog:
             self._files, self._directory, snapshot_id, self._add_snapshot, self._failing
         )
 
-    def _add_snapshot(self, held: HeldSnapshot) -> None:
+    def _add_snapshot(self, snapshot: HeldSnapshot) -> None:
         with self._lock:
-            self._history.add_snapshot(held)
+            self._history.add_snapshot(snapshot)
 
     def read_snapshot_chunk(
         self, snapshot_id: OffsetAndEpoch, position: int, max_bytes: int
@@ -381,11 +381,11 @@ class SegmentedLog:
     def install_snapshot(self, snapshot_id: OffsetAndEpoch) -> None:
         self._raise_if_failed()
         self._check_no_flush("replaced by a snapshot")
-        held = self._fetched.install(snapshot_id)
+        snapshot = self._fetched.install(snapshot_id)
         with self._failing("Resetting the log to a snapshot", self._directory):
             fresh = reset_segments(self._files, self._directory, self._segments, snapshot_id.offset)
         self._segments = [fresh]
-        self._add_snapshot(held)
+        self._add_snapshot(snapshot)
         self._history.on_reset(snapshot_id.offset)
         self._tail.clear()
         self._forget_unflushed(snapshot_id.offset)
@@ -485,25 +485,25 @@ class SegmentedLog:
         self._mark.close()
         self._fetched.close()
 
-    def _check_no_flush(self, doing: str) -> None:
+    def _check_no_flush(self, action: str) -> None:
         with self._lock:
-            check(self._flushing is None, f"the log is {doing} while a flush runs")
+            check(self._flushing is None, f"the log is {action} while a flush runs")
 
     def _raise_if_failed(self) -> None:
         if self._failure is not None:
             raise self._failure
 
     @contextlib.contextmanager
-    def _failing(self, doing: str, path: Path) -> Iterator[None]:
+    def _failing(self, action: str, path: Path) -> Iterator[None]:
         try:
             yield
         except OSError as error:
-            raise self._failed(doing, path, error) from error
+            raise self._failed(action, path, error) from error
         except FileLost as lost:
             self._failure = lost
             raise
 
-    def _failed(self, doing: str, path: Path, error: OSError) -> StorageFailed:
+    def _failed(self, action: str, path: Path, error: OSError) -> StorageFailed:
         """Remembers the first error. Nothing is retried after it: pages may be marked clean without being on disk."""
-        self._failure = storage_failed(doing, path, error)
+        self._failure = storage_failed(action, path, error)
         return self._failure

@@ -246,7 +246,7 @@ class FetchedPart:
         file = self._current(snapshot_id)
         part = self._path(snapshot_id)
         try:
-            held = self._checker.finish()
+            snapshot = self._checker.finish()
         except BadSnapshot as error:
             self.discard()
             raise CorruptBatch(f"fetched snapshot {snapshot_id}: {error}") from error
@@ -255,7 +255,7 @@ class FetchedPart:
             self._close()
             self._files.rename(part, self._directory / snapshot_name(snapshot_id))
             self._files.sync_directory(self._directory)
-        return held
+        return snapshot
 
     def discard(self) -> None:
         if self._id is not None:
