@@ -1,7 +1,8 @@
 """RaftNode: runs a `Replica` on trio, with its tasks, wake-ups and flushes (shell).
 
-One task takes the replica's turns; all others put events into its inbox and wake that task. An idle node takes a turn
-on the caller's stack instead, which saves a task switch for each step of a write.
+A *turn* is one pass of the replica's loop. One task runs the turns; all others put events into its inbox and wake
+that task. An idle node runs a turn on the caller's stack instead, which saves a task switch for each step of a
+write.
 """
 
 import gc
@@ -36,8 +37,9 @@ from quorate.metadata.slices import Slices
 
 _LONG_TURN_MS: Final = 5
 _TURNS_OF_OTHERS: Final = 4
-"""Iterations of trio's loop after a long turn: a new connection needs this many until its first response. Without them
-it would wait for as many turns of the node."""
+"""How often the node yields to trio after a long turn. A new connection needs this many loop iterations until its
+first response, and would otherwise wait for as many turns.
+"""
 _DISK_CHECK_S: Final = 1.0
 _RETENTION_CHECK_S: Final = 5.0
 _ROUNDING_S: Final = 1e-5
@@ -108,7 +110,7 @@ class RaftNode(Replica):
         self._notes = structlog.get_logger("raft").bind(node=core.id)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Takes turns until `stop`. Any exception except Superseded must end the process.
+        """Runs the replica's loop until `stop`. After any exception except Superseded, the process must exit.
 
         Raises:
             Superseded: this node's copy of the log is worthless; it may restart without it.

@@ -112,8 +112,7 @@ class SegmentedLog:
     def open(
         cls, files: Files, directory: Path, config: LogConfig | None = None, surveyed: Survey | None = None
     ) -> tuple[Self, RecoveryReport]:
-        """Recovers the log of an existing directory. It reuses the given survey, which must be for "update", if
-        any.
+        """Recovers and opens the log of an existing directory. A given survey must have used the mode "update".
 
         Raises:
             StorageRefused: the log must not be used. StorageFailed: an I/O error.

@@ -1,9 +1,9 @@
-"""The successors that a node has met: the quorums with which a recovery or a restore has replaced its own (shell).
+"""Remembers the successors that a node has seen: quorums that replaced its own in a recovery or restore (shell).
 
-Safety rule, for controllers and for the members of an ensemble: a node that has met a successor does not serve,
-whatever its majority, and neither the successor's silence nor a restart changes that. Otherwise: two of three voters
-return after a recovery on the third, and stand down. They are restarted while the third is cut off, elect a leader, and
-acknowledge writes that the successor's clients never see.
+Safety rule, for controllers and for the members of an ensemble: a node that has seen a successor does not serve,
+even with a majority, after a restart, or when the successor stops responding. Otherwise: two of three voters return
+after a recovery on the third, and stop serving. They are restarted while the third is unreachable, elect a leader,
+and acknowledge writes that the successor's clients never see.
 """
 
 import json
@@ -38,9 +38,7 @@ class MetSuccessors:
         """The name of each successor, by the address or the server line at which it was met."""
 
     def note(self, address: str, successor: str | None) -> None:
-        """Records the successor that has answered at this address. None stands for a node that belongs to no
-        successor.
-        """
+        """Records the successor that has responded at this address, or None if the node there belongs to none."""
         if self.by_place.get(address) == successor:
             return
         others = {where: name for where, name in self.by_place.items() if where != address}
@@ -51,7 +49,7 @@ class MetSuccessors:
                 replace_file(self._files, self._path, f"{content}\n".encode())
             else:
                 _remove(self._files, self._path)
-        except OSError as error:  # a full disk must not keep the node from standing down
+        except OSError as error:  # a full disk must not make the node go on serving
             _log.error("cannot store which successor it has met", file=str(self._path), why=error.strerror)
 
     def _read(self) -> dict[str, str]:
