@@ -137,7 +137,7 @@ def _sasl(texts: Mapping[str, str], report: ReportProblem) -> Mapping[str, str] 
         return None
     if options.get("mechanism") == KERBEROS:
         if options.get("keytab") and not options.get("principal"):
-            report(_SASL_PREFIX + "principal", "a login with a keytab requires it")
+            report(_SASL_PREFIX + "principal", "authentication with a keytab requires it")
         return {name: options[name] for name in ("mechanism", *_OF_KERBEROS) if options.get(name)}
     if not options.keys().isdisjoint(_OF_KERBEROS):
         report(_SASL_PREFIX + "mechanism", f"it must be {KERBEROS} for a keytab or a principal")

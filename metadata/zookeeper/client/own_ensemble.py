@@ -30,7 +30,7 @@ class OnLowerZxid(enum.Enum):
 
     WAIT = "it keeps trying to resume its session, as Apache's client does"
     FOLLOW = "it opens a new session, and warns"
-    FAIL = "it gives up for good"
+    FAIL = "it gives up permanently"
 
 
 class ProbeOutcome(enum.Enum):
@@ -40,7 +40,7 @@ class ProbeOutcome(enum.Enum):
     NO_SERVER = "accepts no connection"
     NOT_SERVING = "gives no session"
     OTHER_MEMBERS = "shares no member with the ensemble of this client"
-    OTHER_LOGINS = "refuses the login of this client"
+    OTHER_LOGINS = "rejects the credentials of this client"
     LOWER_ZXID = "has a zxid below one that this client has seen"
 
 

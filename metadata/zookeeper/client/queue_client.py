@@ -109,8 +109,8 @@ class QueueClient(KazooZooKeeper):
         if left_out and not permits(acl, Permission.CREATE, ()) and not self._has_warned_of_hidden_users:
             self._has_warned_of_hidden_users = True
             _log.warning(
-                "The new path %s is closed to %s, because this login may not see their digests in the parent's ACL. "
-                "To share a lock with them, create its path first, or give this login ADMIN on the parent.",
+                "The new path %s is closed to %s, because this user may not see their digests in the parent's ACL. "
+                "To share a lock with them, create its path first, or give this user ADMIN on the parent.",
                 path,
                 ", ".join(left_out),
             )
