@@ -58,12 +58,12 @@ _ANY_SASL_USER: Final = "super"
 _ENTRY_OVERHEAD: Final = 12
 
 
-def permits(acl: tuple[Acl, ...], wanted: int, identities: Iterable[Identity]) -> bool:
+def permits(acl: tuple[Acl, ...], permissions: int, identities: Iterable[Identity]) -> bool:
     """Whether any permission in `wanted` is granted."""
     if acl is OPEN or not acl:
         return True
     for entry in acl:
-        if not entry.permissions & wanted:
+        if not entry.permissions & permissions:
             continue
         if entry.scheme == "world":
             return True

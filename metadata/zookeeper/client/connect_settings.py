@@ -87,7 +87,7 @@ def connect_settings(
 
 
 def _warn_of_unused_stores(settings: ConnectSettings, texts: Mapping[str, str], warn: ReportProblem) -> None:
-    for store, without in (
+    for store, consequence in (
         ("keystore", "no certificate is presented"),
         ("truststore", "the system's authorities are trusted"),
     ):
@@ -97,7 +97,7 @@ def _warn_of_unused_stores(settings: ConnectSettings, texts: Mapping[str, str], 
                 location, "it has no effect: zookeeper.ssl.client.enable is not true, so nothing is encrypted"
             )
         elif texts.get(password) and not texts.get(location) and settings.tls:
-            warn(password, f"it has no effect: {location} is not set, so {without}")
+            warn(password, f"it has no effect: {location} is not set, so {consequence}")
 
 
 def _warn_of_unused_password(texts: Mapping[str, str], warn: ReportProblem) -> None:

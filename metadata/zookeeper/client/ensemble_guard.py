@@ -85,10 +85,12 @@ class EnsembleGuard:
         """Records the highest zxid that the client has seen. Call it before kazoo resets its own."""
         self._zxid = max(self._zxid, self._client.last_zxid)
 
-    def connect(self, shake: Callable[..., Any], host: str, hostip: str, port: int) -> tuple[float, float]:
+    def connect(
+        self, handshake: Callable[..., Any], host: str, hostip: str, port: int
+    ) -> tuple[float, float]:
         """Takes the place of kazoo's `_connect`, which is `shake`, and raises the same errors."""
         server = (host, hostip, port)
-        connect: _Connect = partial(shake, *server)
+        connect: _Connect = partial(handshake, *server)
         timeouts = connect() if self._connected_to is None else self._connect_again(server, connect)
         self._connected_to = server
         self._outage_began_s = None
@@ -137,16 +139,16 @@ class EnsembleGuard:
 
     def _admit(self, server: Server, connect: _Connect) -> ProbeOutcome:
         """Examines a server and adopts its ensemble as the client's own, or raises ConnectionDropped."""
-        last = self._visits.get(server)
-        if last is not None and last.finding in STRANGERS:
-            is_recent = system.elapsed_s() - last.at_s < _EXAMINE_EVERY_S
-            if is_recent and not self._is_own_gone(last.finding):
-                raise ConnectionDropped(f"the server {last.finding.value}")
-        before = None if last is None else last.finding
+        last_attempt = self._visits.get(server)
+        if last_attempt is not None and last_attempt.finding in STRANGERS:
+            is_recent = system.elapsed_s() - last_attempt.at_s < _EXAMINE_EVERY_S
+            if is_recent and not self._is_own_gone(last_attempt.finding):
+                raise ConnectionDropped(f"the server {last_attempt.finding.value}")
+        previous = None if last_attempt is None else last_attempt.finding
         seen = own = Marks(self._zxid, self._members)
         try:
             seen = self._examine(server, connect)
-            finding = compare(own, seen, before)
+            finding = compare(own, seen, previous)
         except AuthFailedError:
             finding = ProbeOutcome.OTHER_LOGINS
         except Exception:
@@ -154,17 +156,17 @@ class EnsembleGuard:
             raise
         self._visits[server] = _Visit(finding, system.elapsed_s())
         if finding in STRANGERS:
-            self._meet_stranger(server, finding, seen, is_new=finding is not before)
+            self._meet_stranger(server, finding, seen, is_new=finding is not previous)
         self._members = seen.members
         self._zxid = self._client.last_zxid = min(self._zxid, seen.zxid)
         return finding
 
-    def _is_own_gone(self, stranger: ProbeOutcome) -> bool:
+    def _is_own_gone(self, foreign_outcome: ProbeOutcome) -> bool:
         findings = [
             self._visits[server].finding if server in self._visits else None for server in self._servers
         ]
         return is_own_gone(
-            stranger, [*findings, *[ProbeOutcome.NO_SERVER] * self._unresolved], self._waited_s()
+            foreign_outcome, [*findings, *[ProbeOutcome.NO_SERVER] * self._unresolved], self._waited_s()
         )
 
     def _meet_stranger(self, server: Server, finding: ProbeOutcome, seen: Marks, *, is_new: bool) -> None:

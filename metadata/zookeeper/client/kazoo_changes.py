@@ -313,7 +313,7 @@ class Client(KazooClient):  # type: ignore[misc]
         finally:
             self._last_xid = self._connection._xid
 
-    def _handshake(self, shake: Callable[..., Any], host: str, hostip: str, port: int) -> Any:
+    def _handshake(self, handshake: Callable[..., Any], host: str, hostip: str, port: int) -> Any:
         # kazoo numbers each connection's requests from 1. Apache's server matches a commit to a request by session and
         # number, so it would answer a new request with the result of a write from an earlier connection.
         self._connection._xid = self._last_xid
@@ -321,7 +321,7 @@ class Client(KazooClient):  # type: ignore[misc]
         self._last_sent_s = math.inf
         self.silence_ended_s = -math.inf
         try:
-            read_ms, connect_ms = shake(host, hostip, port)
+            read_ms, connect_ms = handshake(host, hostip, port)
         except ConnectionDropped as dropped:
             # TLS 1.3 refuses a client's certificate only after its handshake
             if isinstance(dropped.__context__, ssl.SSLError):
@@ -376,11 +376,11 @@ class Client(KazooClient):  # type: ignore[misc]
         except AuthFailedError as error:
             if isinstance(error.__cause__, KerberosError):
                 self.kerberos_problem = error.__cause__
-                may_be_back = self.waits_for_kdc and isinstance(error.__cause__, KdcUnreachable)
-                if self._has_authenticated or may_be_back:
+                is_kdc_awaited = self.waits_for_kdc and isinstance(error.__cause__, KdcUnreachable)
+                if self._has_authenticated or is_kdc_awaited:
                     raise ConnectionDropped(str(self.kerberos_problem)) from None
-            may_pass = self._has_authenticated or not self._was_auth_interrupted
-            if may_pass and isinstance(error.__cause__, ConnectionDropped):
+            may_be_transient = self._has_authenticated or not self._was_auth_interrupted
+            if may_be_transient and isinstance(error.__cause__, ConnectionDropped):
                 self._was_auth_interrupted = True
                 raise error.__cause__ from None
             raise

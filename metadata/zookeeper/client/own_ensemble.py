@@ -64,7 +64,7 @@ def members_in(config: bytes | None, server: Server) -> frozenset[bytes]:
     return frozenset(members or [f"{name}:{port}".encode()])
 
 
-def compare(own: Marks, seen: Marks, before: ProbeOutcome | None) -> ProbeOutcome:
+def compare(own: Marks, seen: Marks, previous: ProbeOutcome | None) -> ProbeOutcome:
     """Decides whether a server belongs to the client's ensemble.
 
     `before` is the last finding at that address. A foreign ensemble whose zxid has since caught up still does not
@@ -73,21 +73,23 @@ def compare(own: Marks, seen: Marks, before: ProbeOutcome | None) -> ProbeOutcom
     if seen.zxid < own.zxid:
         return ProbeOutcome.LOWER_ZXID
     if own.members and seen.members and own.members.isdisjoint(seen.members):
-        return ProbeOutcome.LOWER_ZXID if before is ProbeOutcome.LOWER_ZXID else ProbeOutcome.OTHER_MEMBERS
+        return ProbeOutcome.LOWER_ZXID if previous is ProbeOutcome.LOWER_ZXID else ProbeOutcome.OTHER_MEMBERS
     return ProbeOutcome.OWN
 
 
-def is_own_gone(stranger: ProbeOutcome, findings: Collection[ProbeOutcome | None], waited_s: float) -> bool:
+def is_own_gone(
+    foreign_outcome: ProbeOutcome, findings: Collection[ProbeOutcome | None], waited_s: float
+) -> bool:
     """Whether the client should give up its ensemble, by the table in the module docstring.
 
     `findings` has one entry for each address, which is None if it has not been tried in this outage.
     """
-    strangers = sum(finding in STRANGERS for finding in findings)
-    if strangers == len(findings):
+    foreign_count = sum(finding in STRANGERS for finding in findings)
+    if foreign_count == len(findings):
         return True
     if None in findings or ProbeOutcome.OWN in findings:
         return False
-    if stranger is not ProbeOutcome.LOWER_ZXID:
+    if foreign_outcome is not ProbeOutcome.LOWER_ZXID:
         return waited_s >= RECOVERY_WAIT_S
-    may_lack_quorum = ProbeOutcome.NOT_SERVING in findings and 2 * strangers <= len(findings)
+    may_lack_quorum = ProbeOutcome.NOT_SERVING in findings and 2 * foreign_count <= len(findings)
     return waited_s >= RESTART_WAIT_S and not may_lack_quorum

@@ -105,14 +105,18 @@ class QueueClient(KazooZooKeeper):
 
     def _acl_of_path(self, path: str, parent_acl: tuple[Acl, ...]) -> tuple[Acl, ...]:
         acl = self._rules.of_path(parent_acl)
-        left_out = self._rules.hidden_users(parent_acl, Permission.CREATE)
-        if left_out and not permits(acl, Permission.CREATE, ()) and not self._has_warned_of_hidden_users:
+        excluded_users = self._rules.hidden_users(parent_acl, Permission.CREATE)
+        if (
+            excluded_users
+            and not permits(acl, Permission.CREATE, ())
+            and not self._has_warned_of_hidden_users
+        ):
             self._has_warned_of_hidden_users = True
             _log.warning(
                 "The new path %s is closed to %s, because this user may not see their digests in the parent's ACL. "
                 "To share a lock with them, create its path first, or give this user ADMIN on the parent.",
                 path,
-                ", ".join(left_out),
+                ", ".join(excluded_users),
             )
         return acl
 

@@ -32,14 +32,14 @@ class ServerAddresses:
     def expand(self, servers: Sequence[tuple[str, int]]) -> list[tuple[str, str, int]]:
         """The name, IP address and port of each server. The order is random, to spread the clients."""
         addresses = [Address(host.strip(), port) for host, port in servers]
-        answers = self._lookups.addresses_of_all(addresses, _PATIENCE_MS)
+        lookups = self._lookups.addresses_of_all(addresses, _PATIENCE_MS)
         self.problems = [
-            f"{name.host}: {answer.problem}" for name, answer in answers.items() if not answer.found
+            f"{name.host}: {lookup.problem}" for name, lookup in lookups.items() if not lookup.found
         ]
         resolved = [
             (name.host, address.host, address.port)
-            for name, answer in answers.items()
-            for address in answer.found
+            for name, lookup in lookups.items()
+            for address in lookup.found
         ]
         random.shuffle(resolved)
         return resolved
