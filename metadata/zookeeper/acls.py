@@ -30,12 +30,16 @@ class Permission(enum.IntFlag):
 
 @attrs.frozen
 class Identity:
+    """An authenticated identity of a client, such as `sasl:alice` (ZooKeeper's `Id`)."""
+
     scheme: str
     id: str
 
 
 @attrs.frozen
 class Acl:
+    """One entry of a znode's ACL: the permissions that it grants to an identity."""
+
     permissions: int
     scheme: str
     id: str
@@ -59,7 +63,7 @@ _ENTRY_OVERHEAD: Final = 12
 
 
 def permits(acl: tuple[Acl, ...], permissions: int, identities: Iterable[Identity]) -> bool:
-    """Whether any permission in `wanted` is granted."""
+    """Whether the ACL grants any of `permissions` to any of the identities."""
     if acl is OPEN or not acl:
         return True
     for entry in acl:

@@ -88,7 +88,7 @@ class EnsembleGuard:
     def connect(
         self, handshake: Callable[..., Any], host: str, hostip: str, port: int
     ) -> tuple[float, float]:
-        """Takes the place of kazoo's `_connect`, which is `shake`, and raises the same errors."""
+        """Wraps kazoo's `_connect`, which is `handshake`, and raises the same errors."""
         server = (host, hostip, port)
         connect: _Connect = partial(handshake, *server)
         timeouts = connect() if self._connected_to is None else self._connect_again(server, connect)

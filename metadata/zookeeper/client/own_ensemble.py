@@ -67,7 +67,7 @@ def members_in(config: bytes | None, server: Server) -> frozenset[bytes]:
 def compare(own: Marks, seen: Marks, previous: ProbeOutcome | None) -> ProbeOutcome:
     """Decides whether a server belongs to the client's ensemble.
 
-    `before` is the last finding at that address. A foreign ensemble whose zxid has since caught up still does not
+    `previous` is the last result at that address. A foreign ensemble whose zxid has since caught up still does not
     count as a recovery.
     """
     if seen.zxid < own.zxid:
