@@ -187,7 +187,9 @@ class KazooZooKeeper:
         elif self._client.tls_problem is not None:
             problems.append(self._client.tls_problem)
         if self._client.kerberos_key is not None and self._client.is_logging_in:
-            problems.append("a server has answered, but the login by Kerberos waits, usually for the KDC")
+            problems.append(
+                "a server has answered, but Kerberos authentication is waiting, usually for the KDC"
+            )
         return problems
 
     async def _begin_connecting(self) -> None:
@@ -215,7 +217,7 @@ class KazooZooKeeper:
             raise CannotConnect(
                 f"No ZooKeeper session at {self._settings.hosts}.",
                 why=str(error),
-                remedy="correct that, or log in with another mechanism than GSSAPI",
+                remedy="correct that, or use a mechanism other than GSSAPI",
                 kind=Kind.SETTINGS,
             ) from None
 
@@ -252,8 +254,8 @@ class KazooZooKeeper:
         if error.code is ErrorCode.SESSION_CLOSED_REQUIRE_SASL:
             raise CannotConnect(
                 f"No ZooKeeper session at {self._settings.hosts}.",
-                why="the server requires a login that this client has not made",
-                remedy="set quorate.zookeeper.sasl.username and .password, or log in as the server requires",
+                why="the server requires authentication that this client has not provided",
+                remedy="set quorate.zookeeper.sasl.username and .password, or authenticate as the server requires",
                 kind=Kind.REFUSED,
             ) from None
 
