@@ -169,8 +169,10 @@ class Contender:
             self.alarm = self._alarms.new()
             position = await self._place_in_this_session()
             queue = await queue_at(self._zookeeper, self._path, self._naming, self._on_foreign)
-            own = [znode for znode in queue if znode.startswith(self._prefix)]
-            if own != [position.znode]:  # its znode was deleted, or a create that it gave up has arrived late
+            own_znodes = [znode for znode in queue if znode.startswith(self._prefix)]
+            if own_znodes != [
+                position.znode
+            ]:  # its znode was deleted, or a create that it gave up has arrived late
                 self._forget_place()
             elif queue[0] == position.znode:
                 return position

@@ -341,8 +341,8 @@ def _multi(reader: RequestReader) -> Steps[Multi]:
         if reader.position - step_start > _STEP_BYTES:  # not by count: an op may have a long ACL
             step_start = reader.position
             yield
-        number, done, _ = reader.fields(_OP_HEADER)
-        if done:
+        number, is_end, _ = reader.fields(_OP_HEADER)
+        if is_end:
             return Multi(ops, kinds)
         kind = _IN_MULTI.get(number)
         if kind is None:
@@ -355,8 +355,8 @@ def _multi(reader: RequestReader) -> Steps[Multi]:
 def _multi_read(reader: RequestReader) -> Steps[MultiRead]:
     reads: list[tuple[Kind, str]] = []
     while True:
-        number, done, _ = reader.fields(_OP_HEADER)
-        if done:
+        number, is_end, _ = reader.fields(_OP_HEADER)
+        if is_end:
             return MultiRead(reads)
         if number not in (Kind.GET_DATA, Kind.GET_CHILDREN):
             raise RemoteProtocolError(f"it cannot have an op of type {number}")
@@ -471,7 +471,7 @@ def write_multi_read(
 ) -> Steps[list[bytes]]:
     """Encodes the response to a multi-read, in steps. Raises ResponseTooLarge."""
     response = _LongResponse(xid, zxid, max_bytes)
-    for done, (kind, result) in enumerate(results, 1):
+    for count, (kind, result) in enumerate(results, 1):
         if isinstance(result, ErrorCode):
             response.writer.i32(_ERROR).flag(False).i32(result).i32(result)
         elif kind is Kind.GET_DATA:
@@ -479,7 +479,7 @@ def write_multi_read(
         else:
             response.writer.i32(kind).flag(False).i32(0)
             yield from _write_names(response, result.children or ())
-        if response.cut_if_full() or done % STEP_ZNODES == 0:
+        if response.cut_if_full() or count % STEP_ZNODES == 0:
             yield
     return response.multi_pieces()
 

@@ -319,8 +319,8 @@ class KazooZooKeeper:
         """Creates the chroot if it is missing, as Kafka brokers do."""
         servers, _, chroot = self._settings.hosts.partition("/")
         if chroot and await self.exists("/") is None:
-            async with connected(attrs.evolve(self._settings, hosts=servers), self._tls) as whole:
-                await ensure_path(whole, f"/{chroot}")
+            async with connected(attrs.evolve(self._settings, hosts=servers), self._tls) as root_session:
+                await ensure_path(root_session, f"/{chroot}")
 
     @contextlib.contextmanager
     def leaving_silent_server(self, patience_s: float) -> Iterator[None]:
@@ -333,13 +333,13 @@ class KazooZooKeeper:
             ZooKeeperError: OPERATION_TIMEOUT.
         """
         self._handler.longest_attempt_s = patience_s
-        with trio.move_on_after(patience_s) as waiting:
-            self._patience[waiting] = patience_s
+        with trio.move_on_after(patience_s) as scope:
+            self._patience[scope] = patience_s
             try:
                 yield
             finally:
-                del self._patience[waiting]
-        if waiting.cancelled_caught:
+                del self._patience[scope]
+        if scope.cancelled_caught:
             self.reconnect()
             raise ZooKeeperError(ErrorCode.OPERATION_TIMEOUT, "")
 
@@ -503,8 +503,10 @@ class KazooZooKeeper:
         """The ACL for each op. A Create without an explicit one gets it from the settings' rule, based on the ACL of
         its parent: the current one, or that of an earlier op."""
         rule = self._settings.acl
-        ruled = [op.path for op in ops if isinstance(op, Create) and op.acl is OPEN and rule is not None]
-        parents = sorted({parent_of(path) for path in ruled}.difference(ruled))
+        paths_without_acl = [
+            op.path for op in ops if isinstance(op, Create) and op.acl is OPEN and rule is not None
+        ]
+        parents = sorted({parent_of(path) for path in paths_without_acl}.difference(paths_without_acl))
         parent_acls = await self.acls_many(parents)
         acl_by_path = {
             path: self._acl_of_missing_parent(path) if parent_acl is None else parent_acl
@@ -543,8 +545,8 @@ class KazooZooKeeper:
             return pending.get()
 
     def _note_response(self) -> None:
-        for waiting, patience_s in self._patience.items():  # the server is busy, and not silent
-            waiting.deadline = trio.current_time() + patience_s
+        for scope, patience_s in self._patience.items():  # the server is busy, and not silent
+            scope.deadline = trio.current_time() + patience_s
 
     async def _read(self, path: str, start: Callable[..., Any], *args: Any) -> Any:
         with reading():
