@@ -15,6 +15,7 @@ _IMPOSSIBLE_LENGTH: Final = -1
 
 
 def confirmation(session: int) -> Stat:
+    """Returns the stat with which a member confirms this session."""
     return Stat(
         czxid=0,
         mzxid=0,

@@ -31,9 +31,9 @@ class Naming(NamedTuple):
     """How the znodes of one kind of queue are named."""
 
     mark: str
-    """Stands between a contender's nonce and its number."""
+    """The marker between a contender's nonce and its sequence number."""
     contenders: re.Pattern[str]
-    """Finds the children that count. Its only group is `NUMBER`."""
+    """Matches the children that are contenders. Its only group is `NUMBER`."""
 
 
 KAZOO: Final = Naming("__lock__", re.compile(f"__r?lock__{NUMBER}"))
@@ -155,7 +155,7 @@ class Contender:
         self._naming: Final = naming
         self._prefix: Final = child_of(path, (nonce or uuid.uuid4().hex) + naming.mark)
         self._may_have_stray = False
-        """Whether it may have a znode that is not its `place`."""
+        """Whether the contender may own a znode other than its current one."""
         self.place: Place | None = None
         self.alarm = Alarm()
         """Rings when the result of the latest `look` may be outdated."""
@@ -163,7 +163,7 @@ class Contender:
         """The first znode of the queue, if the latest `look` has found another contender there."""
 
     async def look(self) -> Place | None:
-        """Joins the queue unless it is in it. Returns its place if it is the first; otherwise wait for `alarm`."""
+        """Joins the queue if necessary. Returns its position if it is first. After None, wait for `alarm`."""
         self.behind = None
         while True:
             self.alarm = self._alarms.new()
@@ -181,7 +181,7 @@ class Contender:
                 return None
 
     async def watch_place(self) -> bool:
-        """Lets `alarm` ring at the deletion of its own znode too. Returns False if that is gone already."""
+        """Makes `alarm` also fire when the contender's own znode is deleted. Returns False if that is gone already."""
         return self.place is not None and await self._watch(self.place.znode)
 
     async def leave(self) -> None:

@@ -207,7 +207,7 @@ def is_ping(data: bytes) -> bool:
 
 
 def read_single_write(data: bytes) -> Request | None:
-    """Decodes a well-formed write of one znode, which needs no steps. None: it is a case for `read_request`."""
+    """Decodes a well-formed write of one znode without yielding. Returns None if `read_request` must decode it."""
     reader = RequestReader(data)
     try:
         xid, number = reader.fields(_REQUEST_HEADER)
@@ -386,6 +386,7 @@ def write_error(xid: int, zxid: int, code: ErrorCode) -> bytes:
 
 
 def write_written(xid: int, zxid: int, kind: Kind, result: Applied) -> bytes:
+    """Encodes the response to a successful write of one znode."""
     return encoded_buffer(_HEADER.pack(xid, zxid, 0) + _result(kind, result))
 
 
