@@ -199,12 +199,12 @@ class ServerState(Generic[W]):
         work += 1 + len(path) // _PATH_ITEM_CHARACTERS
         for event_type, event_path, acl in events:
             watchers, cost = self.watches.watchers_of(event_type, event_path), len(acl) or 1
-            at_once = STEP_ITEMS // cost or 1
-            for start in range(0, len(watchers), at_once):
+            batch_size = STEP_ITEMS // cost or 1
+            for start in range(0, len(watchers), batch_size):
                 if work >= STEP_ITEMS:
                     work = 0
                     yield
-                batch = watchers[start : start + at_once]
+                batch = watchers[start : start + batch_size]
                 self.watches.remove_fired(event_type, event_path, batch)
                 notify(batch, WatchEvent(event_type, event_path, transaction.zxid), acl)
                 work += cost * len(batch)

@@ -62,7 +62,7 @@ async def read_tree(
     tree: dict[str, Znode] = {}
     level = [root]
     while level:
-        below: list[str] = []
+        child_paths: list[str] = []
         for first in range(0, len(level), _PATHS_AT_ONCE):
             znodes = await _permitted(zookeeper.get_many, level[first : first + _PATHS_AT_ONCE], denied)
             existing = {znode.path: znode for znode in znodes if znode is not None}
@@ -70,9 +70,9 @@ async def read_tree(
             parents = [path for path, znode in existing.items() if znode.stat.num_children]
             lists = await _permitted(zookeeper.children_many, parents, denied)
             for path, names in zip(parents, lists, strict=True):
-                below += [child_of(path, name) for name in names or ()]
+                child_paths += [child_of(path, name) for name in names or ()]
             progress(len(tree))
-        level = [path for path in below if not is_reserved(path)]
+        level = [path for path in child_paths if not is_reserved(path)]
     return tree
 
 
@@ -108,12 +108,14 @@ async def read_dump(
         denied.clear()
         last, tree = tree, await read_tree(zookeeper, denied=denied, progress=progress)
         changed = sorted(path for path in last.keys() | tree.keys() if last.get(path) != tree.get(path))
-        unknown = [
+        acls_to_read = [
             path
             for path in changed
             if with_acls and path in tree and not _has_same_acl(last.get(path), tree[path])
         ]
-        for path, acl in zip(unknown, await _permitted(zookeeper.acls_many, unknown, denied), strict=True):
+        for path, acl in zip(
+            acls_to_read, await _permitted(zookeeper.acls_many, acls_to_read, denied), strict=True
+        ):
             if acl is None:
                 del tree[path]  # it is gone; without its ACL it would be loaded open to all
             else:
@@ -244,8 +246,8 @@ def _ops(
             # Only the last write carries the data, because a version can be in the millions.
             version = znode.stat.version if versions else 0
             yield Create(path, b"" if version > 0 else znode.data), True
-            for reached in range(1, version + 1):
-                yield SetData(path, znode.data if reached == version else b""), False
+            for new_version in range(1, version + 1):
+                yield SetData(path, znode.data if new_version == version else b""), False
         child = child_of(path, "0")  # its own children come later
         for _ in range(counters.get(path, 0)):
             yield Create(child), False

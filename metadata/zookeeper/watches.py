@@ -74,11 +74,11 @@ class WatchTable(Generic[W]):
 
     def forget_in_steps(self, watcher: W) -> Steps[None]:
         """Removes all watches of a watcher. The table may be used between the steps."""
-        done = 0
+        removed = 0
         while watches := self._watches.get(watcher):
             (kind, path), _ = watches.popitem()
             self.remove(kind, path, watcher)
-            if is_step_end(done := done + 1):
+            if is_step_end(removed := removed + 1):
                 yield
 
     def forget_if(self, matches: Callable[[W], bool]) -> None:
