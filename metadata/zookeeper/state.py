@@ -148,7 +148,7 @@ class ServerState(Generic[W]):
         return True
 
     def apply_quiet(self, transaction: Transaction, *, with_results: bool) -> list[Applied]:
-        """Does at once what `apply` does, for changes that are `is_quiet`."""
+        """The fast path of `apply`, without steps, for changes that satisfy `is_quiet`."""
         if transaction.zxid <= self.last_zxid:
             raise self._out_of_order(transaction)
         results: list[Applied] = []

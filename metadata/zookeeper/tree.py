@@ -93,7 +93,7 @@ class ZnodeTree:
         self.before_change: Callable[[str], None] | None = None
         """Called with the path before a znode changes or is deleted, while a snapshot is written."""
         built_in = {path: Node(b"", READ_ONLY if path == CONFIG else OPEN, 0, 0, 0) for path in _OWN}
-        built_in[CONFIG].aversion = -1  # so has ZooKeeper 3.8
+        built_in[CONFIG].aversion = -1  # as in ZooKeeper 3.8
         initial = {**built_in, **(nodes or {})}
         for path in sorted(initial, key=lambda path: 0 if path == ROOT else path.count("/")):
             self.add(path, initial[path])
@@ -168,6 +168,7 @@ class ZnodeTree:
         return None
 
     def _changing(self, path: str) -> Node:
+        """Returns a znode that is about to change, after notifying `before_change`."""
         if self.before_change is not None:
             self.before_change(path)
         return self.nodes[path]

@@ -181,7 +181,8 @@ def loaded_paths(tree: Tree, ephemerals: Ephemerals) -> list[str]:
 
 
 def counter_steps(tree: Tree, paths: Sequence[str], limit: int) -> tuple[dict[str, int], dict[str, int]]:
-    """How far each sequence counter is behind once `paths` are created: those that fit the limit, and the others.
+    """Returns how far each sequence counter lags once `paths` are created: first those within `limit`, then the
+    rest.
 
     No request sets a counter. A step is the creation and the deletion of a child. The parents of sequential znodes come
     first, because their next names could collide.
