@@ -187,9 +187,7 @@ class KazooZooKeeper:
         elif self._client.tls_problem is not None:
             problems.append(self._client.tls_problem)
         if self._client.kerberos_key is not None and self._client.is_logging_in:
-            problems.append(
-                "a server has answered, but Kerberos authentication is waiting, usually for the KDC"
-            )
+            problems.append("a server answered, but Kerberos authentication waits, usually for the KDC")
         return problems
 
     async def _begin_connecting(self) -> None:
@@ -354,9 +352,7 @@ class KazooZooKeeper:
         return self._client.silence_ended_s
 
     async def confirm_session(self) -> int | None:
-        """Returns the session id once the leader has extended the session, or None if this server cannot confirm
-        it.
-        """
+        """Returns the session id once the leader has extended it, or None if this server cannot confirm that."""
         stat = await self._call(lease_probe.PATH, self._client.call_async, Exists(lease_probe.PATH, None))
         return lease_probe.confirmed_session(None if stat is None else Stat(*stat))
 
@@ -503,10 +499,8 @@ class KazooZooKeeper:
         """The ACL for each op. A Create without an explicit one gets it from the settings' rule, based on the ACL of
         its parent: the current one, or that of an earlier op."""
         rule = self._settings.acl
-        paths_without_acl = [
-            op.path for op in ops if isinstance(op, Create) and op.acl is OPEN and rule is not None
-        ]
-        parents = sorted({parent_of(path) for path in paths_without_acl}.difference(paths_without_acl))
+        rule_paths = [op.path for op in ops if isinstance(op, Create) and op.acl is OPEN and rule is not None]
+        parents = sorted({parent_of(path) for path in rule_paths}.difference(rule_paths))
         parent_acls = await self.acls_many(parents)
         acl_by_path = {
             path: self._acl_of_missing_parent(path) if parent_acl is None else parent_acl
