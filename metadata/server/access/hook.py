@@ -49,8 +49,10 @@ _TIMED_OUT: Final = _Failure(
 _HANGS: Final = _Failure(
     "all threads of the authorizer hang", "give its calls a timeout; restart the node if they never return"
 )
-_OVERLOADED: Final = _Failure("too many requests wait for the authorizer", "make it faster, as by a cache")
-_NO_THREAD: Final = _Failure("no thread can be started for the authorizer", "raise the limit of processes")
+_OVERLOADED: Final = _Failure(
+    "too many requests wait for the authorizer", "make it faster, for example with a cache"
+)
+_NO_THREAD: Final = _Failure("no thread can be started for the authorizer", "raise the process limit")
 
 
 @attrs.define(eq=False)

@@ -20,7 +20,7 @@ def check_token_request_allowed(principal: str, *, by_token: bool) -> None:
         raise RequestRejected(
             ErrorCode.delegation_token_request_not_allowed,
             "Delegation Token requests are not allowed on PLAINTEXT/1-way SSL channels and on delegation token "
-            "authenticated channels: log in by SASL with a password, or by a client certificate.",
+            "authenticated channels: authenticate with a SASL password or a client certificate.",
         )
 
 
