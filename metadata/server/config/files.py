@@ -108,12 +108,10 @@ def _content(path: pathlib.Path) -> str:
         raise unreadable(
             str(path), f"It is larger than {MAX_FILE_BYTES} bytes. Check that the path is right."
         )
-    mark = next((mark for mark in _MARKS if data.startswith(mark)), b"")
-    encoding = _MARKS.get(mark, "utf-8")
+    bom = next((bom for bom in _MARKS if data.startswith(bom)), b"")
+    encoding = _MARKS.get(bom, "utf-8")
     try:
-        text = data.removeprefix(mark).decode(
-            encoding, "surrogateescape" if encoding == "utf-8" else "strict"
-        )
+        text = data.removeprefix(bom).decode(encoding, "surrogateescape" if encoding == "utf-8" else "strict")
     except UnicodeDecodeError as error:
         raise unreadable(str(path), f"It is not {encoding.upper()} text (byte {error.start}).") from error
     if "\0" in text:

@@ -210,16 +210,16 @@ def _default_protocols(
 
 
 def _check_controller_names(reader: Reader, listener_names: list[str], names: tuple[str, ...]) -> None:
-    others = [name for name in listener_names if name not in names]
+    unknown_names = [name for name in listener_names if name not in names]
     missing = [name for name in names if name not in listener_names]
     if not reader.given("listeners"):
         reader.problem("listeners", f"It is missing. Add listeners = {names[0]}://:9093, or another port.")
         return
-    if others:
+    if unknown_names:
         reader.problem(
             "listeners",
             f"A controller has only the listeners named in controller.listener.names ({', '.join(names)}); "
-            f"{', '.join(others)} is not among them.",
+            f"{', '.join(unknown_names)} is not among them.",
         )
     if missing:
         reader.problem(
@@ -306,13 +306,13 @@ def _check_advertised(
         if configured is None
         else {listener.name: listener for listener in configured if listener.name in by_name}
     )
-    others = [listener.name for listener in configured or () if listener.name not in by_name]
+    unknown_names = [listener.name for listener in configured or () if listener.name not in by_name]
     is_controller = by_name.keys() <= set(controller_names)
-    why = f"{', '.join(others)} is not in listeners ({', '.join(by_name)})"
-    if not is_controller and not (advertised and set(others) <= set(controller_names)):
+    why = f"{', '.join(unknown_names)} is not in listeners ({', '.join(by_name)})"
+    if not is_controller and not (advertised and set(unknown_names) <= set(controller_names)):
         reader.problem(key, f"{why}; only a listener can be advertised.")
         return
-    if others:
+    if unknown_names:
         reader.warn(key, f"{why}, so it is not advertised")
     if is_controller:
         advertised = advertised | {
