@@ -40,7 +40,7 @@ class _VerdictsOnImage(Verdicts):
 
 
 def image_to_read(verdicts: Verdicts | None, latest: MetadataImage) -> MetadataImage:
-    """The image that the authorizer was asked about, if any.
+    """Returns the image that the custom authorizer was asked about, or else `latest`.
 
     A topic that was created or deleted since then needs other verdicts, and clients do not retry after a denial.
     """

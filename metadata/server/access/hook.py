@@ -57,7 +57,7 @@ _NO_THREAD: Final = _Failure("no thread can be started for the authorizer", "rai
 
 @attrs.define(eq=False)
 class _Job:
-    """The work of a thread for one call."""
+    """The authorization of one call, which runs in a thread."""
 
     authorizer: Authorizer
     call: Call
@@ -273,5 +273,6 @@ class AuthorizerHook:
 
 
 def _charge(call: Call) -> int:
+    """Returns how many bytes a call counts against `MAX_WAITING_BYTES`. A small request counts nothing."""
     size = len(call.frame)
     return min(size, MAX_CHARGE_BYTES) if size > LARGE_REQUEST_BYTES else 0

@@ -1,6 +1,7 @@
-"""Warns of super users, ACLs, quotas and tokens that name a client as release 0.1.0 spelled it (shell: it logs).
+"""Warns of super users, ACLs, quotas and tokens that use release 0.1.0's spelling of a principal (shell).
 
-Only the client's certificate tells the new spelling, so a warning comes with the first request that they apply to.
+The new spelling is known only from the client's certificate, so each warning is logged at the first request that it
+concerns.
 """
 
 from typing import Final

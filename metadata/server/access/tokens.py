@@ -1,4 +1,4 @@
-"""Which clients may send requests about delegation tokens, and which tokens they may describe (KIP-48, pure)."""
+"""Decides which clients may send delegation token requests, and which tokens they may describe (pure; KIP-48)."""
 
 from typing import Final
 
@@ -29,7 +29,7 @@ def owns_or_renews(principal: str, token: DelegationToken) -> bool:
 
 
 def may_describe_token(token_id: str, token: DelegationToken, principal: str, permits: Permits) -> bool:
-    """Owners and renewers may describe a token; others need a permission on the token or its owner (KIP-373)."""
+    """Whether the principal owns or renews the token, or has a permission on the token or its owner (KIP-373)."""
     if owns_or_renews(principal, token):
         return True
     return permits(Operation.DESCRIBE, Resource.DELEGATION_TOKEN, token_id) or permits(

@@ -65,7 +65,9 @@ def read_as_kafka(path: pathlib.Path) -> Mapping[str, Text]:
 
 
 def read_statements(path: pathlib.Path) -> list[tuple[str | None, str]]:
-    """Each logical line of a valid `.properties` file as it is written, with its key; None for a comment or a blank."""
+    """Returns each logical line of a valid `.properties` file with its key, which is None for a comment or blank
+    line.
+    """
     content, statements = _content(path), list[tuple[str | None, str]]()
     for match in _LOGICAL_LINE.finditer(content if content.endswith(("\n", "\r")) else content + "\n"):
         line = _CONTINUATION.sub("\n", match[1])
@@ -273,7 +275,7 @@ def parse_properties(content: str, file: str) -> RawSettings:
 
 
 def escaped(value: str) -> str:
-    """A value for a `.properties` file that Java reads: printable ASCII, with escapes for the rest."""
+    """Escapes a value for a `.properties` file that Java reads, so that it contains only printable ASCII."""
     return _NEEDS_ESCAPE.sub(
         lambda match: "\\u" + match[0].encode("utf-16-be").hex(" ", 2).replace(" ", "\\u"), value
     )
