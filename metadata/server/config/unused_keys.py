@@ -99,7 +99,7 @@ def _check_listener_of(reader: Reader, key: str) -> None:
     ):
         reader.warn(
             key,
-            f"keys of TLS have no mechanism, so it has no effect; write {listener_prefix(named[0])}{base_name(key)}",
+            f"TLS keys have no mechanism, so it has no effect; write {listener_prefix(named[0])}{base_name(key)}",
         )
 
 
@@ -113,11 +113,11 @@ def check_unused(reader: Reader, key: str, used: frozenset[str], role: str) -> N
     elif base in SECURITY_KEYS:
         _check_listener_of(reader, key)
     elif key in _IGNORED_BECAUSE:
-        reader.warn(key, f"this key of Kafka is ignored: {_IGNORED_BECAUSE[key]}")
+        reader.warn(key, f"this Kafka key is ignored: {_IGNORED_BECAUSE[key]}")
     elif key in REMOVED_KEYS or key.startswith("zookeeper."):
-        reader.warn(key, "this key is ignored; newer releases of Kafka do not have it either")
+        reader.warn(key, "this key is ignored; newer Kafka releases do not have it either")
     elif key in BROKER_KEYS.by_name or key.startswith("listener.name."):
-        reader.warn(key, "this key of Kafka has no effect on this node and is ignored")
+        reader.warn(key, "this Kafka key has no effect on this node and is ignored")
     else:
         protective = _ACCESS_KEYS | security_keys(_protocols_for(reader, key))
         check_unknown(
