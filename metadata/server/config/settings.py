@@ -166,14 +166,16 @@ _QUOTED = re.compile(rf"{_MARK}.*{_MARK}|\[\s*{_MARK}.*\]", re.DOTALL)
 """A TOML string, or a list of them."""
 
 
-def overlay(raw: RawSettings, environ: Mapping[str, str], known: Iterable[str]) -> RawSettings:
+def overlay(raw: RawSettings, environ: Mapping[str, str], known_keys: Iterable[str]) -> RawSettings:
     """Applies the overrides from the environment: QUORATE_NODE_ID is node.id.
 
     Quorate's keys lose their prefix: QUORATE_LOG_FORMAT is quorate.log.format. A variable that names no key only gets a
     warning, because container platforms set some of their own.
     """
     # Own keys come last, so that QUORATE_MAX_CONNECTIONS is quorate.max.connections.
-    keys = {environment_name(key): key for key in sorted(known, key=lambda key: key.startswith(OWN_PREFIX))}
+    keys = {
+        environment_name(key): key for key in sorted(known_keys, key=lambda key: key.startswith(OWN_PREFIX))
+    }
     texts, warnings = dict(raw.texts), list(raw.warnings)
     for name in sorted(environ):
         if not name.startswith(ENVIRONMENT_PREFIX) or name in _NOT_SETTINGS:
@@ -298,8 +300,10 @@ def own_setting(
 
     `doc` is its description in the manual and in DescribeConfigs. The type PASSWORD makes its value a secret.
     """
-    own = ConfigKey(name=OWN_PREFIX + key, type=type, default=default, validator=allowed, documentation=doc)
-    return _field(Setting(key=own.name, own=own, unit=unit, convert=convert))
+    definition = ConfigKey(
+        name=OWN_PREFIX + key, type=type, default=default, validator=allowed, documentation=doc
+    )
+    return _field(Setting(key=definition.name, own=definition, unit=unit, convert=convert))
 
 
 def plugin_setting(
@@ -312,8 +316,8 @@ def plugin_setting(
     convert: Callable[[Any], Any] | None = None,
 ) -> Any:
     """A field for a key of a Kafka plug-in or of an older Kafka release, which `BROKER_KEYS` lacks."""
-    borrowed = ConfigKey(name=key, type=type, default=default, validator=allowed, documentation=doc)
-    return _field(Setting(key=key, own=borrowed, convert=convert))
+    definition = ConfigKey(name=key, type=type, default=default, validator=allowed, documentation=doc)
+    return _field(Setting(key=key, own=definition, convert=convert))
 
 
 def settings_of(config_class: type[attrs.AttrsInstance]) -> Iterator[tuple[str, Setting]]:
@@ -449,9 +453,9 @@ def _normalized_key(name: str) -> str:
     return re.sub(r"^(QUORATE|KAFKA(_CFG)?)_", "", name).replace("_", ".").lower()
 
 
-def closest_key(name: str, known: Iterable[str]) -> str | None:
+def closest_key(name: str, known_keys: Iterable[str]) -> str | None:
     """The known name that this one misspells. NODE_ID, KAFKA_NODE_ID and node.id count as equal."""
-    names = {_normalized_key(key): key for key in known}
+    names = {_normalized_key(key): key for key in known_keys}
     close = closest(_normalized_key(name), names)
     return None if close is None else names[close]
 

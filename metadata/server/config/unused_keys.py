@@ -139,22 +139,22 @@ def check_unsupported(reader: Reader, key: str, protocols: Collection[SecurityPr
 
 
 def check_unknown(
-    reader: Reader, key: str, known: Collection[str], protective: Collection[str], role: str
+    reader: Reader, key: str, known_keys: Collection[str], protective: Collection[str], role: str
 ) -> None:
     """Checks a key that is not in `known`. `protective`: the keys whose misspelling is an error."""
-    meant = _OF_LIBRDKAFKA.get(key) or closest_key(key, known)
+    suggestion = _OF_LIBRDKAFKA.get(key) or closest_key(key, known_keys)
     if key.startswith("-"):
         reader.problem(key, "It is a command-line option. In a file, write only KEY=VALUE.", hide=True)
     elif key.startswith(OWN_PREFIX):
-        reader.unknown(key, meant, role)
-    elif _belongs_to_other_program(key, known):
+        reader.unknown(key, suggestion, role)
+    elif _belongs_to_other_program(key, known_keys):
         reader.warn(key, f"this key has a prefix that Kafka does not use; it has no effect on this {role}")
-    elif meant is None or reader.given(meant):
+    elif suggestion is None or reader.given(suggestion):
         reader.warn(key, f"a {role} has no such key, so it is ignored, as in Kafka")
-    elif meant in protective:
-        reader.unknown(key, meant, role)
+    elif suggestion in protective:
+        reader.unknown(key, suggestion, role)
     else:
-        reader.misspelt(key, meant, role)
+        reader.misspelt(key, suggestion, role)
 
 
 def security_keys(protocols: Collection[SecurityProtocol]) -> frozenset[str]:
@@ -178,8 +178,8 @@ def _protocols_for(reader: Reader, key: str) -> Collection[SecurityProtocol]:
     return [protocols[name] for name in names if name in protocols]
 
 
-def _belongs_to_other_program(key: str, known: Iterable[str]) -> bool:
+def _belongs_to_other_program(key: str, known_keys: Iterable[str]) -> bool:
     """Whether the key's first word is unlike that of every known key: `confluent.license`, but not `brokr.id`."""
     first, dot, _ = key.partition(".")
-    prefixes = {name.partition(".")[0] for name in known}
+    prefixes = {name.partition(".")[0] for name in known_keys}
     return bool(dot) and closest(first, prefixes) is None

@@ -84,7 +84,9 @@ class _Values:
 
     def _rows(self, page: Page) -> Iterator[bytes]:
         encode = partial(_encode_row, record_version(PartitionRecord, self._content.metadata_version))
-        return self._row_templates.write(page, page.patterns, encode, lambda made_up, _: encode(made_up, 0))
+        return self._row_templates.write(
+            page, page.patterns, encode, lambda sample_page, _: encode(sample_page, 0)
+        )
 
 
 def _encode_topic(name: str, key: bytes, rows: bytes) -> bytes:
