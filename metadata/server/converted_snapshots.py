@@ -1,15 +1,13 @@
 """Serves converted snapshots: Kafka's record format for Kafka brokers, and format 1 for earlier releases (shell).
 
-The first request converts the stored snapshot with the same id, in slices that do not block the event loop, into an
-unnamed file in the metadata directory: it cannot outlive the process, so a crash leaves nothing to clean up. The
-conversion is deterministic, so the bytes never change, and the file may be deleted with the snapshot: a reader that
-returns later continues at its position.
+The first request converts the stored snapshot into an unnamed temporary file in the metadata directory, so a crash
+leaves nothing to clean up. Conversion is deterministic, so the file can be evicted and rebuilt, and a returning
+reader continues at its position.
 
-The conversion takes turns with the node's other work, and does not rest: a new Kafka broker cannot register without
-its snapshot, and exits after a minute.
+Conversion runs in slices between the node's other work, so it does not block the event loop. It is not throttled,
+because a new Kafka broker cannot register without its snapshot, and exits after a minute.
 
-A conversion that fails, or that has no disk space, is reported. The reader is told that the snapshot is gone, and asks
-again.
+A conversion that fails or runs out of disk space is logged. The reader gets SNAPSHOT_NOT_FOUND and retries.
 """
 
 import contextlib
@@ -53,8 +51,10 @@ _log = structlog.get_logger("raft")
 Convert = Callable[[Iterable[RecordBatch]], Iterator[bytes]]
 """Takes the batches of a stored snapshot. Each part of the result is a short step."""
 OnChunk = Callable[[int, bytes], None]
-"""Takes the size of the whole snapshot and the bytes at the requested position. Size 0: there is no such snapshot. No
-bytes: the position is outside the snapshot."""
+"""Receives the size of the whole snapshot, and the bytes at the requested position.
+
+Size 0 means that there is no such snapshot. Otherwise, empty bytes mean that the position is out of range.
+"""
 
 
 @attrs.frozen

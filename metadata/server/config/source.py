@@ -19,7 +19,7 @@ class ConfigSource:
     raw: RawSettings = attrs.field(factory=lambda: RawSettings.of({}), eq=False, repr=False)
 
     def provided_now(self, is_wanted: Callable[[str], bool]) -> dict[str, str]:
-        """All values of the node's settings. Those of the wanted keys are read from their providers again.
+        """Returns all of the node's settings. The keys that `is_wanted` selects are reread from their providers.
 
         Raises:
             InvalidSettings: a provider no longer has a value.
@@ -39,7 +39,10 @@ class ConfigSource:
         return values
 
     def keys_that_need_a_restart(self, is_reloaded: Callable[[str], bool]) -> list[str]:
-        """The keys that a restart would read differently. `is_reloaded`: a provider's new value needs none."""
+        """Returns the keys whose values would change on a restart.
+
+        `is_reloaded` selects the keys for which a provider's new value takes effect without one.
+        """
         changed = set()
         # A file that is being written or is invalid has no values to compare.
         with contextlib.suppress(InvalidSettings):

@@ -141,7 +141,7 @@ def check_unsupported(reader: Reader, key: str, protocols: Collection[SecurityPr
 def check_unknown(
     reader: Reader, key: str, known_keys: Collection[str], protective: Collection[str], role: str
 ) -> None:
-    """Checks a key that is not in `known`. `protective`: the keys whose misspelling is an error."""
+    """Checks a key that is not in `known_keys`. Misspelling one of the `protective` security keys is an error."""
     suggestion = _OF_LIBRDKAFKA.get(key) or closest_key(key, known_keys)
     if key.startswith("-"):
         reader.problem(key, "It is a command-line option. In a file, write only KEY=VALUE.", hide=True)

@@ -101,7 +101,8 @@ class KafkaBatches:
         return batch.wraps_kafka_batch or (batch.base_offset, batch.epoch) in self._kept
 
     def within(self, batches: Sequence[RecordBatch], records: int) -> Sequence[RecordBatch]:
-        """The first batches whose conversion costs no more than that of so many records; maybe none.
+        """Returns the leading batches whose conversion costs at most as much as `records` records. There may be
+        none.
 
         The cached ones count as used, so that converting the others does not evict them.
         """

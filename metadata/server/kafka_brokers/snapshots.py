@@ -99,7 +99,7 @@ def _encode_row(version: int, page: Page, slot: int) -> bytes:
 
 
 def _in_batches(groups: Iterable[Iterator[bytes]]) -> Iterator[list[bytes]]:
-    """The values of each batch. A value above the limit is a batch of its own. It reads at most one group ahead."""
+    """Splits record values into batches, reading at most one group ahead. An oversized value gets its own batch."""
     values: list[bytes] = []
     for group in groups:
         while True:

@@ -22,9 +22,9 @@ _READER: Final = ReplicaKey(NodeId(-1), None)
 class KafkaDialect:
     """Translates fetches to a Kafka controller, and its responses. Implements `peers.Dialect`.
 
-    Safety rule: a replica names itself only if Kafka cannot take it for a voter that it is not. A static quorum knows
-    its voters by node id alone. Otherwise: a standby is given the id of voter B by mistake, and fetches x. Leader A
-    counts that as B's acknowledgement, commits x and dies. B and C elect a leader that lacks x.
+    Safety rule: a replica sends its id only if Kafka cannot mistake it for another voter. A static quorum
+    identifies its voters by node id alone. Otherwise: a standby is given the id of voter B by mistake, and fetches
+    x. Leader A counts that as B's acknowledgement, commits x and crashes. B and C elect a leader that lacks x.
     """
 
     def __init__(self, may_name_itself: Callable[[], bool]) -> None:

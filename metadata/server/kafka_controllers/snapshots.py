@@ -33,7 +33,7 @@ def choose_converter(snapshot_id: OffsetAndEpoch, first_chunk: bytes) -> "Snapsh
 
 
 def header_from_kafka(composer: SnapshotComposer, time_ms: int, records: Sequence[AnyRecord]) -> RecordBatch:
-    """Returns the first batch of a snapshot, with the voters of these control records of Kafka's."""
+    """Returns the first batch of a snapshot, with the voters from these Kafka control records."""
     return composer.header(
         last_contained_log_timestamp=time_ms,
         kraft_version=next((record for record in records if isinstance(record, KRaftVersionRecord)), None),
@@ -65,7 +65,7 @@ class SnapshotFromKafka:
         except (MalformedRecord, CorruptBatch, BadSnapshot):
             self._is_damaged = True
             self._buffer.clear()
-            return b"\xff"  # no batch begins so, and thus even a snapshot that has its footer is rejected
+            return b"\xff"  # an invalid batch, so the snapshot is rejected even if it has its footer
         return b"".join(converted)
 
     def _convert_buffer(self) -> Iterator[RecordBatch]:
