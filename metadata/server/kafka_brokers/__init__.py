@@ -3,7 +3,7 @@
 Offsets, epochs and batch boundaries are those of Quorate's own format; the Raft core sees ordinary observers. A batch
 is converted at its first Fetch, and cached (12 MiB of them): twenty brokers cost one conversion.
 
-A broker trusts its controllers. Some unusual responses end its process, and again at each start if the cause is in the
+A broker trusts its controllers. Some unusual responses make it exit, and again at each start if the cause is in the
 log. Each was tested on real brokers, 3.9 and 4.x:
 
 - A high watermark below an earlier one: exit. A new leader sends -1 until a record of its epoch is committed.

@@ -6,7 +6,7 @@ becomes the same flat message that Quorate's observers send, so the core needs n
 Batches are converted whole, one for one: a broker rejects a batch that starts before its fetch offset, and split
 batches would change offsets.
 
-Some responses end a broker's process (`kafka_brokers/__init__.py` has the list). Whatever the core returns, a response
+Some responses make a broker exit (`kafka_brokers/__init__.py` has the list). Whatever the core returns, a response
 here never has:
 
 - INVALID_REQUEST or CLUSTER_AUTHORIZATION_FAILED, after which a broker exits;
