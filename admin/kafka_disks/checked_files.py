@@ -61,7 +61,7 @@ def read_checked(path: pathlib.Path, noun: str, kind: type[_T], command: str) ->
         location = f"content{error.place}: " if error.place else ""
         raise invalid_file(path, noun, command, location + error.why) from None
     except (ValueError, RecursionError) as error:
-        raise invalid_file(path, noun, command, f"it is not JSON, or it is cut off ({error})") from None
+        raise invalid_file(path, noun, command, f"it is not JSON, or it is truncated ({error})") from None
     return decoded
 
 

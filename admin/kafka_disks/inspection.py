@@ -100,7 +100,7 @@ class ReplicaReader:
                 end.dropped_segments
             )
             self.warnings.append(
-                f"{end.torn.path}, byte {end.torn.position}: {end.torn.why}. Kafka will cut the log at offset "
+                f"{end.torn.path}, byte {end.torn.position}: {end.torn.why}. Kafka will truncate the log at offset "
                 f"{end.end_offset}{later}"
             )
         return Replica(

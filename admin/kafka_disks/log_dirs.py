@@ -232,7 +232,7 @@ def falsely_clean(broker: Broker) -> Iterable[Finding]:
             (name for name in replicas if segments.has_untrimmed_index(f"{log_dir.path}/{name}")), None
         ):
             message = (
-                f"it claims a clean stop, but {name} was not closed: Kafka would date its messages to 1970, and "
+                f"it claims a clean shutdown, but {name} was not closed: Kafka would date its messages to 1970, and "
                 "retention would delete them"
             )
             remedy = "delete this file, so that the broker rebuilds its indexes at the next start"

@@ -252,7 +252,7 @@ def _among_partitions(file: ControllerFile, kafka_files: Sequence[KafkaFile]) ->
             yield Incompatibility(
                 "kafkas-directory",
                 VoterSeverity.REFUSED,
-                f"metadata.log.dir is {directory}, inside a log directory of Kafka's broker.",
+                f"metadata.log.dir is {directory}, inside a log directory of the Kafka broker.",
                 why="at its next start, the broker takes that folder for a partition, or fails",
                 remedy="name a directory outside its log.dirs",
             )
@@ -288,9 +288,9 @@ async def _stop_findings(
             Incompatibility(
                 "auto-join",
                 VoterSeverity.WARNING,
-                f"Kafka's controller {node_id} has {AUTO_JOIN}.",
+                f"Kafka controller {node_id} has {AUTO_JOIN}.",
                 why="whenever it runs again, it removes its replacement from the voters, and takes the vote back",
-                remedy="when you stop it, disable its service, or remove that key from its file",
+                remedy="when you stop it, disable its service, or remove that key from its configuration",
             )
         )
     return findings
@@ -311,7 +311,7 @@ def _drift_findings(replaced: DescribedNode, rest: Sequence[DescribedNode]) -> l
             VoterSeverity.NO_VOTE,
             f"Without voter {replaced.node_id}, only voters with configuration drift would be left. {differences}",
             why="the next leader would apply those settings, or refuse to serve if it cannot enforce the ACLs",
-            remedy=f"keep voter {replaced.node_id} running. First correct the other voters' files, or name these keys "
+            remedy=f"keep voter {replaced.node_id} running. First correct the other voters' configs, or name these keys "
             f"in their {ACCEPTED}, and restart them in turn",
         )
     ]
@@ -351,7 +351,7 @@ def _cannot_fetch(error: ExplainedError) -> Incompatibility:
     return Incompatibility(
         "cannot-fetch",
         VoterSeverity.REFUSED,
-        "The log cannot be fetched with the controller's own bootstrap servers and login.",
+        "The log cannot be fetched with the controller's own bootstrap servers and credentials.",
         why=reason.rstrip("."),
         remedy="correct controller.quorum.bootstrap.servers or the security keys, or give the controller's principal "
         "its rights: ClusterAction and Describe on the cluster for a standby, or super.users of the other controllers "

@@ -17,8 +17,8 @@ from quorate.metadata.image.image import MetadataImage
 _WITHOUT_FILES: Final = Incompatibility(
     "not-asked",
     VoterSeverity.UNKNOWN,
-    "The settings of Kafka's controllers were not checked.",
-    why="their authorizer, logins and defaults of topics are in their files, and not in the log",
+    "The settings of the Kafka controllers were not checked.",
+    why="their authorizer, credentials and topic defaults are in their configuration files, and not in the log",
     remedy="give those files with --kafka-config",
 )
 
