@@ -88,11 +88,11 @@ def _versions(data: bytes, count: int) -> Iterator[tuple[int, int | None]]:
     """The first two bytes of each record's key and value."""
     end = 0
     for _ in range(count):
-        size, at = _varint(data, end)
-        end = at + size
-        _, at = _varint(data, at + 1)  # attributes, then the time
-        _, at = _varint(data, at)  # the offset
-        key_size, key = _varint(data, at)
+        size, position = _varint(data, end)
+        end = position + size
+        _, position = _varint(data, position + 1)  # attributes, then the time
+        _, position = _varint(data, position)  # the offset
+        key_size, key = _varint(data, position)
         value_size, value = _varint(data, key + max(key_size, 0))
         if key_size < 2 or value_size in (0, 1) or not value + max(value_size, 0) <= end <= len(data):
             raise ValueError("a record is not a coordinator's")

@@ -77,8 +77,8 @@ def ran_with(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]
 
     `stored` has the dynamic configs by broker id, and the cluster defaults under the empty string.
     """
-    both = {**stored.get("", {}), **stored.get(str(broker_id), {})}
-    dynamic = {key: value for key, value in both.items() if key not in ONLY_DYNAMIC}
+    merged = {**stored.get("", {}), **stored.get(str(broker_id), {})}
+    dynamic = {key: value for key, value in merged.items() if key not in ONLY_DYNAMIC}
     return OldConfig(file=file, defaults=stored.get("", {}), dynamic=dynamic, values={**file, **dynamic})
 
 

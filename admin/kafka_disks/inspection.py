@@ -45,7 +45,7 @@ class ReplicaReader:
         fingerprint, replicas = Fingerprint(directory), []
         deleted_to, starts = log_dirs.checkpoint(directory, log_dirs.START_OFFSETS), {}
         with self.progress(f"Reading {directory.path}", len(directory.replicas)) as advance:
-            for done, name in enumerate(directory.replicas):
+            for index, name in enumerate(directory.replicas):
                 point = None if points is None else points.get(name, 0)
                 try:
                     files, epoch = fingerprint.add(name)
@@ -54,10 +54,10 @@ class ReplicaReader:
                         starts[name] = min(max(start, 0), replicas[-1].end_offset)
                 except Unreadable as error:
                     self.blockers.append(log_dirs.unreadable(error))
-                advance(done + 1)
-        if old := sum(replica.message_format in (0, 1) for replica in replicas):
+                advance(index + 1)
+        if old_format_count := sum(replica.message_format in (0, 1) for replica in replicas):
             self.warnings.append(
-                f"{directory.path} has {plural(old, 'replica')} with messages of format v0 or v1. They stay "
+                f"{directory.path} has {plural(old_format_count, 'replica')} with messages of format v0 or v1. They stay "
                 "readable; new ones get v2, which clients before Kafka 0.11 do not know"
             )
         return DirectoryInventory(

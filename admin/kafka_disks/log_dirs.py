@@ -108,8 +108,8 @@ def read_settings(config: pathlib.Path) -> dict[str, str]:
 
 def configured_id(settings: Mapping[str, str]) -> int | None:
     """Returns the configured broker id, or None if Kafka generates it."""
-    given = settings.get("broker.id", settings.get("node.id", ""))
-    return int(given) if _NUMBER.fullmatch(given) else None
+    id_text = settings.get("broker.id", settings.get("node.id", ""))
+    return int(id_text) if _NUMBER.fullmatch(id_text) else None
 
 
 def configured_paths(config: pathlib.Path, settings: Mapping[str, str]) -> list[str]:
@@ -119,8 +119,8 @@ def configured_paths(config: pathlib.Path, settings: Mapping[str, str]) -> list[
     why = None
     if not paths:
         why = "it sets neither log.dirs nor log.dir"
-    elif unclear := [path for path in paths if not os.path.isabs(path) or "${" in path or "\0" in path]:
-        why = f"{key} has {unclear[0]!r}, which is not an absolute path"
+    elif invalid_paths := [path for path in paths if not os.path.isabs(path) or "${" in path or "\0" in path]:
+        why = f"{key} has {invalid_paths[0]!r}, which is not an absolute path"
     elif len(set(map(os.path.realpath, paths))) < len(paths):
         why = f"{key} names one directory twice"
     if why is not None:
@@ -196,11 +196,13 @@ def in_use(directory: str, holder: int | None) -> Finding:
 
 def unexpected_directories(broker: Broker) -> Iterable[Finding]:
     """Directories with which a broker would not start, or whose fate in the other mode is unknown."""
-    homes: dict[str, str] = {}
+    log_dir_by_replica: dict[str, str] = {}
     for log_dir in broker.directories:
         for name in log_dir.replicas:
-            if homes.setdefault(name, log_dir.path) != log_dir.path:
-                message = f"{homes[name]} has this replica too, and Kafka does not start with both"
+            if log_dir_by_replica.setdefault(name, log_dir.path) != log_dir.path:
+                message = (
+                    f"{log_dir_by_replica[name]} has this replica too, and Kafka does not start with both"
+                )
                 remedy = "move the outdated one out of the log directories"
                 yield host_blocker(
                     code="duplicate", path=f"{log_dir.path}/{name}", message=message, remedy=remedy
@@ -213,7 +215,7 @@ def unexpected_directories(broker: Broker) -> Iterable[Finding]:
             )
         for name in log_dir.futures:
             remedy = "start the broker as it last ran until the move has ended"
-            if (home := homes.get(replica_of(name))) is not None:
+            if (home := log_dir_by_replica.get(replica_of(name))) is not None:
                 remedy += f", or move this partial copy out of the log directory: the replica is in {home}"
             message = "a move of this replica between log directories has not ended"
             yield host_blocker(code="future", path=f"{log_dir.path}/{name}", message=message, remedy=remedy)
@@ -301,12 +303,12 @@ def fingerprint_of(directory: LogDir, progress: Progress) -> str:
     """Returns a log directory's fingerprint, or an empty string if a replica cannot be read."""
     fingerprint = Fingerprint(directory)
     with progress(f"Checking {directory.path}", len(directory.replicas)) as advance:
-        for done, name in enumerate(directory.replicas):
+        for index, name in enumerate(directory.replicas):
             try:
                 fingerprint.add(name)
             except Unreadable:
                 return ""
-            advance(done)
+            advance(index)
     return fingerprint.text()
 
 
@@ -317,11 +319,11 @@ def is_unchanged(
     if is_of_times(fingerprint):
         return fingerprint == _fingerprint_of_times(directory)
     digest, _, epochs = fingerprint.partition(":")
-    now, _, epochs_now = fingerprint_of(directory, progress).partition(":")
+    current_digest, _, current_epochs = fingerprint_of(directory, progress).partition(":")
     return (
-        bool(now)
-        and now == digest
-        and (may_have_led or (len(epochs_now), epochs_now) <= (len(epochs), epochs))
+        bool(current_digest)
+        and current_digest == digest
+        and (may_have_led or (len(current_epochs), current_epochs) <= (len(epochs), epochs))
     )
 
 
@@ -339,7 +341,9 @@ def metadata_end(broker: Broker) -> int | None:
                 with contextlib.suppress(Unreadable):
                     ends.append(segments.read_log_end(path, [f"{last:020}.log"], last).end_offset)
         ends += (
-            kept.metadata_end for kept in (log_dir.journal, log_dir.reverted) if kept and kept.metadata_end
+            journal.metadata_end
+            for journal in (log_dir.journal, log_dir.reverted)
+            if journal and journal.metadata_end
         )
     return max(ends, default=None)
 
@@ -390,8 +394,10 @@ def _read_directory(path: str, broker: int | None, in_kraft: bool) -> LogDir:
         names = sorted(entry.name for entry in entries if entry.is_dir())
     for name in names:
         if name not in _NOT_REPLICAS:
-            aside = None if name[-1].isdigit() else _SET_ASIDE.fullmatch(name)
-            kinds[aside[1] if aside else "replica" if _is_replica(name) else "unknown"].append(name)
+            suffix_match = None if name[-1].isdigit() else _SET_ASIDE.fullmatch(name)
+            kinds[suffix_match[1] if suffix_match else "replica" if _is_replica(name) else "unknown"].append(
+                name
+            )
     return LogDir(
         path=path,
         meta=meta,

@@ -213,15 +213,15 @@ def read_log_end(
     bases = numbered(names, ".log")
     if not bases:
         return LogEnd(end_offset=0, batch_epoch=-1, producer_id=-1, torn=None, dropped_segments=0)
-    known_to, producer_id = _newest_producers(replica, numbered(names, ".snapshot"))
-    start = known_to if recovery_point is None else min(known_to, recovery_point)
+    snapshot_offset, producer_id = _newest_producers(replica, numbered(names, ".snapshot"))
+    start = snapshot_offset if recovery_point is None else min(snapshot_offset, recovery_point)
     first = max(bisect.bisect_right(bases, start) - 1, 0)
     checked = 0 if recovery_point is None else max(bisect.bisect_right(bases, recovery_point) - 1, 0)
-    end, epoch, torn, at = 0, -1, None, first
-    for at in range(first, len(bases)):
-        path, end = segment_path(replica, bases[at]), bases[at]
+    end, epoch, torn, index = 0, -1, None, first
+    for index in range(first, len(bases)):
+        path, end = segment_path(replica, bases[index]), bases[index]
         with open(path, "rb") as file:
-            position = _indexed(file, path, end, start) if at == first and recovery_point is None else 0
+            position = _indexed(file, path, end, start) if index == first and recovery_point is None else 0
             if recovery_point is not None and _was_written_since(file, up_since_ms):
                 position = _indexed(file, path, end, LAST_SEGMENT)
             for piece in _runs_and_pieces(file, path, position, end):
@@ -235,7 +235,7 @@ def read_log_end(
                     end, epoch = piece.end_offset, max(epoch, piece.epoch)
                     producer_id = max(producer_id, piece.producer_id)
         if torn is not None:
-            if recovery_point is None or at < checked:
+            if recovery_point is None or index < checked:
                 raise Unreadable(
                     path, f"byte {torn.position}: {torn.why}; Kafka takes this segment for intact"
                 )
@@ -245,7 +245,7 @@ def read_log_end(
         batch_epoch=epoch,
         producer_id=producer_id,
         torn=torn,
-        dropped_segments=len(bases) - 1 - at,
+        dropped_segments=len(bases) - 1 - index,
     )
 
 
