@@ -22,7 +22,7 @@ _T = TypeVar("_T")
 
 
 def content_digest(value: object) -> str:
-    """The SHA-256 in the value's file. It identifies a conversion."""
+    """Returns the SHA-256 that the value's file would contain. A manifest's digest identifies a conversion."""
     return hashlib.sha256(_canonical(value)).hexdigest()
 
 
@@ -31,7 +31,7 @@ def _canonical(value: Any) -> bytes:
 
 
 def write_checked(path: pathlib.Path, noun: str, value: object) -> None:
-    """Replaces the file atomically."""
+    """Writes a value with its checksum, replacing the file atomically. `noun` names the kind of file."""
     content = _canonical(value)
     head = f'{{"quorate_{noun}": {_VERSION}, "sha256": "{hashlib.sha256(content).hexdigest()}", "content":\n'
     replace_file(RealFiles(), path.absolute(), head.encode() + content + b"}\n")
@@ -66,6 +66,7 @@ def read_checked(path: pathlib.Path, noun: str, kind: type[_T], command: str) ->
 
 
 def _content(document: Any, noun: str) -> Any:
+    """Verifies a file's kind, format version and checksum, and returns its content."""
     head = f"quorate_{noun}"
     if type(document) is not dict or head not in document:
         raise Mismatch(f'it is another kind of file: it has no member "{head}"')

@@ -85,7 +85,7 @@ def _plain(data: bytes, batch: Batch) -> bytes:
 
 
 def _versions(data: bytes, count: int) -> Iterator[tuple[int, int | None]]:
-    """The first two bytes of each record's key and value."""
+    """Yields the versions of each record's key and value. A tombstone's value version is None."""
     end = 0
     for _ in range(count):
         size, position = _varint(data, end)

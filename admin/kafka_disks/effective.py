@@ -83,7 +83,9 @@ def ran_with(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]
 
 
 def is_too_far(key: str, present: str, new: str) -> bool | None:
-    """Whether Kafka rejects this live change of a number of threads. None: it is no such change."""
+    """Tells whether Kafka rejects this dynamic change of a thread count. Returns None for other keys, and for
+    values that are not numbers.
+    """
     values = present.strip(), new.strip()
     if base_name(key) not in _THREADS or not all(count.isdecimal() and len(count) < 10 for count in values):
         return None

@@ -12,7 +12,7 @@ REPAIR: Final = (
     "stop all brokers, and delete no TOPIC-N.HEX-stray: it may be the last copy of the messages. Then run "
     "`quorate migrate offline repair SERVER_PROPERTIES --manifest FILE` for all brokers"
 )
-"""The remedy after a start before `prepare`."""
+"""The remedy for a broker that was started in KRaft mode before `prepare`."""
 
 _SHOWN: Final = 20
 
@@ -30,7 +30,7 @@ def host_blocker(*, code: str, path: str, message: str, remedy: str) -> Finding:
 
 
 class Blocked(Refused):
-    """The blockers of one broker. Its id is None if it is not known yet."""
+    """The error that reports all blockers of one broker. `broker` is None if its id is not known yet."""
 
     def __init__(self, broker: int | None, blockers: Sequence[Finding]) -> None:
         self.broker, self.blockers = broker, tuple(blockers)

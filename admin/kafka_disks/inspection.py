@@ -36,7 +36,7 @@ class ReplicaReader:
     drops_lost_epochs: bool = False
     """Whether to ignore epochs that begin beyond the log's end, as Kafka does after a power loss."""
     up_since_ms: int | None = None
-    """The disks have lost no write since then (`segments.read_log_end`)."""
+    """The time since which the disks have lost no write (see `segments.read_log_end`)."""
     blockers: list[Finding] = attrs.field(factory=list)
     warnings: list[str] = attrs.field(factory=list)
 
@@ -115,6 +115,7 @@ class ReplicaReader:
 
 
 def check_replaceable(out: pathlib.Path) -> None:
+    """Raises `Refused` if the output path exists and is not an inventory."""
     if os.path.lexists(out):
         head = b'{"quorate_inventory"'
         if out.is_file():
@@ -125,6 +126,7 @@ def check_replaceable(out: pathlib.Path) -> None:
 
 
 def check_outside(out: pathlib.Path, inventory: Inventory) -> None:
+    """Raises `Refused` if the output path is inside a log directory."""
     for directory in inventory.directories:
         if out.resolve().is_relative_to(os.path.realpath(directory.path)):
             remedy = "name a file outside the log directories"

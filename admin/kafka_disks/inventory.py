@@ -68,9 +68,9 @@ class Extent(NamedTuple):
     first_segment_time_ms: Int64
     """Retention counts the age of the first segment from this time, or from a slightly later one."""
     starts_before_its_files: bool
-    """Its checkpoint has a start offset below its first segment, as with tiered storage."""
+    """Whether the checkpointed start offset is below the first segment, as with tiered storage."""
     epoch_starts: tuple[EpochStart, ...]
-    """Its oldest and its newest leader epochs begin at these offsets. A long history lacks its middle."""
+    """The start offsets of the oldest and the newest leader epochs. The middle of a long history is omitted."""
 
 
 @attrs.frozen(kw_only=True)
@@ -115,9 +115,9 @@ class Inventory:
     after_start: bool = False
     """The broker has run in KRaft mode. While it runs, directories have only `path` and `strays`, for `verify`."""
     reverted_from: str | None = attrs.field(default=None, metadata=ADDED)
-    """The digest of a manifest under which it ran in KRaft mode before `revert`."""
+    """The digest of the manifest under which the broker ran in KRaft mode before `revert`."""
     metadata_end: Int64 | None = attrs.field(default=None, metadata=ADDED)
-    """The end of the metadata log that it has fetched."""
+    """The end offset of the broker's copy of the metadata log."""
     metadata_epoch: Int32 | None = attrs.field(default=None, metadata=ADDED)
     """The last epoch of that log. Only `storage inspect` writes it."""
 

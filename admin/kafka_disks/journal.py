@@ -1,7 +1,8 @@
-"""The journal of `prepare` in a log directory: all that `revert` needs. Kafka ignores files that it does not know.
+"""The journal in which `prepare` records a log directory's original state, so that `revert` can restore it.
 
-It is durable before the first change, and it is removed after the last one was undone. After a start in KRaft mode,
-`revert` leaves it under another name: the disk still tells that it ran, and `prepare` can undo the revert.
+Kafka ignores the file. It is synced before the first change, and removed after the last change was undone. If the
+broker has run in KRaft mode, `revert` keeps the journal under another name, as evidence of that run and so that
+`prepare` can undo the revert.
 """
 
 import hashlib
@@ -35,7 +36,9 @@ class Journal:
     old_meta: str
     """The bytes of meta.properties, as Latin-1."""
     topic_id_files: Mapping[FileName, _Size]
-    """The replicas that get a partition.metadata, with what they had: `ABSENT`, or so many zeros."""
+    """The replicas that get a partition.metadata file, with the size of the zero-filled file that they had, or
+    `ABSENT`.
+    """
     strays: tuple[FileName, ...]
     """The replicas that the new broker was expected to set aside."""
     started: bool = False

@@ -40,7 +40,7 @@ START_OFFSETS: Final = "log-start-offset-checkpoint"
 HIGH_WATERMARKS: Final = "replication-offset-checkpoint"
 
 Progress = Callable[[str, int], contextlib.AbstractContextManager[Callable[[int], None]]]
-"""Takes a title and a total; the block reports how much is done."""
+"""A progress reporter. It takes a title and a total, and yields a callback for the completed count."""
 
 _REPLICA: Final = re.compile(r"(.+)-(0|[1-9][0-9]{0,8})")
 _SET_ASIDE: Final = re.compile(r"[A-Za-z0-9._-]+-[0-9]+\.[0-9a-f]+-(future|delete|stray)")
@@ -93,7 +93,7 @@ class Broker:
 
     @property
     def reverted_from(self) -> str | None:
-        """The digest of a manifest under which it ran in KRaft mode before `revert`."""
+        """The digest of the manifest under which the broker ran in KRaft mode before `revert`."""
         return next((log_dir.reverted.manifest for log_dir in self.directories if log_dir.reverted), None)
 
 
@@ -102,7 +102,7 @@ def kraft_config_path(config: pathlib.Path) -> pathlib.Path:
 
 
 def read_settings(config: pathlib.Path) -> dict[str, str]:
-    """The values as Kafka takes them: a `#` or a quotation mark in a value is part of it."""
+    """Reads server.properties as Kafka does: a `#` or a quotation mark in a value is part of it."""
     return {key: text.value.strip(BLANKS) for key, text in config_files.read_as_kafka(config).items()}
 
 
@@ -195,7 +195,7 @@ def in_use(directory: str, holder: int | None) -> Finding:
 
 
 def unexpected_directories(broker: Broker) -> Iterable[Finding]:
-    """Directories with which a broker would not start, or whose fate in the other mode is unknown."""
+    """Yields blockers for directories that would prevent a start, or that the other metadata mode might mishandle."""
     log_dir_by_replica: dict[str, str] = {}
     for log_dir in broker.directories:
         for name in log_dir.replicas:
@@ -261,7 +261,7 @@ def checkpoint(directory: LogDir, name: str) -> dict[str, int]:
 
 
 def replica_of(set_aside: str) -> str:
-    """TOPIC-N of TOPIC-N.HEX-stray and the like."""
+    """Returns the TOPIC-N part of a directory name such as TOPIC-N.HEX-stray."""
     return set_aside.rpartition(".")[0]
 
 
@@ -328,11 +328,12 @@ def is_unchanged(
 
 
 def is_of_times(fingerprint: str) -> bool:
+    """Tells whether a fingerprint has the format of release 0.2.0, which is based on modification times."""
     return bool(fingerprint) and ":" not in fingerprint
 
 
 def metadata_end(broker: Broker) -> int | None:
-    """How far the broker has fetched the metadata log; None if that is unknown."""
+    """Returns the end offset of the broker's copy of the metadata log, or None if it is unknown."""
     ends = []
     for log_dir in broker.directories:
         if log_dir.has_metadata_log:

@@ -1,4 +1,4 @@
-"""The meta.properties in a log directory of Apache Kafka: its cluster, its node and its own id.
+"""Parses the meta.properties of a Kafka log directory, which holds the cluster id, node id and directory id.
 
 Kafka reads the file with java.util.Properties, so quotation marks and a `#` are parts of a value.
 """
@@ -34,7 +34,7 @@ class Meta:
 
 
 def read_meta_values(directory: pathlib.Path) -> dict[str, str]:
-    """The pairs of a directory's file; empty if it has none.
+    """Reads a directory's meta.properties. Returns an empty dict if the file is missing.
 
     Raises:
         InvalidSettings: the file cannot be read.
@@ -70,7 +70,7 @@ def _intact_pairs(path: pathlib.Path) -> dict[str, str]:
 
 
 def node_id_key(values: Mapping[str, str]) -> str:
-    """The key that has the node's id. If a file has both keys, its version decides, as in Kafka."""
+    """Returns the key that holds the node's id. If a file has both keys, its version decides, as in Kafka."""
     if "broker.id" not in values:
         return "node.id"
     if "node.id" in values and values.get("version") == "1":

@@ -52,7 +52,7 @@ _MAX_SMALL_FILE: Final = 256 * 1024 * 1024
 
 
 class Unreadable(Exception):
-    """A file is not what Kafka writes."""
+    """A file is damaged, or does not have Kafka's format."""
 
     def __init__(self, path: str, why: str) -> None:
         super().__init__(f"{path}: {why}")
@@ -95,7 +95,7 @@ class LogEnd:
 
 
 def read_small(path: str) -> bytes | None:
-    """A whole file that is not a segment; None if there is none."""
+    """Reads a whole file other than a segment. Returns None if it is missing."""
     try:
         fd = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
     except FileNotFoundError:
@@ -128,7 +128,7 @@ def read_topic_id(replica: str) -> uuid.UUID | None:
 
 
 def read_checkpoint(path: str, columns: int) -> list[list[str]]:
-    """The rows of one of Kafka's checkpoint files. The last two columns of a row are numbers."""
+    """Reads the rows of a Kafka checkpoint file. The last two columns of a row are numbers."""
     data = read_small(path)
     lines = [line.split() for line in (data or b"").decode("ascii", "replace").splitlines()]
     if not lines:
@@ -145,12 +145,12 @@ def read_checkpoint(path: str, columns: int) -> list[list[str]]:
 
 
 def read_epochs(replica: str) -> list[tuple[int, int]]:
-    """Each leader epoch with its first offset."""
+    """Reads a replica's leader epochs, each with its start offset."""
     return [(int(epoch), int(start)) for epoch, start in read_checkpoint(f"{replica}/{EPOCHS_FILE}", 2)]
 
 
 def numbered(names: Sequence[str], suffix: str) -> list[int]:
-    """The offsets in the names of segments (".log") or producer snapshots (".snapshot"), in order."""
+    """Returns the sorted offsets in the names of segments (".log") or producer snapshots (".snapshot")."""
     return sorted(int(name[:20]) for name in names if name.endswith(suffix) and _NUMBERED.fullmatch(name))
 
 
@@ -254,7 +254,9 @@ def _was_written_since(file: BinaryIO, time_ms: int | None) -> bool:
 
 
 def _runs_and_pieces(file: BinaryIO, path: str, position: int, end: int) -> Iterator[Batch | Torn]:
-    """As `pieces`, but one batch stands for a whole run. `end` is the offset that the first batch must exceed."""
+    """Scans a segment like `scan_batches`, but summarizes consecutive batches as one. The first batch must end
+    after offset `end`.
+    """
     while (run := _run(os.pread(file.fileno(), _CHUNK, position), position, end)) is not None:
         yield run
         position, end = position + run.size, run.end_offset
@@ -280,9 +282,11 @@ def _run(data: bytes, position: int, end: int) -> Batch | None:
 
 
 def content_mark(replica: str, names: Sequence[str]) -> tuple[object, ...]:
-    """What tells two states of a log apart: its segments with their sizes, and the header of its last intact batch.
+    """Returns a signature of a log's content: its segments with their sizes, and the header of its last intact
+    batch.
 
-    A start that serves nothing changes times, indexes, checkpoints and a torn or preallocated end, but none of these.
+    The signature survives a start in which the broker serves nothing. Such a start changes only file times,
+    indexes, checkpoints and a torn or preallocated tail.
     """
     bases = numbered(names, ".log")
     for at in reversed(range(len(bases))):
@@ -311,7 +315,7 @@ def oldest_format(replica: str, names: Sequence[str]) -> int:
 
 
 def pieces(file: BinaryIO, path: str, position: int = 0) -> Iterator[Batch | Torn]:
-    """The intact batches from a position on, and last what is wrong with the rest."""
+    """Yields the intact batches from a position on, followed by a `Torn` if the rest is not all zeros."""
     size = os.fstat(file.fileno()).st_size
     while position < size:
         file.seek(position)
@@ -326,12 +330,12 @@ def pieces(file: BinaryIO, path: str, position: int = 0) -> Iterator[Batch | Tor
 
 
 def batch_records(file: BinaryIO, batch: Batch) -> bytes:
-    """What follows the header of a batch of format v2."""
+    """Reads the records of a v2 batch, without its header."""
     return os.pread(file.fileno(), batch.size - _V2_HEADER, batch.position + _V2_HEADER)
 
 
 def _batch(file: BinaryIO, position: int, remaining: int) -> Batch | str:
-    """The batch at the file's position, or why there is none."""
+    """Reads and verifies the batch at the file's position. Returns the reason if it is invalid."""
     head = file.read(_SMALLEST[0])
     if len(head) < _SMALLEST[0]:
         return f"{len(head)} bytes are too few for a batch"
@@ -356,7 +360,9 @@ def _batch(file: BinaryIO, position: int, remaining: int) -> Batch | str:
 
 
 def _indexed(file: BinaryIO, path: str, base: int, before: int) -> int:
-    """The position of a batch before that offset. An index has no checksum, so the batch is checked."""
+    """Looks up the position of a batch before offset `before` in the offset index, or returns 0. An index has no
+    checksum, so the batch is verified.
+    """
     try:
         fd = os.open(path.removesuffix(".log") + ".index", os.O_RDONLY)
     except FileNotFoundError:
@@ -380,7 +386,9 @@ def _indexed(file: BinaryIO, path: str, base: int, before: int) -> int:
 
 
 def _newest_producers(replica: str, offsets: Sequence[int]) -> tuple[int, int]:
-    """The offset of the newest intact snapshot, and its highest producer id. Kafka skips damaged ones too."""
+    """Returns the offset and the highest producer id of the newest intact producer snapshot. Kafka skips damaged
+    ones too.
+    """
     for offset in reversed(offsets):
         data = read_small(f"{replica}/{offset:020}.snapshot") or b""
         if len(data) >= _SNAPSHOT_HEADER.size:

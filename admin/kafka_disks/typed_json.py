@@ -22,7 +22,7 @@ _NAMES: Final = {str: "a text", int: "an integer", bool: "true or false", list: 
 
 
 class Mismatch(ValueError):
-    """A value does not have its type. `place` is its path in the document."""
+    """A JSON value does not have the expected type. `json_path` is its location in the document."""
 
     def __init__(self, why: str) -> None:
         super().__init__(why)
@@ -43,7 +43,7 @@ class Rule:
 
 
 def plain(value: Any) -> dict[str, Any]:
-    """The `default` of `json.dumps`."""
+    """Converts an attrs instance or a mapping to a dict. It serves as the `default` of `json.dumps`."""
     if not attrs.has(type(value)):
         return dict(value)
     return attrs.asdict(
@@ -53,7 +53,7 @@ def plain(value: Any) -> dict[str, Any]:
 
 @functools.cache
 def decoder(kind: Any) -> Decoder:
-    """The function that turns parsed JSON into a value of this type, or raises Mismatch."""
+    """Returns a function that converts parsed JSON to this type, or raises `Mismatch`."""
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
     if origin is Annotated:
         return _narrowed(decoder(arguments[0]), arguments[1])

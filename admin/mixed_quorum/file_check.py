@@ -71,7 +71,7 @@ class ControllerFile:
 
     @property
     def address(self) -> Address:
-        """Its advertised address on the listener that the voters use among themselves."""
+        """The controller's advertised address on the listener that the voters use among themselves."""
         name = self.config.controller_listener_names[0]
         endpoint = next(listener for listener in self.config.advertised_listeners if listener.name == name)
         return Address(endpoint.host, endpoint.port)
@@ -87,7 +87,7 @@ class Verdict:
     replaces_voter: bool = False
     """Whether a voter already has the controller's id. If not, the controller starts as a standby."""
     compared_with: Sequence[int] = ()
-    """The ids of Kafka's controllers whose settings are known."""
+    """The ids of the Kafka controllers whose settings are known."""
 
     def allows(self, *, voting: bool) -> bool:
         return not any(finding.severity.forbids(voting=voting) for finding in self.findings)
@@ -154,7 +154,8 @@ def _certificate_findings(
 
 
 async def check_file(session: Session, file: ControllerFile, kafka_files: Sequence[KafkaFile]) -> Verdict:
-    """Compares the file with the quorum of the session, and with the files of Kafka's controllers.
+    """Compares a controller's configuration with the running quorum, and with the Kafka controllers' configuration
+    files.
 
     Raises:
         NoResponse, RequestRejected: the quorum could not be described, and the files alone refuse nothing.
@@ -210,6 +211,9 @@ def _compare(
 
 
 def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[Incompatibility]:
+    """Checks the controller's certificates, id, address, listener and data directory, and that the quorum is
+    dynamic.
+    """
     yield from file.certificate_findings
     if report.is_static:
         yield static_voters()
@@ -246,6 +250,7 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[Incompa
 
 
 def _among_partitions(file: ControllerFile, kafka_files: Sequence[KafkaFile]) -> Iterator[Incompatibility]:
+    """Reports a metadata.log.dir that lies inside a Kafka broker's log directory."""
     directory = pathlib.Path(os.path.realpath(file.config.metadata_log_dir))
     for kafka in kafka_files:
         if kafka.has_partitions_around(directory):
@@ -320,6 +325,7 @@ def _drift_findings(replaced: DescribedNode, rest: Sequence[DescribedNode]) -> l
 async def _log_findings(
     session: Session, file: ControllerFile, cluster_id: str | None, *, is_mixed: bool
 ) -> list[Incompatibility]:
+    """Fetches and replays the log with the controller's own credentials, and checks the resulting metadata."""
     servers = file.config.bootstrap_servers
     try:
         async with open_session(

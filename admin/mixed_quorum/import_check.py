@@ -26,7 +26,8 @@ _WITHOUT_FILES: Final = Incompatibility(
 def check_import(
     config: ControllerConfig, files: Sequence[KafkaFile], image: MetadataImage, accepted: Collection[str]
 ) -> list[Incompatibility]:
-    """Returns the findings that allow the import. `image` has the dynamic configs.
+    """Compares the configurations, and returns the findings that do not block the import. `image` has the dynamic
+    configs.
 
     Raises:
         Refused: a difference blocks.
