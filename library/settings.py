@@ -32,14 +32,14 @@ def raw_settings(config: object) -> "RawSettings":
 
 def _text(key: object, value: object) -> str:
     if not isinstance(key, str):
-        raise InvalidArgument(f"config: each key must be a text, not {type(key).__name__}.")
+        raise InvalidArgument(f"config: each key must be a string, not {type(key).__name__}.")
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str | int):
         return str(value)
     if isinstance(value, os.PathLike):
         return os.fsdecode(value)
-    raise InvalidArgument(f"config: the value of {key} must be a text, not {type(value).__name__}.")
+    raise InvalidArgument(f"config: the value of {key} must be a string, not {type(value).__name__}.")
 
 
 def log_warnings(warnings: Iterable[str]) -> None:

@@ -34,7 +34,7 @@ def call_cluster(
         try:
             return call(token, function, *arguments)
         except trio.RunFinishedError:
-            raise ClusterError("The cluster has ended: use it inside its `with` block.") from None
+            raise ClusterError("The cluster has shut down: use it inside its `with` block.") from None
 
 
 @contextlib.contextmanager

@@ -171,4 +171,4 @@ class Source:
     def _warn(self, failure: ExplainedError) -> None:
         if trio.current_time() >= self._warn_at:
             self._warn_at = trio.current_time() + _WARNING_INTERVAL_S
-            log.warning("The feed of metadata keeps trying. %s", feed_error(failure))
+            log.warning("The metadata feed keeps trying. %s", feed_error(failure))

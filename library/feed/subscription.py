@@ -73,7 +73,7 @@ class Subscription:
             await self._follow(stored)
         except Exception as bug:  # noqa: BLE001  otherwise the reader's loop would end as if the feed were closed
             trace = trace_of(bug)
-            log.error("The feed of metadata has failed: %s", trace)
+            log.error("The metadata feed has failed: %s", trace)
             self._failure = partial(
                 Error, "The feed has failed; this is a bug in Quorate.", why=trace, kind=Kind.FAULT
             )
