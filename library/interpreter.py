@@ -33,8 +33,8 @@ open_connections: Final[dict[Closable, threading.Thread]] = {}
 
 def refuse_green_threads(name: str) -> None:
     """Raises `Error` if gevent or eventlet has patched the standard library. `name` is the public class."""
-    for module, question in _PATCHERS.items():
-        is_patched = getattr(sys.modules.get(module), question, None)
+    for module, function_name in _PATCHERS.items():
+        is_patched = getattr(sys.modules.get(module), function_name, None)
         if is_patched is not None and any(map(is_patched, ("select", "socket", "thread", "threading"))):
             package = module.partition(".")[0]
             raise Error(

@@ -29,7 +29,7 @@ else:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         from quorate.metadata import system
 
-        if sentence := system.unsupported():
-            raise ImportError(sentence)
+        if reason := system.unsupported():
+            raise ImportError(reason)
         module = "local_ensemble" if name.lower().endswith("ensemble") else "local_cluster"
         return getattr(importlib.import_module(f"{__name__}.{module}"), name)

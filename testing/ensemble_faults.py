@@ -91,10 +91,10 @@ async def _close_session(port: int, session: int, password: bytes) -> bool:
     connect = Writer().i32(0).i64(0).i32(_ANY_TIMEOUT_MS).i64(session).buffer(password)
     async with await trio.open_tcp_stream(LOOPBACK, port) as stream:
         await stream.send_all(framed(connect) + framed(Writer().i32(1).i32(Kind.CLOSE)))
-        answer = b"".join([part async for part in stream])
-    if len(answer) < 12:
+        response = b"".join([part async for part in stream])
+    if len(response) < 12:
         return False
-    reader = Reader(answer)
+    reader = Reader(response)
     _length, _version, timeout_ms = reader.i32(), reader.i32(), reader.i32()
     return timeout_ms == 0
 

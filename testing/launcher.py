@@ -56,12 +56,12 @@ class Nodes:
         A broker that finds no leader backs off, so in-process brokers start after the election. Processes are slow
         enough anyway.
         """
-        later = [id for id in self.brokers if isinstance(self.by_id[id], NodeTask)]
+        in_process_brokers = [id for id in self.brokers if isinstance(self.by_id[id], NodeTask)]
         for id, node in self.by_id.items():
-            if id not in later:
+            if id not in in_process_brokers:
                 await node.start()
         await self.settled((), timeout)
-        for id in later:
+        for id in in_process_brokers:
             await self.by_id[id].start()
         await self.settled(self.brokers, timeout)
 

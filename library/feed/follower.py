@@ -113,7 +113,7 @@ class Follower:
 
     async def _follow(self) -> Reason:
         """Delivers each change until the log cannot be followed further, and returns the reason."""
-        asked_at = -math.inf
+        polled_at = -math.inf
         try:
             while True:
                 before = self._replay.end
@@ -122,8 +122,8 @@ class Follower:
                     await self._give_change(piece)
                 elif piece is None:
                     await self._give_progress()
-                    await self._pause(asked_at)
-                    asked_at = trio.current_time()
+                    await self._pause(polled_at)
+                    polled_at = trio.current_time()
                 else:  # a leader has no reason to send a snapshot of less than what was read from its own log
                     return "compacted" if self._replay.end.offset >= before.offset else "restored"
         except OtherHistory as other:
@@ -131,9 +131,9 @@ class Follower:
         except ReplayError:  # the batch continues another history, which Kafka's leader cannot name
             return self._restart("restored")
 
-    async def _pause(self, asked_at: float) -> None:
+    async def _pause(self, polled_at: float) -> None:
         """Waits for the next round, unless the reader has held this one up: then changes may have gathered."""
-        if self._given_at - asked_at > _POLL_INTERVAL_S:
+        if self._given_at - polled_at > _POLL_INTERVAL_S:
             return
         self.has_backlog_until = -math.inf
         is_idle = trio.current_time() - self._changed_at > _IDLE_AFTER_S

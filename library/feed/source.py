@@ -106,8 +106,8 @@ class Source:
             round_before = self._last_round_began_at
             await trio.sleep(_SUSPECT_AFTER_S)
             # While the reader is busy, the log stands still whatever the leader does.
-            has_asked = self._is_reading or self._last_round_began_at != round_before
-            if has_asked and self._log.position == before:
+            has_fetched = self._is_reading or self._last_round_began_at != round_before
+            if has_fetched and self._log.position == before:
                 fetched_at = self._last_round_began_at
                 leader = self._log.leader
                 if await self.is_leader_confirmed():
@@ -145,14 +145,14 @@ class Source:
                 self._check_identity(self._log.identity)
                 return piece
 
-    def _check_identity(self, seen: LogIdentity | None) -> None:
-        if seen is None:
+    def _check_identity(self, reported: LogIdentity | None) -> None:
+        if reported is None:
             return
-        known = self._identity
-        if known is not None and known.contradicts(seen):
-            raise OtherHistory("restored" if known.cluster_id == seen.cluster_id else "other_cluster")
-        if known is None or known.history_id is None:
-            self._identity = seen
+        expected = self._identity
+        if expected is not None and expected.contradicts(reported):
+            raise OtherHistory("restored" if expected.cluster_id == reported.cluster_id else "other_cluster")
+        if expected is None or expected.history_id is None:
+            self._identity = reported
 
     async def _check_failure(self, failure: ExplainedError) -> None:
         """Raises `OtherHistory` if the read failed because the leader has a different log."""
