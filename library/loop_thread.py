@@ -35,7 +35,7 @@ class Job(Generic[T]):
         """Cancels the job without waiting. It may be called anywhere, even by the garbage collector."""
 
     def result(self) -> T:
-        """Waits, and blocks the calling thread meanwhile."""
+        """Blocks the calling thread until the job finishes, and returns its result."""
         try:
             return self.outcome.result()
         except BaseException:
@@ -43,7 +43,7 @@ class Job(Generic[T]):
             raise
 
     async def awaited(self) -> T:
-        """Waits under asyncio or trio."""
+        """Waits for the job under asyncio or trio, and returns its result."""
         try:
             await until_done(self.outcome)
         except BaseException:
@@ -145,7 +145,7 @@ class LoopThread(Generic[Connection]):
         return self._exit_wait
 
     def wait_closed(self) -> None:
-        """Blocks until `close` has had its effect, or its time is over."""
+        """Blocks until the connection is closed, or the closing deadline passes."""
         if self._closed.wait(self._closing_s()):
             self._closed.result()
 

@@ -1,4 +1,4 @@
-"""A result that one thread gives and others wait for (shell).
+"""A future that one thread completes and other threads wait for (shell).
 
 It has no mutex. Ctrl-C can strike the main thread between any two steps, also just after it has taken the mutex of a
 `concurrent.futures.Future` or a `threading.Event`. The thread that keeps all locks alive would then block for ever.

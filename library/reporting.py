@@ -15,7 +15,7 @@ Advance = Callable[[int], None]
 
 
 def ignore(_told: object) -> None:
-    """Serves as the `Warn` or `Announce` of a caller that has nobody to tell."""
+    """A `Warn` or `Announce` callback that discards its argument."""
 
 
 class Reporter(Protocol):

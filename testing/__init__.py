@@ -1,4 +1,4 @@
-"""Clusters for the tests of Python programs. They hold metadata only, unless `kafka=` adds Apache Kafka's brokers.
+"""Clusters for the tests of Python programs. They hold metadata only, unless `kafka=` adds Apache Kafka brokers.
 
     with quorate.testing.cluster() as cluster:
         admin = KafkaAdminClient(bootstrap_servers=cluster.bootstrap_servers)

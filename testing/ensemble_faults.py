@@ -28,6 +28,8 @@ _ANY_TIMEOUT_MS: Final = 10_000
 
 
 class Faults:
+    """Injects faults into a running test ensemble, and tracks which members are paused or partitioned."""
+
     def __init__(self, ensemble: Ensemble, network: Network, timeout: float) -> None:
         self.ensemble: Final = ensemble
         self._network, self._timeout = network, timeout

@@ -60,7 +60,7 @@ def in_thread(
 
 
 def call(token: trio.lowlevel.TrioToken, function: Callable[..., Awaitable[T]], *arguments: object) -> T:
-    """Like `trio.from_thread.run`, which refuses callers that run trio themselves."""
+    """Runs an async function in the cluster's thread. Unlike `trio.from_thread.run`, it also works from trio code."""
     result: Future[T] = Future()
 
     async def run() -> None:

@@ -37,7 +37,7 @@ _PROGRESS_INTERVAL_S: Final = 60
 
 
 class Follower:
-    """Replays what its source gives, and passes each update to `deliver`."""
+    """Replays the snapshots and batches of its `Source`, and passes each update to `deliver`."""
 
     def __init__(self, source: Source, deliver: Callable[[Update], Awaitable[None]]) -> None:
         self._source = source
@@ -46,11 +46,11 @@ class Follower:
         self._shown: MetadataImage | None = None
         """The image of the last update."""
         self.place = "the log"
-        """Names the piece that was read last, for an error."""
+        """Describes the batch or snapshot that was read last, for error messages."""
         self.has_backlog_until = -math.inf
         """The time until which another update may follow without a new change. It expires if the leader hangs."""
         self._changed_at = -math.inf
-        """When the reader last took an update that was more than progress."""
+        """When the reader last took an update whose reason was not "progress"."""
         self._given_at = 0.0
         self._given_end = self._replay.end
 
@@ -88,14 +88,16 @@ class Follower:
         return "resume" if self._replay.end == stored.end else "restored"
 
     async def _is_whole_log_read(self) -> bool:
-        """Tells whether the high watermark is the quorum's. That of a deposed leader may be far behind."""
+        """Whether the high watermark is the quorum's current one. A deposed leader's may be far behind."""
         if await self._source.is_leader_confirmed():
             return True
         await trio.sleep(_POLL_INTERVAL_S)
         return False
 
     async def _catch_up(self, reason: Reason) -> Reason:
-        """Replays up to the high watermark. Returns the reason for the new view, which may have become a graver one."""
+        """Replays up to the high watermark. Returns the update's reason, which changes if the log is replaced
+        meanwhile.
+        """
         while True:
             try:
                 piece = await self._next()
@@ -132,7 +134,7 @@ class Follower:
             return self._restart("restored")
 
     async def _pause(self, polled_at: float) -> None:
-        """Waits for the next round, unless the reader has held this one up: then changes may have gathered."""
+        """Waits for the next poll, unless the reader has delayed this one so that changes may have accumulated."""
         if self._given_at - polled_at > _POLL_INTERVAL_S:
             return
         self.has_backlog_until = -math.inf
@@ -150,7 +152,7 @@ class Follower:
             await self._give(self._update("progress", deltas=()))
 
     async def _next(self) -> RecordBatch | Literal["snapshot"] | None:
-        """Returns the next batch, or None at the high watermark. It loads a snapshot itself, and says so."""
+        """Returns the next batch, None at the high watermark, or "snapshot" after it has loaded a snapshot."""
         piece = await self._source.next()
         if piece is None:
             return None

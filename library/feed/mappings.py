@@ -1,4 +1,4 @@
-"""Mappings that make their values when they are read (pure). An object for each partition would take a gigabyte."""
+"""Mappings that create their values on access (pure). One object per partition could take a gigabyte."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sized
 from itertools import islice

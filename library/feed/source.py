@@ -52,7 +52,7 @@ class Source:
         """When the last completed round began."""
         self._is_reading = False
         self.complete_at: float | None = None
-        """When the leader last had no committed record besides those that were taken, by `elapsed_s`."""
+        """The last time, by `elapsed_s`, at which the feed had read every committed record."""
 
     @property
     def identity(self) -> LogIdentity:
@@ -100,7 +100,7 @@ class Source:
         return False
 
     async def watch_leader(self) -> NoReturn:
-        """Leaves a leader that was deposed without noticing it. It hangs, or responds but never commits again."""
+        """Switches away from a deposed leader that has not noticed it. Such a leader hangs, or never commits again."""
         while True:
             before = self._log.position
             round_before = self._last_round_began_at
@@ -117,7 +117,7 @@ class Source:
                     await self._follow_successor(leader)
 
     async def watch_left_cluster(self) -> NoReturn:
-        """Returns to a cluster that was given up for another one only because its nodes were silent."""
+        """Switches back to the original cluster, if the feed left it only because its nodes stopped responding."""
         while True:
             await trio.sleep(_SUSPECT_AFTER_S)
             with contextlib.suppress(*READ_FAILURES):

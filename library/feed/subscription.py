@@ -54,7 +54,7 @@ class Subscription:
         self._follower = Follower(source, self._offer)
         self._updates: dict[int, Update] = {}
         self._offered = 0
-        """The number of the last update. The first one has 1."""
+        """The number of the last update, counted from 1."""
         self._wanted = 0
         """The number for which the reader has last asked."""
         self._latest_call = 0
@@ -68,7 +68,7 @@ class Subscription:
         return math.inf if complete_at is None else elapsed_s() - complete_at
 
     async def run(self, stored: Position | None) -> None:
-        """Follows the log. If that fails for good, the reader gets the error after the last update."""
+        """Follows the log. After a permanent failure, the reader gets the error after the last update."""
         try:
             await self._follow(stored)
         except Exception as bug:  # noqa: BLE001  otherwise the reader's loop would end as if the feed were closed
