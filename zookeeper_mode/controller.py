@@ -289,7 +289,7 @@ class ZooKeeperController:
         try:
             await resign(self._zookeeper, claim)
         except ZooKeeperError as error:
-            _log.info("could not delete /controller; it ends with the session", why=str(error))
+            _log.info("could not delete /controller; it expires with the session", why=str(error))
 
     async def _lead(self, claim: Fence) -> bool:
         """Loads the metadata and serves, again after each reload, until resignation. Returns whether it ever served."""
