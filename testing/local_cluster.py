@@ -218,14 +218,14 @@ def cluster(
 
 def _reject_misspelt_keys(option: str, config: Config) -> None:
     """Raises `ClusterError` for a misspelled key. A node would only warn, in a log that nobody reads."""
-    known = ControllerConfig.known_keys() | BrokerConfig.known_keys()
-    for key in config.keys() - known:
-        if not key.startswith("listener.name.") and (meant := closest_key(key, known)) is not None:
-            raise ClusterError(f"{option} has the unknown key {key}. Did you mean {meant}?")
+    known_keys = ControllerConfig.known_keys() | BrokerConfig.known_keys()
+    for key in config.keys() - known_keys:
+        if not key.startswith("listener.name.") and (suggestion := closest_key(key, known_keys)) is not None:
+            raise ClusterError(f"{option} has the unknown key {key}. Did you mean {suggestion}?")
 
 
-def _announce(sentence: str) -> None:
-    sys.stderr.write(f"{sentence}\n")
+def _announce(message: str) -> None:
+    sys.stderr.write(f"{message}\n")
 
 
 def _find_kafka(kafka: str | os.PathLike[str], count: int) -> KafkaBrokers:

@@ -50,8 +50,8 @@ def _run(kind: str, marker_name: str, request: "FixtureRequest", paths: "TempPat
     from quorate import testing
     from quorate.metadata import system
 
-    if sentence := system.unsupported():
-        pytest.fail(sentence, pytrace=False)
+    if reason := system.unsupported():
+        pytest.fail(reason, pytrace=False)
     options: dict[str, Any] = {"directory": paths.mktemp("quorate")}
     for marker in reversed(list(request.node.iter_markers(marker_name))):
         if marker.args:

@@ -203,15 +203,20 @@ class _ZooKeeperBroker:
         self._bound = bound
         self.controller = make_controller(zookeeper, cluster_id)
         by_name = {listener.name: listener.advertised for listener in bound}
-        own = by_name[config.inter_broker_listener]
+        own_endpoint = by_name[config.inter_broker_listener]
         client_id = f"broker-{config.node_id}"
-        between, to_controllers = certificates.login(config.inter_broker_listener), certificates.login()
-        self._links = [ControllerLinks(opener(f"{client_id}-forwarding", between)) for _ in range(CHANNELS)]
+        broker_security, controller_security = (
+            certificates.login(config.inter_broker_listener),
+            certificates.login(),
+        )
+        self._links = [
+            ControllerLinks(opener(f"{client_id}-forwarding", broker_security)) for _ in range(CHANNELS)
+        ]
         self._quorum_links = [
-            ControllerLinks(opener(f"{client_id}-forwarding", to_controllers)) for _ in range(CHANNELS)
+            ControllerLinks(opener(f"{client_id}-forwarding", controller_security)) for _ in range(CHANNELS)
         ]
         senders = [
-            LocalControllerFirst(to_brokers, to_quorum, self.controller, own)
+            LocalControllerFirst(to_brokers, to_quorum, self.controller, own_endpoint)
             for to_brokers, to_quorum in zip(self._links, self._quorum_links, strict=True)
         ]
         self._forwarder = Forwarder(
@@ -222,7 +227,7 @@ class _ZooKeeperBroker:
         self._membership: HybridMembership | None = None
         if config.migrates and directory_id is not None:
             self._quorum = QuorumFollower(
-                config.bootstrap_servers, config.controller_listener_names[0], client_id, to_controllers
+                config.bootstrap_servers, config.controller_listener_names[0], client_id, controller_security
             )
             self._membership = HybridMembership(
                 config,
@@ -230,7 +235,7 @@ class _ZooKeeperBroker:
                 directory_id=directory_id,
                 bound=bound,
                 quorum=self._quorum,
-                security=to_controllers,
+                security=controller_security,
                 rng=rng,
             )
         self._finder = ControllerFinder(

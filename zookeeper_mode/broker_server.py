@@ -54,8 +54,8 @@ class ZooKeeperBrokerServer:
             former_grants=config.former_spelling_grants,
             hook=controller.hook,
         )
-        own = (EnvelopeRequest.api_key, log_dirs.DescribeLogDirsRequest.api_key)
-        self.serves: Final = frozenset((*controller.serves, *own))
+        local_apis = (EnvelopeRequest.api_key, log_dirs.DescribeLogDirsRequest.api_key)
+        self.serves: Final = frozenset((*controller.serves, *local_apis))
 
     def api_versions(
         self, listener_name: str, request: cluster.ApiVersionsRequest | None = None

@@ -464,12 +464,12 @@ class ZooKeeperController:
             active.end("a change cannot be written", resigned=False)
             _reject_all(turn, Situation.FAULT)
             return
-        done = settled = False
+        has_written = callers_handled = False
         try:
             for ops in planned:
                 watcher.wrote(await self._zookeeper.multi(ops))
-                done = True
-            if done or await claim.holds(self._zookeeper):
+                has_written = True
+            if has_written or await claim.holds(self._zookeeper):
                 active.core.written(turn)
                 elections = [election for step in turn.steps for election in step.unclean_elections]
                 for warning in self._unclean.report(elections, self._counters, now_ms()):
@@ -479,13 +479,13 @@ class ZooKeeperController:
             else:
                 active.end(_DEPOSED, resigned=True)
                 _reject_all(turn, Situation.NOT_ACTIVE)
-            settled = True
+            callers_handled = True
         except MultiFailed as error:
-            settled = self._not_written(active, turn, error, nothing_done=not done)
+            callers_handled = self._not_written(active, turn, error, nothing_done=not has_written)
         except ZooKeeperError as error:
             active.end(f"a write's outcome is unknown ({error})", resigned=True)
         finally:
-            if not settled:
+            if not callers_handled:
                 # Also when cancelled during a write: callers must not conclude that nothing was written.
                 _reject_all(turn, Situation.OUTCOME_UNKNOWN if planned else Situation.NOT_ACTIVE)
 
