@@ -298,7 +298,7 @@ class _ZooKeeperBroker:
 def _registration(
     config: ZooKeeperBrokerConfig, zookeeper: ZooKeeper, bound: list[BoundListener]
 ) -> Registration:
-    """The broker's znode."""
+    """Builds the `Registration` that maintains the broker's znode."""
     return Registration(
         zookeeper,
         config.node_id,

@@ -42,7 +42,7 @@ class ZooKeeperBrokerConfig(BrokerConfig):
     bootstrap_servers: tuple[Address, ...] = setting(
         "controller.quorum.bootstrap.servers", default="", convert=addresses.parse_servers
     )
-    """Only in a migration."""
+    """The quorum's controllers. They are set only during a migration."""
     metadata_log_dir: pathlib.Path | None = setting(  # type: ignore[assignment]
         "metadata.log.dir", convert=lambda text: directory(text) if text else None
     )
@@ -73,7 +73,7 @@ class ZooKeeperBrokerConfig(BrokerConfig):
     inter_broker_protocol: str = setting("security.inter.broker.protocol")
 
     between_brokers: ClientSettings = attrs.field(factory=ClientSettings, repr=False)
-    """How this broker reaches the others."""
+    """The security settings for connections to other brokers."""
     zookeeper: ConnectSettings = attrs.field(factory=lambda: ConnectSettings(hosts=""))
     """How ZooKeeper is reached: addresses and chroot, timeouts, credentials, TLS."""
 

@@ -98,7 +98,7 @@ class ForwardingContext:
 
 
 def _public_configs(static: Mapping[str, str], own_keys: Mapping[str, ConfigKey]) -> Mapping[str, str]:
-    """The configs of the broker's file, with sensitive values blanked."""
+    """Returns the broker's static configuration, with sensitive and unknown values blanked."""
 
     def is_public(name: str) -> bool:
         key = own_keys.get(name) or BROKER_KEYS.by_name.get(name)

@@ -1,4 +1,4 @@
-"""A broker's place in the queue of candidates for the controller (shell).
+"""A broker's entry in the queue of candidates for controller election (shell).
 
 The first one leads for as long as it is connected. It needs no deadline, unlike the holder of a lock: each of its
 writes checks `/controller_epoch` in the same multi.
@@ -17,7 +17,7 @@ from quorate.metadata.zookeeper.sequence import NUMBER
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
 CANDIDATES: Final = "/quorate/candidates"
-"""Brokers queue here for controller election; Kafka's have no queue and race for `/controller`."""
+"""The parent znode of the election queue. Kafka brokers have no queue, and race for `/controller`."""
 _NAMING: Final = Naming("-n-", re.compile(f"-n-{NUMBER}"))
 """Brokers of earlier releases share the queue, and know only these names."""
 _LASTING: Final = (ErrorCode.NO_AUTH, ErrorCode.INVALID_ACL, ErrorCode.AUTH_FAILED)
@@ -35,7 +35,7 @@ class Candidacy:
         name: str,
         nonce: str | None = None,
     ) -> None:
-        """`on_change` gets the place when this broker becomes the first, and None when that is lost or uncertain."""
+        """`on_change` gets the queue entry when this broker becomes first, and None when that is lost or uncertain."""
         self.leading: Place | None = None
         self._on_change: Final = on_change
         self._contender: Final = Contender(Alarms(zookeeper), CANDIDATES, name.encode(), _NAMING, nonce)
@@ -61,7 +61,7 @@ class Candidacy:
                 await self._contender.leave()  # otherwise its znode ends with the session
 
     async def _stand(self) -> None:
-        """Leads if it is the first, and returns when that may have changed."""
+        """Reports the leadership if this broker is first in the queue, and returns when that may have changed."""
         position = await self._contender.look()
         if position is not None:
             if (

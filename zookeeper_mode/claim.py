@@ -40,7 +40,7 @@ FIRST_EPOCH: Final = 0
 
 @attrs.frozen(kw_only=True)
 class Taken:
-    """Another controller is active."""
+    """The result of a failed claim: another controller is active."""
 
     why: str
 
@@ -88,7 +88,7 @@ async def resign(zookeeper: ZooKeeper, claim: Fence) -> None:
 
 
 async def _read_epoch(zookeeper: ZooKeeper) -> Fence:
-    """The current epoch; creates the znode if missing."""
+    """Returns the current controller epoch, and creates its znode if it is missing."""
     await zookeeper.sync(CONTROLLER_EPOCH)
     await ensure_path(zookeeper, CONTROLLER_EPOCH, encode_controller_epoch(FIRST_EPOCH))
     node = await zookeeper.get(CONTROLLER_EPOCH)
@@ -96,7 +96,7 @@ async def _read_epoch(zookeeper: ZooKeeper) -> Fence:
 
 
 async def _holder(zookeeper: ZooKeeper, watch: Watcher) -> Znode | None:
-    """`/controller`, with a watch if it exists."""
+    """Reads `/controller` and sets a watch on it. Returns None if it does not exist."""
     try:
         return await zookeeper.get(CONTROLLER, watch)
     except ZooKeeperError as error:

@@ -59,7 +59,7 @@ from quorate.zookeeper_mode.watcher import TreeWatcher
 from quorate.zookeeper_mode.writes import KnownZnodes, Unwritable, check_new_topics, multis
 
 _Plan = list[list[Op]]
-"""The multis of a turn."""
+"""The ZooKeeper multi requests that write one `Turn`, which is a batch of controller operations."""
 
 POLL_S: Final = 5.0
 """Interval for checking `/controller` again, should a watch be missed."""
@@ -111,7 +111,7 @@ class _Active:
 
 
 class ZooKeeperController:
-    """One broker's controller: candidate or active."""
+    """The controller role of one broker. It runs for election, and serves forwarded requests while it is active."""
 
     def __init__(
         self,
@@ -490,7 +490,7 @@ class ZooKeeperController:
                 _reject_all(turn, Situation.OUTCOME_UNKNOWN if planned else Situation.NOT_ACTIVE)
 
     def _not_written(self, active: _Active, turn: Turn, error: MultiFailed, *, nothing_done: bool) -> bool:
-        """Handles a failed multi. True: all callers have got a response, or will get one."""
+        """Handles a failed multi. Returns whether every request of the turn has got a response or will be retried."""
         if error.index == 0:
             active.end(_DEPOSED, resigned=True)
             if nothing_done:
@@ -503,7 +503,7 @@ class ZooKeeperController:
         return True
 
     def _retry_alone(self, active: _Active, turn: Turn, why: RequestRejected) -> None:
-        """After a turn of which nothing was written: retries each request in its own turn, or fails the only one."""
+        """Handles a turn of which nothing was written: retries each request in its own turn, or fails the only one."""
         if len(turn.waiting) == 1 and len(turn.steps) <= 1:
             outgoing = turn.waiting[0].reject(why)
             outgoing.token.respond(outgoing.response)
@@ -519,7 +519,9 @@ class ZooKeeperController:
         )
 
     async def _serve_reads(self, active: _Active) -> None:
-        """Until cancelled. One round trip to ZooKeeper serves all reads that wait when it begins."""
+        """Serves reads until cancelled. One check of the controller epoch covers all reads that wait when it
+        begins.
+        """
         while True:
             if not active.reads:
                 active.read_waiting = trio.Event()
@@ -550,7 +552,7 @@ def _rejection_for(error: MultiFailed) -> RequestRejected:
 
 
 ControllerFactory = Callable[[ZooKeeper, str], ZooKeeperController]
-"""(session, cluster id) -> the broker's controller."""
+"""Builds a broker's controller from its ZooKeeper session and the cluster id."""
 
 
 def _reject_all(turn: Turn, situation: Situation) -> None:
@@ -568,7 +570,7 @@ def _plan(active: _Active, turn: Turn) -> _Plan:
 
 
 def _run_and_plan(active: _Active, long_turn: Callable[[], Turn]) -> tuple[Turn, Callable[[], _Plan]]:
-    """The turn, and a function that returns its plan or raises the error of planning."""
+    """Runs a long turn and plans its writes. Returns the turn, and a function that returns the plan or raises."""
     turn = long_turn()
     plan: Future[_Plan] = Future()
     try:

@@ -28,7 +28,7 @@ _log = structlog.get_logger("broker")
 
 
 class ControllerFinder:
-    """Calls `on_controller` at each change of the controller; with no `leader_id` while none is known."""
+    """Calls `on_controller` whenever the controller changes. `leader_id` is None while no controller is known."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class ControllerFinder:
         *,
         quorum: QuorumFollower | None = None,
     ) -> None:
-        """`listener`: the inter-broker one. `quorum`: None unless this broker migrates."""
+        """`listener` names the inter-broker listener. `quorum` is None unless this broker is migrating."""
         self._zookeeper = zookeeper
         self._listener = listener
         self._on_controller = on_controller

@@ -28,7 +28,7 @@ from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.core import CHANGES
 
 MAX_AUTO_CREATIONS: Final = 100
-"""Concurrent auto-creations of topics; beyond it the client retries."""
+"""The most concurrent topic auto-creations. Further ones are skipped, and the client retries."""
 
 Submit = Callable[[PendingRequest], None]
 
@@ -78,7 +78,7 @@ class ZooKeeperControllerServer:
         return type(call.request) in CHANGES
 
     def pending(self, call: Call) -> PendingRequest:
-        """A change for the core; its response goes to the call."""
+        """Wraps a write request for the core, which sends its response to `call`."""
         return PendingRequest(
             request=call.request,
             token=call,

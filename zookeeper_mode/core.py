@@ -74,7 +74,7 @@ CHANGES: Final = frozenset(
     for kind in HANDLERS
     if kind not in NOT_IN_ZOOKEEPER and APIS[kind.api_key].forwardable  # type: ignore[attr-defined]
 )
-"""Request classes that it handles: those of clients. Brokers that hold messages would need more."""
+"""The write requests that this controller handles: those of clients. Brokers that store messages would need more."""
 
 
 _NEVER_MS: Final = 2**60
@@ -82,7 +82,7 @@ _NEVER_MS: Final = 2**60
 
 @attrs.frozen(kw_only=True)
 class Step:
-    """One operation: the image before and after."""
+    """The effect of one operation: the image before it, the image after it, and their difference."""
 
     before: MetadataImage
     after: MetadataImage
@@ -95,7 +95,7 @@ class Turn:
     """A batch of operations, to be written in this order."""
 
     image: MetadataImage
-    """Current once all of it is written."""
+    """The image that becomes current once the whole turn is written."""
     steps: tuple[Step, ...]
     responses: tuple[OutboundResponse, ...]
     """Sent once the turn is written and this broker is confirmed to be still the controller."""
@@ -197,7 +197,7 @@ class ZooKeeperCore(Operations[_Unwritten]):
         return None
 
     def set_live_brokers(self, live: Mapping[NodeId, RegisterBrokerRecord]) -> None:
-        """The registrations of all brokers that have a znode now."""
+        """Sets the registrations of the brokers that have a znode now. A later turn applies them."""
         self._live = live
 
     def take_back(self, waiting: Sequence[PendingRequest]) -> None:
@@ -213,8 +213,10 @@ class ZooKeeperCore(Operations[_Unwritten]):
         return self.tasks.next_deadline_ms(now_ms)
 
     def turn(self, now_ms: int, wall_ms: int) -> Turn | None:
-        """Runs due tasks and waiting requests, up to a long one; None: there were none. `written` must be called before
-        the next turn."""
+        """Runs the due tasks and the queued requests, and stops before a long request.
+
+        Returns None if there was nothing to run. Otherwise `written` must be called before the next turn.
+        """
         check(self._turn is None, "a turn is already in progress")
         outcome = Outcome(now_ms, wall_ms)
         waiting: list[PendingRequest] = []
@@ -232,8 +234,10 @@ class ZooKeeperCore(Operations[_Unwritten]):
         return self._end_turn(outcome, waiting) if outcome.operations else None
 
     def long_turn(self, now_ms: int, wall_ms: int) -> Callable[[], Turn] | None:
-        """The turn of the next request, if that is too long for the event loop. The function may run in another thread
-        while requests are submitted."""
+        """Returns a function that runs the next request, if that is too long for the event loop.
+
+        The function may run in another thread while requests are submitted.
+        """
         check(self._turn is None, "a turn is already in progress")
         queue = self._alone or self.queue
         if not queue or self.cost(queue.first) <= LONG:
@@ -263,12 +267,12 @@ class ZooKeeperCore(Operations[_Unwritten]):
         self.counters.batches_appended += bool(turn.steps)
 
     def leave(self) -> tuple[OutboundResponse, ...]:
-        """On resignation: NOT_CONTROLLER responses for all waiting requests."""
+        """Rejects all queued requests with NOT_CONTROLLER when the controller resigns, and returns the responses."""
         waiting = (*self._alone.take_all(), *self.queue.take_all())
         return tuple(pending.reject_for(Situation.NOT_ACTIVE) for pending in waiting)
 
     def hand_over(self, successor: "ZooKeeperCore") -> None:
-        """On reload, in the same controller epoch: moves the waiting requests to the new core."""
+        """Moves the queued requests to the new core after a reload in the same controller epoch."""
         successor.take_back(self._alone.take_all())
         for pending in self.queue.take_all():
             successor.queue.append(pending)

@@ -17,7 +17,7 @@ from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 
 
 def claim_directory(config: ZooKeeperBrokerConfig, cluster_id: str, rng: random.Random) -> uuid.UUID | None:
-    """Formats the directory if needed, deletes any log in it, and returns its directory id; None: no directory.
+    """Formats the directory if needed, deletes any log in it, and returns its id, or None if none is configured.
 
     Raises:
         StorageRefused: it belongs to another node or cluster.
