@@ -83,7 +83,7 @@ async def find_cluster_id(zookeeper: ZooKeeper, rng: random.Random, configured: 
         ) from None
     if configured not in (None, cluster_id):
         raise CannotRegister(
-            f"This ZooKeeper holds cluster {cluster_id}, but the broker's file says cluster.id={configured}",
+            f"This ZooKeeper holds cluster {cluster_id}, but the broker is configured with cluster.id={configured}",
             remedy="correct either zookeeper.connect or cluster.id",
         )
     return cluster_id
@@ -156,7 +156,7 @@ class Registration:
                 await self._zookeeper.delete(self._path, node.stat.version)
         except ZooKeeperError as error:
             _log.info(
-                "could not delete this broker's znode; it ends with the session",
+                "could not delete this broker's znode; it expires with the session",
                 node=self._broker_id,
                 why=str(error),
             )
