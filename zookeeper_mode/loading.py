@@ -179,17 +179,17 @@ def _deletions(tree: dict[str, Znode], delete_topics: bool) -> Iterator[tuple[tu
     child_index = ChildIndex(dict(tree))
     for name in child_index.children(paths.DELETE_TOPICS):
         marker = f"{paths.DELETE_TOPICS}/{name}"
-        gone = [marker]
+        deleted_paths = [marker]
         if delete_topics:
-            gone = [
+            deleted_paths = [
                 *child_index.below(paths.topic(name)),
                 *child_index.below(paths.topic_config(name)),
                 marker,
             ]
-        for path in gone:
+        for path in deleted_paths:
             del tree[path]
-        outcome = "was deleted" if len(gone) > 1 else "was marked for deletion, and is not deleted"
-        yield tuple(Delete(path) for path in gone), f"topic {name} {outcome}"
+        outcome = "was deleted" if len(deleted_paths) > 1 else "was marked for deletion, and is not deleted"
+        yield tuple(Delete(path) for path in deleted_paths), f"topic {name} {outcome}"
 
 
 def _topic_ids(tree: dict[str, Znode], rng: random.Random) -> Iterator[tuple[tuple[Op, ...], str]]:
@@ -234,9 +234,9 @@ class _InitialStates:
         """Gives a partition its initial state. Without a live replica it is leaderless, whereas Kafka creates no
         state until there is one.
         """
-        living = tuple([replica for replica in record.replicas if replica in self._live])
-        isr = living or record.replicas
-        leader = living[0] if living else NO_LEADER
+        live_replicas = tuple([replica for replica in record.replicas if replica in self._live])
+        isr = live_replicas or record.replicas
+        leader = live_replicas[0] if live_replicas else NO_LEADER
         state = PartitionState(leader=leader, leader_epoch=0, isr=isr, controller_epoch=self._epoch)
         path = paths.state(name, record.partition_id)
         if path in self._tree:  # but cannot be decoded

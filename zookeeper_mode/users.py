@@ -78,8 +78,8 @@ class UserFollower:
 
     async def _read(self) -> Tree:
         tree: dict[str, Znode] = {}
-        for above, names in zip(_USERS, await self._zookeeper.children_many(_USERS), strict=True):
-            znodes = await self._zookeeper.get_many([f"{above}/{name}" for name in names or ()])
+        for parent, names in zip(_USERS, await self._zookeeper.children_many(_USERS), strict=True):
+            znodes = await self._zookeeper.get_many([f"{parent}/{name}" for name in names or ()])
             tree.update({node.path: node for node in znodes if node is not None})
         return tree
 

@@ -128,8 +128,8 @@ class TreeWatcher:
 
     def _check_topics(self, names: Sequence[str]) -> None:
         topics = self._image().topics
-        known = {topic.name for topic in topics}
-        differing = known.symmetric_difference(names) - self._left_out
+        image_topics = {topic.name for topic in topics}
+        differing = image_topics.symmetric_difference(names) - self._left_out
         if differing:
             self._reload(f"another client created or deleted topics: {', '.join(sorted(differing)[:5])}")
 

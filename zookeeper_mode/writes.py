@@ -121,26 +121,22 @@ def multis(
     Raises:
         Unwritable: a step cannot be written; `known` is invalid then.
     """
-    gathered: list[Op] = []
+    batch: list[Op] = []
     size = 0
     for ops in _operations(steps, known, options, znode_bytes):
-        weight = sum(map(op_bytes, ops))
-        if gathered and (len(gathered) + len(ops) > MAX_OPS or size + weight > MAX_BYTES):
-            yield [fence, *gathered]
-            gathered, size = [], 0
+        step_bytes = sum(map(op_bytes, ops))
+        if batch and (len(batch) + len(ops) > MAX_OPS or size + step_bytes > MAX_BYTES):
+            yield [fence, *batch]
+            batch, size = [], 0
         for op in ops:
             is_notification = isinstance(op, Create) and op.sequential
-            if (
-                gathered
-                and not is_notification
-                and (len(gathered) >= MAX_OPS or size + op_bytes(op) > MAX_BYTES)
-            ):
-                yield [fence, *gathered]
-                gathered, size = [], 0
-            gathered.append(op)
+            if batch and not is_notification and (len(batch) >= MAX_OPS or size + op_bytes(op) > MAX_BYTES):
+                yield [fence, *batch]
+                batch, size = [], 0
+            batch.append(op)
             size += op_bytes(op)
-    if gathered:
-        yield [fence, *gathered]
+    if batch:
+        yield [fence, *batch]
 
 
 def _operations(
@@ -192,12 +188,12 @@ def check_new_topics(steps: Iterable[Step], known: KnownZnodes) -> None:
     Raises:
         Unwritable: a step creates a topic whose znode exists.
     """
-    gone: set[str] = set()
+    deleted_paths: set[str] = set()
     for step in steps:
-        gone.update(paths.topic(topic.name) for topic in step.changes.deleted_topics.values())
+        deleted_paths.update(paths.topic(topic.name) for topic in step.changes.deleted_topics.values())
         for name in step.changes.created_topics.values():
             path = paths.topic(name)
-            if path in known and path not in gone:
+            if path in known and path not in deleted_paths:
                 raise _unreadable_topic(path)
 
 
