@@ -58,7 +58,7 @@ NOTIFICATIONS: Final = (
 
 
 def is_left_out(issue: Finding) -> bool:
-    """Whether it keeps something out of the image. Blockers of category CLUSTER only block a migration."""
+    """Whether the finding keeps something out of the image. Blockers of category CLUSTER only block a migration."""
     return issue.severity is Severity.BLOCKER and issue.category is not Category.CLUSTER
 
 
@@ -69,9 +69,9 @@ class Loaded:
     image: MetadataImage
     """The metadata as it will be after `repairs`."""
     repairs: tuple[tuple[Op, ...], ...]
-    """One multi each, in this order."""
+    """The operations of each repair. Each repair is one multi, and they are written in this order."""
     notes: tuple[str, ...]
-    """Describe the repairs, for the log."""
+    """Descriptions of the repairs, for the log."""
     issues: tuple[Finding, ...]
     kept: Kept
     known: KnownZnodes
@@ -129,8 +129,11 @@ def load(
 
 
 def _would_be_lost(issue: Finding) -> bool:
-    """Whether a write to the znode would lose data that the image lacks. Not for topics: `check_new_topics` looks
-    for their znodes before one is created. Not for partition states: an undecodable one is no loss."""
+    """Whether a write to the znode would lose data that the image lacks.
+
+    Topics are exempt, because `check_new_topics` looks for their znodes before one is created. So are partition
+    states, because nothing is lost with an undecodable one.
+    """
     return is_left_out(issue) and issue.category not in (Category.TOPICS, Category.PARTITIONS)
 
 

@@ -50,7 +50,7 @@ class QuorumFollower:
         self._listeners: list[Callable[[LeaderAndEpoch], None]] = []
         self._changes = 0
         self.active = LeaderAndEpoch(Epoch(0))
-        """The epoch counts the changes seen here: responses have no epoch."""
+        """The active controller. Responses have no epoch, so its epoch counts the changes seen here."""
 
     def on_change(self, callback: Callable[[LeaderAndEpoch], None]) -> None:
         self._listeners.append(callback)

@@ -88,7 +88,7 @@ def _read(problems: list[SettingProblem], load: Callable[[], Loaded]) -> Loaded 
 
 
 def _each_once(problems: Iterable[SettingProblem]) -> list[SettingProblem]:
-    """One problem per key: both parts validate the shared keys."""
+    """Keeps one problem per key, because the broker and the controller both validate the shared keys."""
     first: dict[str, SettingProblem] = {}
     for problem in problems:
         first.setdefault(problem.key, problem)

@@ -58,7 +58,7 @@ async def ensure_paths(zookeeper: ZooKeeper) -> None:
 
 
 async def find_cluster_id(zookeeper: ZooKeeper, rng: random.Random, configured: str | None = None) -> str:
-    """The cluster id, created by the first broker. `configured`: `cluster.id` of this broker's file.
+    """Returns the cluster id, which the first broker creates. `configured` is this broker's `cluster.id`, if set.
 
     Raises:
         CannotRegister: the znode has no cluster id, or another one.

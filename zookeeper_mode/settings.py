@@ -67,7 +67,7 @@ def controller_names_setting() -> Any:
 
 
 def split_connect(text: str) -> tuple[str, str]:
-    """(hosts, chroot), split at the first slash; chroot "": none.
+    """Splits `zookeeper.connect` at the first slash into the hosts and the chroot, which may be empty.
 
     Raises:
         ValueError: no host, or an invalid chroot.
@@ -159,7 +159,7 @@ def _check_inter_broker_listener(reader: Reader) -> None:
 
 
 def inter_broker_protocol(values: Mapping[str, Any]) -> tuple[str, SecurityProtocol] | None:
-    """(name, security protocol) of the inter-broker listener; None: not determined."""
+    """Returns the name and security protocol of the inter-broker listener, or None if they are undetermined."""
     name = values.get(_LISTENER)
     protocol = (values.get("listener.security.protocol.map") or {}).get(name)
     return None if name is None or protocol is None else (name, protocol)

@@ -46,7 +46,7 @@ _EXISTING: Final = Znode("", None, Stat(0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0))
 
 
 class Unwritable(Exception):
-    """A turn that ZooKeeper cannot store; nothing was sent. `code`: for the response."""
+    """Raised when ZooKeeper cannot store a batch of changes. Nothing was sent, and `code` is the client's error."""
 
     def __init__(self, code: ErrorCode, why: str) -> None:
         super().__init__(why)
@@ -54,7 +54,7 @@ class Unwritable(Exception):
 
 
 def _unreadable_topic(path: str) -> Unwritable:
-    """The znode of a new topic exists and could not be decoded: it is not overwritten."""
+    """Returns the error for a new topic whose znode exists but cannot be decoded, and so is not overwritten."""
     why = f"{path} already exists, and this controller cannot decode it"
     return Unwritable(ErrorCode.unknown_server_error, why)
 
@@ -114,7 +114,7 @@ def multis(
     fence: Check,
     znode_bytes: int = MAX_ZNODE_BYTES,
 ) -> Iterator[list[Op]]:
-    """The multis to send, in this order. Updates `known`.
+    """Yields the multis to send, in order, and updates `known`.
 
     `znode_bytes`: the limit of one op. A request above the servers' limit would end the controller role.
 
@@ -142,7 +142,7 @@ def multis(
 def _operations(
     steps: Iterable[Step], known: KnownZnodes, options: WriteOptions, znode_bytes: int
 ) -> Iterator[Sequence[Op]]:
-    """The ops of each step, if any."""
+    """Yields the ZooKeeper operations of each step that has any."""
     for step in steps:
         ops: list[Op] = []
         states = dict(_changed_states(step))
@@ -176,7 +176,7 @@ def _operations(
 
 
 def _loses(op: Op) -> bool:
-    """Whether data is lost. A topic's config is deleted with its topic, readable or not."""
+    """Whether the operation loses the znode's data. A topic's config is deleted with its topic, readable or not."""
     if isinstance(op, Delete):
         return not op.path.startswith(f"{paths.TOPIC_CONFIGS}/")
     return isinstance(op, SetData)
@@ -200,7 +200,7 @@ def check_new_topics(steps: Iterable[Step], known: KnownZnodes) -> None:
 def _changed_states(
     step: Step,
 ) -> Iterator[tuple[str, tuple[PartitionRegistration, PartitionRegistration]]]:
-    """(path, (before, after)) of existing partitions that changed."""
+    """Yields the state path, and the old and new state, of each existing partition that changed."""
     for topic_id, partitions in step.changes.changed_topics.items():
         topic = step.before.topics.by_id(topic_id)
         if topic is None:
