@@ -407,8 +407,8 @@ def _pass_over(connection: Connection) -> None:
 
 def _cannot_follow_kafka(endpoint: Endpoint) -> Failure:
     text = (
-        f"{Address(endpoint.host, endpoint.port)} is one of Apache Kafka's controllers, which only Quorate's "
-        "controllers can follow. This node can join once all voters are Quorate's"
+        f"{Address(endpoint.host, endpoint.port)} is an Apache Kafka controller, which only Quorate "
+        "controllers can follow. This node can join once all voters run Quorate"
     )
     return Failure(kind=FailureKind.UNREACHABLE, written=False, text=text)
 
