@@ -153,8 +153,8 @@ class PeerLinks:
         Kafka names no directory, so the core expects the one in its log. A log that is behind may still have the voter
         that the leader has replaced, and could then never fetch the record which says so.
         """
-        named = self._named_by_kafka
-        return named is not None and named == LeaderAndEpoch(epoch, peer.id, peer.endpoint)
+        kafka_leader = self._named_by_kafka
+        return kafka_leader is not None and kafka_leader == LeaderAndEpoch(epoch, peer.id, peer.endpoint)
 
     async def open(self, endpoint: Endpoint, check: Check, timeout_ms: int) -> Connection:
         return await connect(
@@ -302,8 +302,8 @@ class PeerLinks:
 
     def _on_response(self, connection: Connection, request: SendRequest, received: Any) -> None:
         endpoint = request.peer.endpoint
-        is_read = isinstance(received, FetchResponse | Failure)
-        response = received if is_read else self._read(connection, endpoint, received)
+        is_decoded = isinstance(received, FetchResponse | Failure)
+        response = received if is_decoded else self._read(connection, endpoint, received)
         if isinstance(response, Failure):
             if response.kind is not FailureKind.TIMED_OUT:  # the connection handles timeouts itself
                 _pass_over(connection)
@@ -449,9 +449,7 @@ def _leader_named(leader: LeaderAndEpoch, own_id: NodeId) -> str:
     if leader.leader_id is None:
         return f"knows of no active controller in epoch {leader.epoch}"
     where = "" if leader.endpoint is None else f" at {Address(leader.endpoint.host, leader.endpoint.port)}"
-    named = f"says that node {leader.leader_id}{where} is the active controller of epoch {leader.epoch}"
+    text = f"says that node {leader.leader_id}{where} is the active controller of epoch {leader.epoch}"
     if leader.leader_id != own_id:
-        return named
-    return (
-        f"{named}. That is the node.id of this node, too: give this one another node.id and a new directory"
-    )
+        return text
+    return f"{text}. That is the node.id of this node, too: give this one another node.id and a new directory"

@@ -153,10 +153,10 @@ class Replica(ABC):
         if self.active_epoch is None or self._core.replaying:
             self._become_active_if_current()
             self._report_replay()
-        wanted, self._wanted = self._wanted, 0
+        turn_requests, self._wanted = self._wanted, 0
         batches = self._machine.take_turn(self._core.log.end.offset, now)
         if batches:
-            self._single_client = wanted <= 1
+            self._single_client = turn_requests <= 1
             self.step(Proposed(batches[0].epoch, tuple(batches)))
             self._take_events()  # its flush may have ended
             if self._is_suspended():
@@ -214,17 +214,17 @@ class Replica(ABC):
     def _serve_confirmed_reads(self) -> bool:
         """Serves the reads whose index is applied, in order. True: the time was up before the last one."""
         until = self.now_ms() + self._limits.reads_ms
-        is_time_up = is_left = False
+        is_time_up = has_more = False
         waiting = []
-        for index, done in self._confirmed:
+        for index, callback in self._confirmed:
             if index > self.applied or is_time_up:
-                waiting.append((index, done))
-                is_left |= index <= self.applied
+                waiting.append((index, callback))
+                has_more |= index <= self.applied
             else:
-                done(True)
+                callback(True)
                 is_time_up = self.now_ms() >= until
         self._confirmed = waiting
-        return is_left
+        return has_more
 
     def _report_halt(self) -> None:
         if not self._has_reported_halt:
@@ -531,11 +531,11 @@ class Replica(ABC):
         self._applier.committed = high_watermark
 
     def finish_read(self, result: ReadResult) -> None:
-        done, needs_state = self._reads.pop(result.read_id)
+        callback, needs_state = self._reads.pop(result.read_id)
         if result.index is None:
-            done(False)
+            callback(False)
         else:
-            self._confirmed.append((result.index if needs_state else self.applied, done))
+            self._confirmed.append((result.index if needs_state else self.applied, callback))
 
     def superseded(self, recovery_id: uuid.UUID) -> None:
         raise Superseded(recovery_id)

@@ -42,17 +42,17 @@ class RetentionLimits:
 
 def oldest_kept(use: LogUse, limits: RetentionLimits, wall_ms: int) -> OffsetAndEpoch | None:
     """The snapshot that should be the oldest; None: nothing exceeds the limits."""
-    kept = [
+    retained = [
         snapshot for snapshot in use.snapshots if snapshot.id.offset > 0
     ]  # 0-0 is never sent, and has no records
-    before = len(kept)
-    while len(kept) > 1 and (
-        kept[0].id.offset < use.start  # useless: the log after it is deleted
-        or (_too_large(use, kept, limits) and not _is_in_grace(kept, wall_ms))
-        or _too_old(kept[0], limits, wall_ms)
+    before = len(retained)
+    while len(retained) > 1 and (
+        retained[0].id.offset < use.start  # useless: the log after it is deleted
+        or (_too_large(use, retained, limits) and not _is_in_grace(retained, wall_ms))
+        or _too_old(retained[0], limits, wall_ms)
     ):
-        kept.pop(0)
-    return kept[0].id if len(kept) < before else None
+        retained.pop(0)
+    return retained[0].id if len(retained) < before else None
 
 
 @attrs.frozen(kw_only=True)
@@ -79,19 +79,19 @@ def reserve(use: LogUse, limits: RetentionLimits) -> Reserve | None:
     return Reserve(replaced_by=newest.id, byte_count=byte_count) if byte_count else None
 
 
-def _too_large(use: LogUse, kept: list[SnapshotUse], limits: RetentionLimits) -> bool:
+def _too_large(use: LogUse, retained: list[SnapshotUse], limits: RetentionLimits) -> bool:
     if limits.max_bytes is None:
         return False
-    start = use.start if len(kept) == len(use.snapshots) else kept[0].id.offset
+    start = use.start if len(retained) == len(use.snapshots) else retained[0].id.offset
     log = sum(part.byte_count for part in use.parts if part.end > start)
-    return log + sum(snapshot.byte_count for snapshot in kept) > limits.max_bytes
+    return log + sum(snapshot.byte_count for snapshot in retained) > limits.max_bytes
 
 
-def _is_in_grace(kept: list[SnapshotUse], wall_ms: int) -> bool:
-    successor = kept[1]
+def _is_in_grace(retained: list[SnapshotUse], wall_ms: int) -> bool:
+    successor = retained[1]
     fetch_s = successor.byte_count // _BYTES_PER_GRACE_S
     grace_ms = 1000 * max(fetch_s, min(_CONVERSION_FACTOR * fetch_s, _MAX_CONVERSION_GRACE_S))
-    return len(kept) <= _MAX_SNAPSHOTS_IN_GRACE and 0 <= wall_ms - successor.time_ms < grace_ms
+    return len(retained) <= _MAX_SNAPSHOTS_IN_GRACE and 0 <= wall_ms - successor.time_ms < grace_ms
 
 
 def _too_old(oldest: SnapshotUse, limits: RetentionLimits, wall_ms: int) -> bool:

@@ -53,8 +53,8 @@ def quorum_status(core: CoreState, now_ms: int, wall_ms: int) -> QuorumStatus:
     role = core.role
     endpoints = {NodeId(voter.voter_id): tuple(voter.endpoints) for voter in core.voters.voters.values()}
     if not isinstance(role, Leader):
-        hears = isinstance(role, Follower) and not role.remembered and now_ms < role.fetch_deadline_ms
-        leader_id = core.election.leader_id if hears else None
+        is_in_contact = isinstance(role, Follower) and not role.remembered and now_ms < role.fetch_deadline_ms
+        leader_id = core.election.leader_id if is_in_contact else None
         return QuorumStatus(
             leads=False,
             leader_id=NodeId(-1) if leader_id is None else leader_id,
