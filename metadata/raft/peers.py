@@ -78,7 +78,7 @@ _LOGGED: Final = (
 """The failures that are logged. The others occur on an open connection, and the next attempt explains more."""
 
 _STAYS_S: Final = 0.25
-"""A bootstrap server that cannot help keeps its connection this long: replicas without a leader ask very often."""
+"""The minimum age of a connection before it is dropped as unhelpful. Replicas without a leader retry very often."""
 
 Submit = Callable[[Event], None]
 
@@ -166,7 +166,7 @@ class PeerLinks:
         )
 
     async def _find(self, destination: tuple[str, int, ReplicaKey | None], timeout_ms: int) -> Connection:
-        """A connection to that replica, at any of the addresses to which the name resolves.
+        """Connects to a replica at any of the addresses to which its host name resolves.
 
         Raises:
             ConnectFailed: it is at none of them.
@@ -188,9 +188,7 @@ class PeerLinks:
         return await self.open(endpoint, check, timeout_ms)
 
     def _is_another_log(self, connection: Connection) -> bool:
-        """Whether the peer is of another cluster, or of a recovery without this node. It rejects requests by quorum
-        name.
-        """
+        """Whether the peer belongs to another cluster or recovery. It then rejects requests by their quorum name."""
         return connection.peer.quorum_name not in ("", self._cluster_id)
 
     def _why_not_identified(self, connection: Connection, peer: Peer) -> Failure | None:

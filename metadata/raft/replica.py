@@ -54,7 +54,7 @@ from quorate.metadata.raft.status.quorum import QuorumStatus, live_observers, qu
 from quorate.metadata.raft.status.readiness import is_left_behind, readiness_checks
 
 Respond = Callable[[Response | None], None]
-"""Takes the response to a received request; None: the request has another cluster id."""
+"""A callback for the response to a received request. It gets None if the request has another cluster id."""
 Steps = Iterator[Callable[[], None] | SnapshotInstalled]
 
 
@@ -121,13 +121,13 @@ class Replica(ABC):
     # ---- a turn --------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Must be called once, before the first turn."""
+        """Starts the core and the snapshot schedule. Call it once, before the first turn."""
         self.snapshots.schedule.begin(self.now_ms())
         self.step(Started())
         self.check_space()
 
     def turn(self) -> bool:
-        """Takes one turn, after finishing the effects that waited for the disk. True: work is left for another turn."""
+        """Runs one turn, after finishing the effects that waited for the disk. Returns whether work remains."""
         if self._suspended is not None and self._suspended[0].has_ended():
             (_, steps), self._suspended = self._suspended, None
             self._execute(steps)
@@ -135,7 +135,7 @@ class Replica(ABC):
         return self._suspended is None and (busy or bool(self._inbox))
 
     def _work(self) -> bool:
-        """The parts of a turn, in order: events, applying, reads, news of the leader, proposals, a snapshot."""
+        """Runs the parts of a turn in order: events, applying, reads, leader changes, proposals and a snapshot."""
         if self._inbox:
             self._take_events()  # each step also checks the timers
             now = self.now_ms()
@@ -212,7 +212,7 @@ class Replica(ABC):
             self.check_space()  # a fetched snapshot fills a disk within a second
 
     def _serve_confirmed_reads(self) -> bool:
-        """Serves the reads whose index is applied, in order. True: the time was up before the last one."""
+        """Serves the reads whose index is applied, in order. Returns True if time ran out before the last one."""
         until = self.now_ms() + self._limits.reads_ms
         is_time_up = has_more = False
         waiting = []
@@ -275,11 +275,11 @@ class Replica(ABC):
 
     @abstractmethod
     def turn_soon(self) -> None:
-        """Sees to it that `turn` runs; possibly before this returns, but never inside another turn."""
+        """Schedules a `turn`. It may run before this call returns, but never inside another turn."""
 
     @abstractmethod
     def turn_later(self) -> None:
-        """Sees to it that `turn` runs, after other events that are ready now."""
+        """Schedules a `turn` to run after the other events that are ready now."""
 
     @abstractmethod
     def call_disk(self, call: Callable[[], None]) -> "RunningCall":

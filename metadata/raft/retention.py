@@ -41,7 +41,7 @@ class RetentionLimits:
 
 
 def oldest_kept(use: LogUse, limits: RetentionLimits, wall_ms: int) -> OffsetAndEpoch | None:
-    """The snapshot that should be the oldest; None: nothing exceeds the limits."""
+    """Returns the oldest snapshot to retain, or None if nothing exceeds the limits."""
     retained = [
         snapshot for snapshot in use.snapshots if snapshot.id.offset > 0
     ]  # 0-0 is never sent, and has no records

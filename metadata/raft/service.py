@@ -32,7 +32,7 @@ from quorate.metadata.records.control import KRAFT_VERSION
 
 
 class RaftService:
-    """A `call.Service` for `RAFT_REQUESTS`. It authorizes nobody: that is left to the server around it."""
+    """Serves `RAFT_REQUESTS` as a `call.Service`. The enclosing server is responsible for authorization."""
 
     def __init__(self, node: RaftNode) -> None:
         self._node = node
@@ -40,17 +40,15 @@ class RaftService:
         self._quorum_name = node.quorum_name
         self._fetch_responses = _FetchResponses()
         self.on_fetch: Callable[[FetchRequest, Callable[[], bool]], None] = lambda fetch, connected: None
-        """Is called for each fetch that names this quorum and goes on to Raft, with its `Call.connected`."""
+        """A callback for each Fetch that names this quorum and is passed to Raft. It also gets `Call.connected`."""
         self.on_other_cluster: Callable[[int, str | None], None] = lambda replica_id, quorum_name: None
-        """Is called for each fetch that does not name this quorum."""
+        """A callback for each Fetch that does not name this quorum."""
         self.serves = frozenset(kind.api_key for kind in RAFT_REQUESTS)
 
     def api_versions(
         self, listener_name: str, request: ApiVersionsRequest | None = None
     ) -> ApiVersionsResponse:
-        """Returns the ApiVersions response. A leader reads its kraft.version range before it adds a voter
-        (KIP-853).
-        """
+        """Returns the ApiVersions response, whose kraft.version range a leader checks before adding a voter."""
         lowest, highest = self._config.kraft_versions
         return self.with_identity(
             ApiVersionsResponse(

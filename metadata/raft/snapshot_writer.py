@@ -1,7 +1,6 @@
-"""A replica's own snapshots: when one is due, its batches, and what follows a failure (pure).
+"""Schedules and writes a replica's own snapshots (pure).
 
-The log has everything that a snapshot would have. So a snapshot that cannot be written is tried again, and the replica
-goes on.
+The log has everything that a snapshot would have, so a failed snapshot is retried while the replica keeps running.
 """
 
 from collections.abc import Callable, Iterator
@@ -74,7 +73,7 @@ class SnapshotSchedule:
     """The time and `bytes_since` when the log was last found not quiet."""
     _burst_began_ms: int = 0
     yielded_ms: int = 0
-    """How long the next snapshot has made way for bursts."""
+    """How long the next snapshot has been delayed by bursts of records."""
     _last_yield_ms: int = -_QUIET_MS
 
     @classmethod
@@ -172,7 +171,7 @@ class SnapshotWrite:
                 unflushed = 0
 
     def finish(self) -> None:
-        """Makes the snapshot durable under its name. Worker thread."""
+        """Makes the snapshot durable under its final name. Runs in a worker thread."""
         if self._writer is not None:
             self._writer.finish()
             self._writer = None

@@ -1,4 +1,4 @@
-"""What a replica needs of the state that it replicates (pure). Raft knows nothing else of that state."""
+"""The interface between a Raft replica and the state machine that it replicates (pure)."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Protocol

@@ -14,7 +14,7 @@ from quorate.metadata.raft.core.transitions import RoleName, Why
 MAX_OBSERVER_SERIES: Final = 1_000
 """The most observers that get metric series, slowest first. Each costs time on the leader's event loop."""
 _OBSERVER_IS_GONE_MS: Final = 300_000
-"""As in Kafka: an observer that was silent for so long is no longer counted or reported."""
+"""The time without a Fetch after which an observer is no longer counted or reported, as in Kafka."""
 
 
 @attrs.frozen

@@ -135,7 +135,7 @@ def live_observers(core: CoreState, now_ms: int) -> frozenset[ReplicaKey]:
 
 
 def _reported(role: Leader, since_ms: int) -> list[Progress]:
-    """The replicas that have fetched, by id. A silent one is omitted if its node now fetches with another disk."""
+    """Returns the replicas that have fetched, by id, except inactive ones whose node now uses another disk."""
     fetched = [
         (replica, replica.last_fetch_ms)
         for replica in role.progress.values()
