@@ -48,7 +48,7 @@ LOG_BATCH: Final = BatchLimit(max_records=1_000, max_bytes=2 * 1024 * 1024)
 def split_into_batches(
     records: Iterable[Record | EncodedRecords], limit: BatchLimit
 ) -> Iterator[EncodedRecords]:
-    """The records in their order, encoded, in as few batches as the limit allows. It reads one record ahead.
+    """Encodes the records in order into as few batches as the limit allows. It reads one record ahead.
 
     A record above the limit is a batch of its own. Encoded records stay together, unless they are above the limit.
 
@@ -107,7 +107,7 @@ def sealed(
     *,
     is_control: bool = False,
 ) -> Iterator[RecordBatch]:
-    """The parts as consecutive batches, from that offset on."""
+    """Seals each part as a batch, with consecutive offsets from `offset` on."""
     for part in parts:
         batch = RecordBatch.seal_payload(
             part.payload,

@@ -233,9 +233,7 @@ def _without_quoting(converter: _Converter) -> _Converter:
 
 
 def _only_representable(declared: Declared, converter: _Converter) -> _Converter:
-    """Wraps a converter to reject values that Kafka's format cannot express, such as the one that means
-    "unchanged".
-    """
+    """Wraps a converter to reject values that Kafka's format cannot express, such as its "unchanged" value."""
     representable: Callable[[Any], bool]
     if declared.codes is not None:
         representable = declared.codes.__contains__
@@ -282,7 +280,7 @@ def _none_or(converter: _Converter) -> _Converter:
 def _form(
     record_class: type[Any], type_number: int | None, fields: tuple[Field, ...], version: int
 ) -> RowForm:
-    """The form of a record, or of a struct, which has no type number and shows no version."""
+    """Generates the row converters of a record, or of a struct, whose row has no type number or version."""
     present = tuple((f.name, _of_field(f, version)) for f in fields if f.declared.since <= version)
     absent = tuple(f for f in fields if f.declared.since > version)
     head = () if type_number is None else (type_number, version)

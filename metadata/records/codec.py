@@ -46,7 +46,7 @@ class EncodedRecords(NamedTuple):
 
 
 def encode_payload(records: Sequence[Record]) -> bytes:
-    """The payload of a batch.
+    """Encodes records as the payload of a batch.
 
     Raises:
         MalformedRecord: a value out of range or of another type, or a field that the version does not have.
@@ -55,7 +55,7 @@ def encode_payload(records: Sequence[Record]) -> bytes:
 
 
 def encode_records(records: Sequence[Record]) -> bytes:
-    """The records without the array header, for a payload that is built in pieces (`join_payload`).
+    """Encodes records without the array header, for a payload that is built in pieces (`join_payload`).
 
     Raises:
         MalformedRecord: see `encode_payload`.
@@ -80,7 +80,7 @@ def array_head(count: int) -> bytes:
 
 
 def decode_payload(buffer: bytes | memoryview) -> tuple[AnyRecord, ...]:
-    """The records of a payload.
+    """Decodes the records of a batch's payload.
 
     Raises:
         MalformedRecord: an unknown type or version, or bytes that `encode_payload` would not have written.

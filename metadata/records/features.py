@@ -185,7 +185,7 @@ _DEFAULTS_SINCE: Final = (
 
 
 def default_features(metadata_version: int) -> dict[str, int]:
-    """The default feature levels of a new cluster at this level, as Kafka's storage tool does: by feature."""
+    """Returns the feature levels that Kafka's storage tool gives a new cluster at this metadata.version."""
     return {
         name: level
         for name, level, since in _DEFAULTS_SINCE
@@ -268,7 +268,7 @@ def describe_level(metadata_version: int) -> str:
 
 
 def parse_metadata_version(text: str) -> int:
-    """A level from `21`, `3.9-IV0`, `3.9` or `3.9.1` (the last level of that release).
+    """Parses a metadata.version from `21`, `3.9-IV0`, `3.9` or `3.9.1` (the last level of that release).
 
     Raises:
         ValueError: no such level.

@@ -51,7 +51,7 @@ class KafkaBatch:
 
 
 def encode_batch(batch: KafkaBatch) -> bytes:
-    """The bytes of a batch in Kafka's log."""
+    """Encodes a batch in Kafka's record format."""
     entries = [encode_entry(index, record) for index, record in enumerate(batch.records)]
     return seal_entries(batch, len(entries), b"".join(entries))
 
@@ -125,7 +125,7 @@ def read_batches(data: bytes, *, may_be_cut: bool = False) -> Iterator[KafkaReco
 
 
 def batch_size(header: bytes, available: int) -> int:
-    """The size of the batch with this header. Raises: MalformedRecord: it is impossible, or more than is available."""
+    """Returns the size of the batch with this header. Raises MalformedRecord if it is invalid or truncated."""
     if len(header) < HEADER_BYTES:
         raise MalformedRecord(f"{len(header)} bytes are left, a batch header has {HEADER_BYTES}")
     size: int = _BATCH.unpack_from(header)[1] + _UNCOUNTED

@@ -289,7 +289,7 @@ _BODIES: Final[Mapping[tuple[int, int], _Body]] = {
 
 
 def encode_record(record: DataRecord) -> bytes:
-    """The value of a data record in Kafka's log. The record is one that `codec` accepts."""
+    """Encodes a data record as its value in Kafka's record format. The record must be one that `codec` accepts."""
     if not record.in_kafka:
         return _NO_OP
     out = bytearray((FRAME_VERSION, record.api_key))
@@ -302,7 +302,7 @@ _NO_OP: Final = encode_record(NoOpRecord())
 
 
 def decode_record(value: bytes) -> AnyDataRecord:
-    """A data record from the value that it has in Kafka's log.
+    """Decodes a data record from its value in Kafka's record format.
 
     Raises:
         MalformedRecord: an unknown type or version, or bytes that are not such a record.
@@ -323,7 +323,7 @@ def encode_control(record: ControlRecord) -> tuple[bytes, bytes]:
 
 
 def decode_control(key: bytes, value: bytes) -> ControlRecord:
-    """A control record from the key and value that it has in Kafka's log.
+    """Decodes a control record from its key and value in Kafka's record format.
 
     Raises:
         MalformedRecord: an unknown type or version, or bytes that are not such a record.
@@ -349,7 +349,7 @@ def _decode(record_class: type[Record], version: int, reader: _Reader) -> Record
 
 
 def encode_entry(index: int, record: AnyRecord) -> bytes:
-    """A record as entry `index` of a batch."""
+    """Encodes a record as entry `index` of a batch."""
     if isinstance(record, ControlRecord):
         key, value = encode_control(record)
         return encode_entries(index, [value], _ZIGZAG[len(key)] + key)
@@ -449,7 +449,7 @@ def _delta_block(block: int) -> list[bytes]:
 _DELTAS_IN_A_BLOCK: Final = 64
 _FIRST_DELTA_BYTES: Final = [bytes([byte]) for byte in range(0x80, 0x100, 2)]
 _DELTA_BYTES: Final = 64
-"""A short `bytes` object and its place in a list take at most so much memory."""
+"""An upper bound for the memory of a short `bytes` object and its list slot."""
 _DELTA_BLOCKS: Final = Memo(_delta_block, lambda _block, deltas: _DELTA_BYTES * len(deltas))
 """Caches offset deltas in blocks, because a batch of a Kafka snapshot has more entries than `_ZIGZAG` keeps."""
 

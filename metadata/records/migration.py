@@ -1,4 +1,4 @@
-"""The operator's orders for the migration from ZooKeeper. The migration state is Kafka's record (`flow`).
+"""The records of an operator's commands (*orders*) for the ZooKeeper migration. `flow` has Kafka's state record.
 
 Kafka's migration starts automatically when the last broker has registered, and is rolled back by deleting znodes by
 hand. In Quorate both are orders in the log, which survive leader changes and name their operator. Kafka's record
