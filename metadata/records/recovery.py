@@ -86,7 +86,7 @@ class RecoveryStateRecord(DataRecord):
     highest_broker_epoch: int = field(metadata=ours(INT64, "The highest known broker epoch."))
     holds_kafka_brokers: bool = field(
         default=False,
-        metadata=ours(BOOL, "Kafka's brokers are not served, since their disks were not compared."),
+        metadata=ours(BOOL, "Kafka brokers are not served, since their disks were not compared."),
     )
     awaited_brokers: tuple[int, ...] = field(
         default=(),
@@ -101,7 +101,7 @@ class RecoveryStateRecord(DataRecord):
     is_raised: bool = field(default=False, metadata=ours(BOOL, "Every partition has its new epochs."))
     running_brokers: tuple[int, ...] = field(
         default=(),
-        metadata=ours(ArrayOf(INT32), "Kafka's brokers that were left running; empty after a stop.", since=1),
+        metadata=ours(ArrayOf(INT32), "Kafka brokers that were left running; empty after a stop.", since=1),
     )
     absent_brokers: tuple[int, ...] = field(
         default=(),

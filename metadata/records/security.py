@@ -96,9 +96,7 @@ class DelegationTokenRecord(DataRecord):
     issue_timestamp: int = field(metadata=kafka(INT64, "When it was made, wall clock ms."))
     max_timestamp: int = field(metadata=kafka(INT64, "When it can no longer be renewed, wall clock ms."))
     expiration_timestamp: int = field(metadata=kafka(INT64, "When it expires unless renewed, wall clock ms."))
-    token_id: str = field(
-        metadata=kafka(STRING, "The token's id: the user name of its login.", secret=SECRET_ID)
-    )
+    token_id: str = field(metadata=kafka(STRING, "The token's id: its SCRAM user name.", secret=SECRET_ID))
 
 
 @value_class(kw_only=True)
