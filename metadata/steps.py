@@ -28,6 +28,6 @@ def finish(steps: Steps[T]) -> T:
         return result
 
 
-def is_step_end(done: int) -> bool:
+def is_step_end(item_count: int) -> bool:
     """Whether a step ends after `done` items."""
-    return done % STEP_ITEMS == 0
+    return item_count % STEP_ITEMS == 0

@@ -339,19 +339,19 @@ def tcp_backlog(tcp_socket: SocketOptions) -> TcpBacklog | None:
 # --- the process
 
 
-def raise_open_files_limit(wanted: int) -> None:
+def raise_open_files_limit(target: int) -> None:
     """Raises the soft limit as far towards `wanted` as the system allows.
 
     macOS reports no hard limit, but rejects a soft one above a maximum of its kernel.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY:
-        wanted = min(wanted, hard)
-    while soft != resource.RLIM_INFINITY and soft < wanted:
+        target = min(target, hard)
+    while soft != resource.RLIM_INFINITY and soft < target:
         with contextlib.suppress(OSError, ValueError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (target, hard))
             return
-        wanted //= 2
+        target //= 2
 
 
 def use_one_malloc_arena() -> None:
