@@ -13,7 +13,7 @@ T = TypeVar("T")
 STEP_ITEMS: Final = 256
 """The number of operations, changes, watches or events in one step, which takes about a millisecond."""
 STEP_ZNODES: Final = 32
-"""Znodes whose ACLs one step checks. The longest ACL takes as long as dozens of other items."""
+"""The number of znodes whose ACLs one step checks. The longest ACL takes as long as dozens of other items."""
 
 Steps = Generator[None, None, T]
 
@@ -29,5 +29,5 @@ def finish(steps: Steps[T]) -> T:
 
 
 def is_step_end(item_count: int) -> bool:
-    """Whether a step ends after `done` items."""
+    """Whether a step ends after `item_count` items."""
     return item_count % STEP_ITEMS == 0

@@ -340,7 +340,7 @@ def tcp_backlog(tcp_socket: SocketOptions) -> TcpBacklog | None:
 
 
 def raise_open_files_limit(target: int) -> None:
-    """Raises the soft limit as far towards `wanted` as the system allows.
+    """Raises the soft limit of open files as far towards `target` as the system allows.
 
     macOS reports no hard limit, but rejects a soft one above a maximum of its kernel.
     """

@@ -15,7 +15,7 @@ class VarintTooLong(ValueError):
 
 
 def read_varint(buffer: bytes, position: int, max_bytes: int = INT_BYTES) -> tuple[int, int]:
-    """An unsigned varint, and the position after it.
+    """Reads an unsigned varint, and returns it with the position after it.
 
     Raises:
         IndexError: the buffer ends first.
