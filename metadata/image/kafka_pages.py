@@ -4,7 +4,7 @@ Kafka writes each topic, and then its partitions from number 0 up. Its numbers h
 whose lists have the same lengths share a *layout*. One regular expression checks a run of their entries, and one
 `Struct` splits them into the bytes of the columns.
 
-This is a shortcut past `read_plainly`, which must give the same image. That function gets every stretch of a batch in
+This fast path must give the same image as `read_plainly`. That function decodes each stretch of a batch in
 which anything is unusual, so it alone reports errors. The shortcut is at least three times as fast.
 """
 
@@ -234,7 +234,7 @@ class PageReader:
         """Returns the patterns of a run, which begins at this position with the entry of this index.
 
         A pattern depends only on which of a row's brokers are equal, and which are -1. So its key has the bytes of the
-        lists and one 0xFF, each replaced by the last place that has the same byte.
+        lists and one 0xFF, each replaced by the last position that has the same byte.
         """
         known_patterns, positions, make_table = layout.patterns, layout.places, bytes.maketrans
         patterns: list[Pattern] = []

@@ -5,7 +5,7 @@ these two types of record also exist as plain tuples, called *flat records*. A f
 CBOR holds (`records.cbor_rows`): the type, the version, and then the fields in the order of the record's class.
 
 Code reads a field as `flat[ISR]`, and never by a number. An older version lacks the last fields, so those are read with
-a slice, which is empty if they are missing. tests/metadata/image/test_layout.py holds these names to the codec.
+a slice, which is empty if they are missing. tests/metadata/image/test_layout.py checks the names with the codec.
 """
 
 from typing import Final, TypeAlias

@@ -3,7 +3,7 @@
 A *run* is a sequence of flat records (see `layout`). Handlers make runs, the log stores their records like any others,
 and replay reads them back as runs, so that no object is ever made for a single partition.
 
-`records.codec` defines the bytes. This module has two shortcuts past it, which must give the same results:
+`records.codec` defines the bytes. This module has two fast paths, which must give the same results:
 
 - Writing fills a template of bytes for each Partition record. Creating topics is about 1.2 times as fast with it.
 - Reading finds many records at once with a regular expression, which matches only valid records of the usual sizes.

@@ -65,7 +65,7 @@ class Replica(ABC):
     lets the state machine propose. So requests that arrive together are appended together and flushed once. Each kind
     of work has a limit (`ReplicaLimits`), so that none starves the others; what is left waits for the next turn.
 
-    An exception from a turn must end the process, because the core may then be ahead of its disk.
+    The process must exit after an exception from a turn, because the core may then be ahead of its disk.
 
     A subclass supplies time, threads and the network, and decides only when a turn runs: `node.RaftNode` on trio, and
     `lab.sim.replica.SimReplica` in the simulator.

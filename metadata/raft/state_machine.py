@@ -25,7 +25,7 @@ class StateMachine(Protocol):
 
     All calls are made on the event loop, one at a time. They must not block, because elections and Fetches wait
     meanwhile. So long work is a generator: at each `yield` the replica may leave the rest for a later turn. An
-    exception ends the process.
+    exception makes the process exit.
 
     This interface is internal, and may change in any release. examples/replicated_counter.py implements it.
     """

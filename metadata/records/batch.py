@@ -205,7 +205,7 @@ class RecordBatch:
 
     @classmethod
     def wrap(cls, kafka_batch: "RecordBatch") -> Self:
-        """Returns the batch in format 2 that stores one of Kafka's, with the same offsets, epoch and time.
+        """Returns the batch in format 2 that stores a Kafka batch, with the same offsets, epoch and time.
 
         Raises:
             CorruptBatch: it is too large, or its offset, epoch or count is impossible.
@@ -253,7 +253,7 @@ class RecordBatch:
 
 
 def _wraps(data: bytes, base_offset: int, epoch: int, count: int) -> bool:
-    """Tells whether the payload is exactly one batch of Kafka with these header fields."""
+    """Tells whether the payload is exactly one Kafka batch with these header fields."""
     entry_bytes = len(data) - WRAPPED_ENTRIES_AT
     if not 0 < count <= entry_bytes:
         return False

@@ -387,7 +387,7 @@ def read_entries(data: bytes, position: int, count: int, *, is_control: bool) ->
 def read_value(data: bytes, position: int, index: int) -> tuple[bytes, int]:
     """Returns the undecoded value of entry `index` of a data batch, which begins at this position, and the entry's end.
 
-    This is a shortcut past `_read_entry`, which still gets every entry that is unusual or wrong. See `kafka_flats`.
+    This is a fast path for `_read_entry`, which still reads every unusual or malformed entry. See `kafka_flats`.
 
     Raises:
         MalformedRecord: the entry is not one of a metadata log.

@@ -15,7 +15,7 @@ Differences from KRaft, each explained in its module:
   pre-votes after a fetch timeout.
 - `replication`: the leader counts itself at its flushed end offset. A new leader keeps the high watermark and reports
   it once a record of its epoch is committed. It sends observers, including spare controllers, committed records only.
-  An observer may still have to truncate: a leader of Kafka sends it uncommitted records, and a former voter has some.
+  An observer may still have to truncate: a Kafka leader sends it uncommitted records, and a former voter has some.
   A higher high watermark also completes waiting fetches (KIP-1166).
 - `membership`: a new voter must have reached the log end within one fetch timeout (KRaft: one hour). The client sets
   the timeout of a change. A voter whose removal is not committed may still be elected (`CoreState.is_electable`).

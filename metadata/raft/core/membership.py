@@ -360,7 +360,7 @@ def _replace_entry(core: CoreState, voter: Voter, now_ms: int) -> None:
     replication.after_leader_append(core, now_ms)
 
 
-# ---- later -------------------------------------------------------------------------------------------
+# ---- timers ------------------------------------------------------------------------------------------
 
 
 def poll(core: CoreState, now_ms: int) -> None:

@@ -1,7 +1,7 @@
 """What Raft's warnings tell an operator to do, for each kind of node (pure).
 
 An operator formats the directory of a controller or a broker, and adds a voter with a command. A member of a ZooKeeper
-ensemble does both by itself, and has other settings. Each text is the end of a warning that states the fault.
+ensemble does both by itself, and has other settings. Each text is the end of a warning that states the problem.
 """
 
 from typing import Final

@@ -33,7 +33,7 @@ def is_fetch(request: Request) -> bool:
 def begin(core: CoreState, role: Follower, snapshot_id: OffsetAndEpoch) -> None:
     """Starts fetching the snapshot that the leader offers.
 
-    A transfer that has begun goes on: an observer asks again after a failure, and the leader holds its snapshot.
+    A running transfer continues: an observer asks again after a failure, and the leader holds its snapshot.
     """
     if role.snapshot is not None and role.snapshot.position > 0:
         return
