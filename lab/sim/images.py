@@ -153,7 +153,8 @@ class ImageInvariants:
             written_offset = self.changes.written_at.get(value)
             check(
                 written_offset is None or image.offset >= written_offset,
-                f"{node_name} tells a client that {value} is written, at offset {written_offset}, and shows the log up to {image.offset}",
+                f"{node_name} tells a client that {value} is written, at offset {written_offset}, "
+                f"and shows the log up to {image.offset}",
             )
 
     def check_watchers(self) -> None:

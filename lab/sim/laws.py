@@ -269,7 +269,7 @@ class RaftInvariants:
         check(core.election == disk.election, f"{node.name}: {core.election} is not on its disk")
         check(
             core.log.end == summary.end,
-            f"{node.name} believes in {core.log.end}, its log ends at {summary.end}",
+            f"{node.name} assumes the log end {core.log.end}, but its log ends at {summary.end}",
         )
         self._on_voters(node)
         check(core.log.start >= summary.start, f"{node.name} has lost the beginning of its log")

@@ -6,7 +6,7 @@ from quorate.lab.sim.world import World
 from quorate.metadata.errors import InvariantViolated
 from tests.sim.planted_bugs import PlantedBug
 
-_BROKEN_PLANT = re.compile(r"died of (TypeError|AttributeError|NameError)")
+_BROKEN_PLANT = re.compile(r"crashed with (TypeError|AttributeError|NameError)")
 """Such an error comes from a patch with an outdated signature, not from the bug."""
 
 
@@ -21,7 +21,7 @@ def violation(bug: PlantedBug, seed: int, *, by_consequences_only: bool = False)
         except InvariantViolated as violated:
             return str(violated)
         except Exception as problem:  # noqa: BLE001  whatever escapes from a node would have ended its process
-            return f"a node would have died of {problem!r}"
+            return f"a node would have crashed with {problem!r}"
     world = World(seed, bug.worlds(seed))
     world.laws.by_consequences_only = by_consequences_only
     if world.laws.images is not None:

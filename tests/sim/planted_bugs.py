@@ -615,7 +615,7 @@ def no_snapshot_for_an_older_history() -> Iterator[None]:
     "An observer receives uncommitted records.",
     within=20,
     worlds=observed,
-    only="observer … cut its log",
+    only="observer … truncated its log",
 )
 def observer_served_uncommitted() -> Iterator[None]:
     with (

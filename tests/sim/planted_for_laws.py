@@ -359,7 +359,7 @@ def cut_without_a_new_generation() -> Iterator[None]:
     "Until its flush is over, a spare controller takes its last record for one of the epoch before.",
     within=2,
     worlds=one_leader,
-    only="… believes in …, its log ends at",
+    only="… assumes the log end …, but its log ends at",
 )
 def last_epoch_not_known_before_the_flush() -> Iterator[None]:
     def older(before: OffsetAndEpoch, now: OffsetAndEpoch) -> OffsetAndEpoch:
@@ -373,7 +373,7 @@ def last_epoch_not_known_before_the_flush() -> Iterator[None]:
     "Until its flush is over, a spare controller goes by the voters that its last records have replaced.",
     within=2,
     worlds=changing_voters,
-    only="… takes … for the voters",
+    only="… uses … as the voters",
 )
 def last_voters_not_known_before_the_flush() -> Iterator[None]:
     with _not_known_before_the_flush("voters", lambda before, now: before):

@@ -27,7 +27,7 @@ FIRST: Final = {
         1,
         "whatever its missing records lead to comes much later, and looks like something else",
     ),
-    "what a client asked for once was carried out twice": (
+    "one client request was applied twice": (
         "refused_though_appended",
         17,
         "the history would tell it too, at the end of the world and after a long search",

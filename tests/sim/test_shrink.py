@@ -103,7 +103,7 @@ def test_each_named_fault_is_off_by_default() -> None:
     [
         (["--without", "pauses"], "no fault is called 'pauses'"),
         (["--set", "voter=3"], "no option 'voter'"),
-        (["--set", "voters='three'"], "voters is like 3, not 'three'"),
+        (["--set", "voters='three'"], "voters takes a value like 3, not 'three'"),
         (["--set", "voters"], "sets nothing"),
         (["--html", "x.html", "--count", "2"], "--html shows one world"),
     ],

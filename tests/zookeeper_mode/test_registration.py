@@ -87,7 +87,7 @@ async def test_configured_cluster_id_is_created_or_must_match(autojump_clock: Mo
 
     assert await find_cluster_id(session, random.Random(1), named) == named
     with pytest.raises(
-        CannotRegister, match=f"holds cluster {named}, but the broker's file says cluster.id={other}"
+        CannotRegister, match=f"holds cluster {named}, but the broker is configured with cluster.id={other}"
     ):
         await find_cluster_id(session, random.Random(1), other)
 

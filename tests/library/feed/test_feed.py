@@ -109,7 +109,7 @@ def test_a_feed_survives_an_outage_and_a_later_one_repeats_its_changes(caplog):
         with quorate.Feed(running.bootstrap_servers, timeout=3) as feed:
             stored = model.apply(next(feed))
             running.kill(1)
-            wait_until(lambda: "The feed of metadata keeps trying" in caplog.text)
+            wait_until(lambda: "The metadata feed keeps trying" in caplog.text)
             assert feed.staleness > 2
             running.start(1)
             change_everything(ask, "orders")
@@ -197,7 +197,7 @@ def test_a_closed_port_is_unreachable():
     [
         ({"bootstrap": ""}, "no server"),
         ({"bootstrap": "localhost"}, "Invalid bootstrap"),
-        ({"bootstrap": ["localhost:1"]}, "must be a text"),
+        ({"bootstrap": ["localhost:1"]}, "must be a string"),
         ({"position": ""}, "Invalid position"),
         ({"position": 17}, "Invalid position"),
         ({"position": "v1:1:22::5"}, "Invalid position"),

@@ -208,7 +208,7 @@ class BootstrapWorld:
         except InvariantViolated as violated:
             violation = str(violated)
         except Exception as problem:  # noqa: BLE001  any exception would have crashed a real node
-            violation = f"a node would have died of {problem!r}"
+            violation = f"a node would have crashed with {problem!r}"
         return Outcome(
             seed=self.seed,
             steps=steps,
