@@ -128,7 +128,7 @@ def awaited_brokers(
 ) -> tuple[tuple[str, ...], str]:
     """The brokers that keep the copy from beginning, and a summary. `of_kafka`: see `kafka_znodes`."""
     if issues := kafka_brokers(image, of_kafka):
-        return tuple(issue.message for issue in issues), "Apache Kafka's brokers cannot be migrated"
+        return tuple(issue.message for issue in issues), "Apache Kafka brokers cannot be migrated"
     return missing_brokers(image, in_zookeeper), "not every broker of ZooKeeper has registered"
 
 
