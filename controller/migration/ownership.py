@@ -276,13 +276,13 @@ def _of_another(znodes: ClaimZnodes) -> OwnershipState:
 
 def _describe_claim(znodes: ClaimZnodes, state: OwnershipState) -> str:
     holder, marker = znodes.controller_content, znodes.migration_content
-    who = (
+    holder_name = (
         "unknown controller"
         if holder is None
         else f"controller {holder.broker_id} (epoch {holder.kraft_epoch})"
     )
     if state is OwnershipState.HALF_DONE:
-        return f"Another quorum's {who} holds /controller, and has copied nothing"
+        return f"Another quorum's {holder_name} holds /controller, and has copied nothing"
     copied = "/migration cannot be read"
     if marker is not None:
         copied = (
@@ -295,7 +295,7 @@ def _describe_claim(znodes: ClaimZnodes, state: OwnershipState) -> str:
         case OwnershipState.GIVEN_UP:
             return f"{copied}; no quorum holds /controller any more"
         case _:
-            return f"{copied}; {who} holds /controller"
+            return f"{copied}; {holder_name} holds /controller"
 
 
 _OF_RECLAIMING: Final = (

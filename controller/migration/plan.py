@@ -276,8 +276,8 @@ def _comparing(reading: Reading, options: PlanOptions) -> WriteOptions:
 
 def _more_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator[Finding]:
     """Issues that matter only for a migration."""
-    taken = sorted({*reading.brokers, *reading.assigned}.intersection(options.controller_ids))
-    for broker_id in taken:
+    shared_ids = sorted({*reading.brokers, *reading.assigned}.intersection(options.controller_ids))
+    for broker_id in shared_ids:
         message = f"Broker {broker_id} and a controller of the quorum have the same id"
         remedy = "Give the controller another node.id: ids must be unique across both roles"
         path = f"{paths.BROKER_IDS}/{broker_id}"

@@ -101,13 +101,13 @@ def _run(
     if order is MigrationOrder.ROLL_BACK:
         return Reject(_WITHDRAW_FIRST)
     record = image.migration_order
-    stronger = (
+    adds_force = (
         forced
         and record is not None
         and not record.forced
         and image.migration is MigrationState.PRE_MIGRATION
     )
-    if order is MigrationOrder.RUN and not stronger:
+    if order is MigrationOrder.RUN and not adds_force:
         return AlreadyDone()
     return WriteOrder(
         MigrationOrder.RUN, current if order is MigrationOrder.RUN else new_attempt(), forced, order

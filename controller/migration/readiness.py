@@ -109,7 +109,7 @@ def kafka_brokers(image: MetadataImage, in_zookeeper: frozenset[int]) -> tuple[F
     }
     live = {broker_id for broker_id in in_zookeeper if not image.cluster.is_active(broker_id)}
     remedy = _AFTER_THE_COPY if image.migration is MigrationState.MIGRATION else _BEFORE_THE_COPY
-    gone = ". If the broker is permanently gone, run `quorate brokers unregister --id {}`"
+    unregister_hint = ". If the broker is permanently gone, run `quorate brokers unregister --id {}`"
     return tuple(
         Finding(
             category=Category.BROKERS,
@@ -117,7 +117,7 @@ def kafka_brokers(image: MetadataImage, in_zookeeper: frozenset[int]) -> tuple[F
             code="kafka-broker",
             path=f"{paths.BROKER_IDS}/{broker_id}",
             message=f"Broker {broker_id} is Apache Kafka in ZooKeeper mode, which these controllers cannot lead",
-            remedy=remedy + (gone.format(broker_id) if broker_id in registered else ""),
+            remedy=remedy + (unregister_hint.format(broker_id) if broker_id in registered else ""),
         )
         for broker_id in sorted(registered | live)
     )

@@ -113,10 +113,10 @@ class Reconciler:
 
     async def _read_until_stable(self, zk: ZooKeeper, tree: Tree) -> Tree:
         for _ in range(_READINGS):
-            again = await read_tree(zk)
-            if not differences(tree, again):
+            next_tree = await read_tree(zk)
+            if not differences(tree, next_tree):
                 return tree
-            tree = again
+            tree = next_tree
         raise StepBlocked(f"the znodes changed during each of {_READINGS} readings")
 
     def _progress(self, category: Category, done: int, total: int) -> None:
@@ -196,11 +196,11 @@ class Reconciler:
             failed = next(
                 (f"{check.about}: {check.words}" for check in verification.checks if not check.is_passed), ""
             )
-            what = (
+            detail = (
                 failed if first is None else f"first {first.kind.value}: {first.key} {first.field}".rstrip()
             )
             self.status.failed(
-                f"both sides differ; {what}", "" if first is None else first.path, self.wall_ms()
+                f"both sides differ; {detail}", "" if first is None else first.path, self.wall_ms()
             )
         return verification.is_equal
 

@@ -143,18 +143,18 @@ class MigrationRequests:
             )
         if validate_only:
             return
-        why: str | None = None
+        reason: str | None = None
         with trio.move_on_after(_FINALIZE_S) as limit:
-            why = await self.driver.finalize()
+            reason = await self.driver.finalize()
         if limit.cancelled_caught:
             status = self.driver.status
-            why = "; ".join(status.waiting_for) or status.why
-            raise RequestRejected(ErrorCode.request_timed_out, f"Not finalized yet: {status.state}: {why}")
+            reason = "; ".join(status.waiting_for) or status.why
+            raise RequestRejected(ErrorCode.request_timed_out, f"Not finalized yet: {status.state}: {reason}")
         if self._controller.epoch != epoch:
             raise RequestRejected(ErrorCode.not_controller, "Another controller became active. Try again.")
-        if why is not None:
+        if reason is not None:
             raise RequestRejected(
-                ErrorCode.invalid_request, f"Finalization failed, and nothing was changed: {why}"
+                ErrorCode.invalid_request, f"Finalization failed, and nothing was changed: {reason}"
             )
 
     def _is_finished(self) -> bool:

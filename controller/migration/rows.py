@@ -69,8 +69,8 @@ class Model:
 
     def total_digest(self) -> str:
         """One digest of all categories."""
-        every = "".join(f"{category.value}={self.digest(category)};" for category in Category)
-        return hashlib.sha256(every.encode()).hexdigest()
+        digests = "".join(f"{category.value}={self.digest(category)};" for category in Category)
+        return hashlib.sha256(digests.encode()).hexdigest()
 
 
 def _hash_of(key: str, row: Row) -> int:
@@ -140,8 +140,8 @@ def model_of_image(image: MetadataImage, hide: Hider) -> Model:
     _configs(image, model, hide)
     _clients(image, model)
     if image.producer_ids.next_producer_id > 0:
-        following = Row(fields={"next id": image.producer_ids.next_producer_id})
-        model.add(Category.PRODUCER_IDS, "producer ids", following)
+        next_id_row = Row(fields={"next id": image.producer_ids.next_producer_id})
+        model.add(Category.PRODUCER_IDS, "producer ids", next_id_row)
     for acl in image.acls.by_id.values():
         model.add(Category.ACLS, acl_row_key(acl), Row(fields={"there": True}))
     for token_id, token in image.tokens.sorted():

@@ -111,7 +111,7 @@ TRANSITIONS: Final[Mapping[DriverState, frozenset[DriverState]]] = {
 """state -> the next states, besides itself and INACTIVE."""
 
 
-def check_move(current: DriverState, following: DriverState) -> None:
+def check_move(current: DriverState, next_state: DriverState) -> None:
     """Raises `InvariantViolated` unless `TRANSITIONS` allows this state change."""
-    allowed = following in (current, _S.INACTIVE) or following in TRANSITIONS[current]
-    check(allowed, f"the migration driver cannot go from {current} to {following}")
+    allowed = next_state in (current, _S.INACTIVE) or next_state in TRANSITIONS[current]
+    check(allowed, f"the migration driver cannot go from {current} to {next_state}")

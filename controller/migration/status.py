@@ -209,8 +209,10 @@ class MigrationStatus:
         return is_idle and bool(self.blockers) and not self.waiting_for
 
     def _why(self, image: MetadataImage, wall_ms: int) -> str:
-        of_state = "the last check has found blockers" if self._is_only_blocked(order_of(image)) else self.why
-        return self.obstacle(image) or self._lag_text(wall_ms, _NOTABLE_LAG_MS) or of_state
+        state_reason = (
+            "the last check has found blockers" if self._is_only_blocked(order_of(image)) else self.why
+        )
+        return self.obstacle(image) or self._lag_text(wall_ms, _NOTABLE_LAG_MS) or state_reason
 
     def move(self, to: DriverState, why: str, wall_ms: int, waiting_for: Iterable[str] = ()) -> bool:
         """Changes the state; returns whether it is a new one.
