@@ -72,12 +72,12 @@ class Estimate:
     """The estimated duration of each phase, in seconds. `basis` states the assumptions."""
 
     reading: float | None
-    """Before the claim: the brokers' controller is still active."""
+    """The time to read the znodes before the claim, while the brokers' controller is still active."""
     copying: float
-    """Metadata writes are blocked."""
+    """The time for the copy, during which metadata writes are blocked."""
     syncing: float
     rolling_back: float
-    """Metadata writes are blocked during a rollback."""
+    """The time for a rollback, during which metadata writes are blocked."""
     basis: str
 
     @property

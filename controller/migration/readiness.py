@@ -1,4 +1,4 @@
-"""What a migration waits for, as texts for its operator (pure; KIP-866)."""
+"""Describes the controllers, brokers and blockers that a migration waits for (pure; KIP-866)."""
 
 from collections.abc import Iterable, Mapping
 from typing import Final

@@ -35,7 +35,7 @@ from quorate.metadata.zookeeper.znodes import Tree
 _READINGS: Final = 5
 """The maximum number of readings until two in a row are equal."""
 _FEW_TOPICS: Final = 10
-"""So many topics may always be deleted, whatever their share is."""
+"""This many topics may always be deleted, whatever their share is."""
 
 
 class StepBlocked(Exception):

@@ -121,7 +121,7 @@ def broker_key(name: str) -> str:
 
 
 def is_secret_in_clear(category: Category, key: str) -> bool:
-    """Tells whether a row has a secret config as it is. The hash is slow, so rows have it only for passwords."""
+    """Tells whether a row has a secret config in clear text. Hashing is slow, so rows hash only passwords."""
     if category is Category.TOPIC_CONFIGS:
         return is_secret_config(TOPIC, key.partition(" ")[2])
     if category is Category.BROKER_CONFIGS:

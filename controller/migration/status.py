@@ -111,7 +111,7 @@ class MigrationStatus:
     accepted: frozenset[str] = frozenset()
     """The keys of `run --accept`. They are not in the log, so after an election the command has to be repeated."""
     kafka_znodes: frozenset[int] = frozenset()
-    """The brokers whose znodes were Apache Kafka's at the last reading."""
+    """The ids of the Kafka brokers that had znodes at the last reading."""
     kept: tuple[Mapping[str, str], ...] = ()
     """Metadata in ZooKeeper that no broker uses: it stays there and is not copied."""
     progress: dict[str, Progress] = attrs.Factory(dict)
@@ -168,7 +168,7 @@ class MigrationStatus:
         return 0 if self.behind_since_wall_ms is None else max(0, wall_ms - self.behind_since_wall_ms)
 
     def obstacle(self, image: MetadataImage) -> str | None:
-        """Returns what keeps the driver from its work at this moment."""
+        """Returns why the driver is stalled, or None."""
         if not is_migrating(image) or order_of(image) is MigrationOrder.ROLLED_BACK:
             return None
         if self._is_unreachable:
@@ -178,7 +178,7 @@ class MigrationStatus:
         return "writes to ZooKeeper are failing" if self.is_failing else None
 
     def problem(self, image: MetadataImage, wall_ms: int) -> str | None:
-        """Returns what an operator must look into."""
+        """Returns the stall or excessive lag that needs an operator's attention, or None."""
         return self.obstacle(image) or self._lag_text(wall_ms, _HARMFUL_LAG_MS)
 
     def _lag_text(self, wall_ms: int, from_ms: int) -> str | None:
