@@ -109,7 +109,7 @@ class RecoveryGuard:
             return HealthProblem(
                 "newer metadata logs",
                 f"Broker {listed(sorted(self._ahead))} is ahead: its metadata log has records that the recovered "
-                "quorum lacks. So all brokers are held back, and serve as before. Recover from its log: stop the new "
+                "quorum lacks. So all brokers are blocked, and serve as before. Recover from its log: stop the new "
                 "controllers, copy the brokers' logs again, and repeat `quorate storage recover --brokers-running`.",
                 is_outage=True,
             )
@@ -117,7 +117,7 @@ class RecoveryGuard:
         return HealthProblem(
             "running brokers",
             f"Writes wait until broker {listed(awaited)} follows the recovered quorum. If this lasts for a minute, "
-            "check that the brokers' files name a new controller's address. If all brokers have stopped or "
+            "check that the brokers' configurations name a new controller's address. If all brokers have stopped or "
             "restarted, repeat the recovery with inventories (docs/recovery.md).",
             is_outage=True,
             is_logged=False,
@@ -141,7 +141,7 @@ def _missing_brokers(image: MetadataImage) -> Iterator[HealthProblem]:
         yield HealthProblem(
             "awaited brokers",
             f"Broker {listed(inspected)} has not returned since the recovery. Until it has, no leader "
-            "is elected uncleanly unless you ask for it. Start it, or give it up with "
+            "is elected uncleanly unless you ask for it. Start it, or decommission it with "
             "`quorate brokers unregister`.",
         )
 

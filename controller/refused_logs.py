@@ -151,7 +151,7 @@ class RefusedLogs:
     def _explanation(self, brokers: str) -> str:
         return (
             f"Broker {brokers} gets no metadata, because its log has records that this quorum lacks: the controllers "
-            "were formatted again, or set back to older disks. Stop them, and run `quorate storage recover` with the "
+            "were formatted again, or reverted to older disks. Stop them, and run `quorate storage recover` with the "
             "brokers' logs (docs/recovery.md). To give up those records, and the topics that only they name, stop the "
             f"broker and run `quorate storage set-aside server.properties --epoch {self._node.election.epoch}`."
         )
