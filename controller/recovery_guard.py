@@ -49,12 +49,12 @@ class RecoveryGuard:
         is_loaded = any(record.recovery_id == self._recovery_id for record in image.recoveries)
         if not is_loaded:
             return _COMPLETING
-        why = self._refusal(image, asked, now_ms)
+        reason = self._refusal(image, asked, now_ms)
         if isinstance(asked, FetchRequest) and broker_id in called_brokers(image):
-            self._note_answer(image, broker_id, now_ms, is_ahead=why is not None)
-        if why is not None:
-            self._refused.add(broker_id, "", why, now_ms)
-            return why
+            self._note_answer(image, broker_id, now_ms, is_ahead=reason is not None)
+        if reason is not None:
+            self._refused.add(broker_id, "", reason, now_ms)
+            return reason
         self._refused.accepted(broker_id)
         return _COMPLETING if self._holds_all(image, now_ms) else None
 
@@ -64,8 +64,8 @@ class RecoveryGuard:
         broker_id = request.replica.id
         if recovery.holds_kafka_brokers(image):
             return recovery.HELD
-        if why := absence.refusal(image, broker_id, [request.replica.directory_id]):
-            return why
+        if reason := absence.refusal(image, broker_id, [request.replica.directory_id]):
+            return reason
         if isinstance(request, FetchSnapshotRequest):  # it does not say where the broker's log ends
             return self._refused.recent(now_ms).get(broker_id)
         lost = absence.lost_broker(image, broker_id)

@@ -71,17 +71,17 @@ async def keep_registered(
 
 
 def _with_addresses(
-    registration: ControllerRegistrationRequest, kept: Mapping[Endpoint, Endpoint]
+    registration: ControllerRegistrationRequest, replacements: Mapping[Endpoint, Endpoint]
 ) -> ControllerRegistrationRequest:
     """Replaces the untested addresses in a registration, because Kafka's tools use it to find the active
     controller.
     """
-    if not kept:
+    if not replacements:
         return registration
     listeners = []
     for listener in registration.listeners:
         advertised = Endpoint(listener.name, listener.host, listener.port)
-        endpoint = kept.get(advertised, advertised)
+        endpoint = replacements.get(advertised, advertised)
         listeners.append(attrs.evolve(listener, host=endpoint.host, port=endpoint.port))
     return attrs.evolve(registration, listeners=tuple(listeners))
 

@@ -178,16 +178,16 @@ class ControllerServer:
         )
 
     def _served_apis(self) -> frozenset[int]:
-        of_migration = () if self._migration_requests is None else (migration.SteerMigrationRequest,)
-        kinds: tuple[Any, ...] = (
+        migration_types = () if self._migration_requests is None else (migration.SteerMigrationRequest,)
+        request_types: tuple[Any, ...] = (
             *raft.RAFT_REQUESTS,
             envelope.EnvelopeRequest,
             DescribeBootstrapRequest,
             *HANDLERS,
             *self._reads.kinds,
-            *of_migration,
+            *migration_types,
         )
-        return frozenset(kind.api_key for kind in kinds)
+        return frozenset(kind.api_key for kind in request_types)
 
     def api_versions(
         self, listener_name: str, request: cluster.ApiVersionsRequest | None = None
@@ -329,12 +329,12 @@ class ControllerServer:
 
     def _observed(self) -> dict[str, str]:
         """This node's observations: the speed of its disk and, on the leader, ids that two processes try to use."""
-        seen = self._quorum.observed_disk() | self._observed_elsewhere()
+        observations = self._quorum.observed_disk() | self._observed_elsewhere()
         if self._node.leads:
-            seen[OBSERVED_SHARED_IDS] = observed(self._shared_ids())
-            seen[OBSERVED_REFUSED_BROKERS] = observed(self._machine.active.refused_brokers)
-            seen[OBSERVED_EARLY_FENCING] = observed(self._machine.active.early_fencing())
-        return seen
+            observations[OBSERVED_SHARED_IDS] = observed(self._shared_ids())
+            observations[OBSERVED_REFUSED_BROKERS] = observed(self._machine.active.refused_brokers)
+            observations[OBSERVED_EARLY_FENCING] = observed(self._machine.active.early_fencing())
+        return observations
 
     # ---- writes --------------------------------------------------------------------------------------
 
@@ -408,9 +408,9 @@ class ControllerServer:
             self._read_now(call)
 
     def _read_now(self, call: Call) -> None:
-        why = self._why_incomplete(call)
-        if why is not None and _would_report_absence(call.request):
-            call.reject_for_now(why)
+        reason = self._why_incomplete(call)
+        if reason is not None and _would_report_absence(call.request):
+            call.reject_for_now(reason)
         else:
             self._reads.serve(call, self._machine.image)
 
@@ -446,12 +446,16 @@ class ControllerServer:
 
     def _describe_quorum(self, call: Call, _image: MetadataImage) -> Any:
         response = self._quorum.describe_quorum(call.request)
-        of_bootstrap = self._bootstrap.findings(
+        bootstrap_findings = self._bootstrap.findings(
             self._node.now_ms(),
             log_age_ms=self._node.wall_ms() - self._node.election.log_began_ms,
             has_brokers=bool(self._machine.image.cluster.brokers),
         )
-        findings = [*self._findings(), *of_bootstrap, *self._bootstrap.outdated_list(self._node.voters.last)]
+        findings = [
+            *self._findings(),
+            *bootstrap_findings,
+            *self._bootstrap.outdated_list(self._node.voters.last),
+        ]
         problems = [
             *response.remarks.splitlines(),
             *(finding.text for finding in findings if finding.is_outage),

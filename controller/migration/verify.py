@@ -253,8 +253,8 @@ def _forget_what_may_differ(
     if options.phase is Phase.DUAL_WRITE:
         partitions = model.rows[Category.PARTITIONS]
         for key, row in partitions.items():
-            kept = {name: value for name, value in row.fields.items() if name != "partition epoch"}
-            partitions[key] = attrs.evolve(row, fields=kept)
+            fields = {name: value for name, value in row.fields.items() if name != "partition epoch"}
+            partitions[key] = attrs.evolve(row, fields=fields)
     for category, key in expected:
         model.rows[category].pop(key, None)
     if not options.facts.brokers_registered:
@@ -317,9 +317,9 @@ class _Comparison:
     def _field(
         self, category: Category, key: str, field: str, zookeeper_row: Row, log_row: Row
     ) -> Iterator[Difference]:
-        left, right = zookeeper_row.fields.get(field), log_row.fields.get(field)
+        zookeeper_value, log_value = zookeeper_row.fields.get(field), log_row.fields.get(field)
         # True is 1 and 1.0 is 1 to Python; here they are not.
-        if type(left) is type(right) and left == right:
+        if type(zookeeper_value) is type(log_value) and zookeeper_value == log_value:
             return
         drifted = field == "partition epoch" and self.options.phase is Phase.DUAL_WRITE
         yield Difference(
@@ -330,8 +330,8 @@ class _Comparison:
             path=zookeeper_row.path,
             version=zookeeper_row.version,
             mzxid=zookeeper_row.mzxid,
-            zookeeper=left,
-            log=right,
+            zookeeper=zookeeper_value,
+            log=log_value,
             expected="partition-epoch" if drifted else "",
         )
 

@@ -70,9 +70,9 @@ class _TreeModel:
 
     def model(self) -> Model:
         for path in self.tree:
-            above, _, name = path.rpartition("/")
-            self.names.setdefault(above, []).append(name)
-        for below in (
+            parent, _, name = path.rpartition("/")
+            self.names.setdefault(parent, []).append(name)
+        for add_rows in (
             self._topics,
             self._configs,
             self._clients,
@@ -80,7 +80,7 @@ class _TreeModel:
             self._acls,
             self._tokens,
         ):
-            below()
+            add_rows()
         self._each("/brokers/ids", self._broker)
         return self.made
 
@@ -117,7 +117,7 @@ class _TreeModel:
         self._each("/brokers/topics", decode)
 
     def _partition(self, name: str, index: int, topic: Mapping[str, Any], topic_node: Znode) -> None:
-        moving = {
+        reassigning = {
             direction: (topic.get(f"{direction}_replicas") or {}).get(str(index), [])
             for direction in ("adding", "removing")
         }
@@ -139,8 +139,8 @@ class _TreeModel:
             key,
             node,
             replicas=ids(replicas),
-            adding=ids(moving["adding"]),
-            removing=ids(moving["removing"]),
+            adding=ids(reassigning["adding"]),
+            removing=ids(reassigning["removing"]),
             leader=state["leader"],
             leader_epoch=state["leader_epoch"],
             isr=ids(state["isr"]),
@@ -195,12 +195,12 @@ class _TreeModel:
         ):
             self._each(folder, self._entity({}, kind))
         for user in self.names.get("/config/users", ()):
-            above = {"user": None if user == "<default>" else unquote_plus(user)}
-            self._each(f"/config/users/{user}/clients", self._entity(above, "client-id"))
+            parent = {"user": None if user == "<default>" else unquote_plus(user)}
+            self._each(f"/config/users/{user}/clients", self._entity(parent, "client-id"))
 
-    def _entity(self, above: Mapping[str, str | None], kind: str) -> Callable[[str, Znode], None]:
+    def _entity(self, parent: Mapping[str, str | None], kind: str) -> Callable[[str, Znode], None]:
         def decode(name: str, node: Znode) -> None:
-            parts = {**above, kind: None if name == "<default>" else unquote_plus(name, errors="strict")}
+            parts = {**parent, kind: None if name == "<default>" else unquote_plus(name, errors="strict")}
             if self._is_second(node.path):
                 self.made.not_copied[Category.QUOTAS][node.path] = Row(fields={}, path=node.path)
                 return
@@ -219,11 +219,13 @@ class _TreeModel:
     def _is_second(self, path: str) -> bool:
         """Whether another znode is for the same entity or parent entity, and has the name as Kafka encodes it."""
         while path.count("/") > 2:
-            above, _, name = path.rpartition("/")
-            usual = name if name == "<default>" else quote(unquote_plus(name), safe="").replace("~", "%7E")
-            if usual != name and f"{above}/{usual}" in self.tree:
+            parent, _, name = path.rpartition("/")
+            canonical_name = (
+                name if name == "<default>" else quote(unquote_plus(name), safe="").replace("~", "%7E")
+            )
+            if canonical_name != name and f"{parent}/{canonical_name}" in self.tree:
                 return True
-            path = above
+            path = parent
         return False
 
     def _credential(self, parts: Mapping[str, str | None], mechanism: str, value: str, node: Znode) -> None:
@@ -246,11 +248,11 @@ class _TreeModel:
         if node is None or node.data is None:
             return
         try:
-            following = int(json.loads(node.data)["block_end"]) + 1
+            next_id = int(json.loads(node.data)["block_end"]) + 1
         except (ValueError, KeyError, TypeError) as error:
             self.made.unreadable.append((node.path, _reason(error)))
             return
-        self._put(Category.PRODUCER_IDS, "producer ids", node, next_id=following)
+        self._put(Category.PRODUCER_IDS, "producer ids", node, next_id=next_id)
 
     # ---- ACLs, tokens, brokers
 
