@@ -1,10 +1,11 @@
 """Rejects metadata fetches from Kafka brokers that would lose data by loading a recovered quorum's log (pure).
 
-A broker acts on the metadata that it has fetched, even before it is registered: it sets aside or deletes the partitions
-that it does not find there. So a refused registration alone would protect nothing.
+A broker acts on the metadata that it has fetched, even before it is registered: it renames or deletes the
+partitions that the metadata lacks. So rejecting its registration alone would protect nothing.
 
-Brokers that were left running get the log only when all of them have shown where their own ends. If one is ahead, none
-gets it. They go on serving as they are, and the recovery can be repeated from that broker's log.
+Brokers that were left running get the log only after all of them have reported their log end offsets, or the wait
+for them has timed out. If one is ahead, none gets the log. They keep serving with their current metadata, and the
+recovery can be repeated from that broker's log.
 """
 
 import uuid
@@ -96,7 +97,7 @@ class RecoveryGuard:
             text = "The active controller is raising the partitions' epochs after a recovery. Brokers and writes wait."
             yield HealthProblem("raising epochs", text, is_logged=False)
         if recovery.holds_kafka_brokers(image):
-            # A backup without any broker does not say whether the cluster has those of Kafka.
+            # A backup without any broker does not show whether the cluster has Kafka brokers.
             is_outage = bool(refused or image.cluster.brokers or image.awaited_brokers)
             yield HealthProblem("held brokers", recovery.HELD, is_outage=is_outage)
             return
@@ -163,5 +164,5 @@ def _has_lost_records(image: MetadataImage, request: FetchRequest) -> bool:
     later = next((record for record in image.recoveries if record.epoch > request.last_fetched_epoch), None)
     if later is None or image.recovery_state is None:
         return False
-    # Kafka's leader sends uncommitted records too. What a later epoch has replaced was never acted on.
+    # A Kafka leader also sends uncommitted records. No broker has acted on those that a later epoch replaced.
     return (request.last_fetched_epoch, request.offset) > (later.source_epoch, later.source_end_offset)

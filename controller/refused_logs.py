@@ -63,7 +63,7 @@ class RefusedLogs:
             self._forget(broker_id)
         if node.leads and end.epoch == node.election.epoch and end.offset > node.log_state.end.offset:
             self._refuse(broker_id, end)
-            if not self._has_kafka_voter():  # as a leader, that one would have the broker cut its log
+            if not self._has_kafka_voter():  # a Kafka leader would make the broker truncate its log
                 node.resign(end.epoch, f"broker {broker_id} has more records of this epoch than its leader")
         elif broker_id in self._ends:
             self._refuse(broker_id, end)

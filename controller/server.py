@@ -1,4 +1,4 @@
-"""The request handler of a controller: passes each kind of request to its part (shell).
+"""The request handler of a controller: routes each kind of request to its component (shell).
 
 a node's request                 gets NOT_CONTROLLER unless this controller is active
 every other request              is authorized first, also the one inside an Envelope
@@ -79,7 +79,9 @@ _ONLY_FOR_ACTIVE: Final = frozenset(
         envelope.EnvelopeRequest,
     }
 )
-"""Kafka's nodes look for another controller after NOT_CONTROLLER, but stay with one that denies these requests."""
+"""Requests that only the active controller authorizes. Kafka nodes look for another controller after
+NOT_CONTROLLER, but stay with one that denies them.
+"""
 
 _NAMING_NO_CONTROLLER: Final = (
     configs.DescribeConfigsRequest,
@@ -293,9 +295,9 @@ class ControllerServer:
         return self._node.live_observers() - self._kafka.replicas
 
     def _voter_id_conflict(self, voter: ReplicaKey) -> RequestRejected | None:
-        """Rejects a new voter of Quorate that has a live broker's id. The Raft core does not know brokers.
+        """Rejects a new Quorate voter that has a live broker's id. The Raft core does not know about brokers.
 
-        A former voter of Quorate with a new disk is accepted: without it the quorum would have a voter less.
+        A former Quorate voter with a new disk is accepted, because the quorum would otherwise lose a voter.
         """
         cluster = self._machine.image.cluster
         broker = cluster.broker(voter.id)

@@ -157,7 +157,7 @@ class ControllerMachine(ImageMachine):
         return Fetchers(in_kafkas_form=kafka_replicas, in_any_form=frozenset(fetching), joining=joining)
 
     def on_add_voter(self, voter: ReplicaKey, timeout_ms: int) -> RequestRejected | None:
-        """Returns the rejection of a request to add a controller of Kafka, or None if Raft may handle the request."""
+        """Returns the rejection of a request to add a Kafka controller, or None if Raft may handle the request."""
         if not self.node.leads or self.node.voters.last.contains(voter):
             return None
         return self._admission.on_request(voter, timeout_ms, self.kafkas_replicas(), self.node.now_ms())
