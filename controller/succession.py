@@ -163,6 +163,6 @@ def explaining_replacement(directory: Path) -> Iterator[None]:
             where=directory,
             why=f"{first_error(replaced)}.\nUnder two quorums, brokers would lose acknowledged messages",
             remedy="to join the new quorum, run `quorate storage join` with this configuration, and start again.\n"
-            "To keep the old quorum instead, if no broker has followed the new one: stop the new controllers for\n"
-            f"good, and run {FORGET} for each old one (docs/recovery.md)",
+            "To keep the old quorum instead, if no broker has followed the new one: stop the new controllers\n"
+            f"permanently, and run {FORGET} for each old one (docs/recovery.md)",
         ) from error
