@@ -1,8 +1,9 @@
 """Stops a voter whose quorum a recovery or a restore has replaced (shell). `raft.log.successors` has the rule.
 
-A voter asks only at the addresses of its own voters. A quorum at any other address may be the trial of a backup, so it
-counts only if it announces itself, which its operator has to ask for. The announcement is an EndQuorumEpoch, and needs
-the rights of a voter. Kafka's controllers and earlier releases reject it as a request for another cluster.
+A voter queries only the addresses of its own voter set. A quorum at any other address may be a test restore of a
+backup, so it counts only if it announces itself, which its operator must enable. The announcement is an
+EndQuorumEpoch request, and needs a voter's permissions. Kafka controllers and earlier releases reject it as a
+request for another cluster.
 """
 
 import contextlib
@@ -37,7 +38,7 @@ _log = structlog.get_logger("controller")
 
 
 class Replaced(FatalError):
-    """The controller has met its quorum's successor. The text says which, and where."""
+    """The controller has found the quorum that replaced its own. The message has that quorum's name and address."""
 
 
 class Succession:
@@ -53,7 +54,7 @@ class Succession:
         self._met = MetSuccessors(config.metadata_log_dir, self._quorum_name)
         self._has_met = trio.Event()
         self.has_asked = False
-        """Each voter has answered once since the start, or has had the time for it."""
+        """Whether every other voter has responded or timed out once since the start."""
         self._check_not_replaced()
 
     async def run(self) -> None:
