@@ -24,9 +24,9 @@ DAMAGED: Final[Mapping[Category, str]] = {
     "last one in the leader's leader-epoch-checkpoint",
     Category.TOPIC_CONFIGS: "Set all configs of the topic again with kafka-configs: without them the defaults apply, "
     "and retention may delete messages",
-    Category.BROKER_CONFIGS: "Set all of these configs again with kafka-configs: without them the brokers' files apply",
+    Category.BROKER_CONFIGS: "Set all of these configs again with kafka-configs: without them the static configs apply",
     Category.QUOTAS: "Set all its values again with kafka-configs. A user's znode holds the password too: "
-    "without it the user cannot log in",
+    "without it the user cannot authenticate",
     Category.CREDENTIALS: "Set the user's password again with kafka-configs: authentication with this credential fails",
     Category.PRODUCER_IDS: "Do not remove it: producer ids would be allocated twice, and messages dropped as "
     'duplicates. Write a block above all allocated ids: {"version":1,"broker":-1,"block_start":"1000000000000",'

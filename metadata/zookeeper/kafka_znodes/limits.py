@@ -223,7 +223,7 @@ def _long_listings(
     ):
         if size > limit:
             yield (
-                f"the names of the children of {shortened(parent)} would need {size} bytes, and Kafka's brokers read "
+                f"the names of the children of {shortened(parent)} would need {size} bytes, and Kafka brokers read "
                 f"no more than {limit}. Delete some, {_RAISE}"
             )
 
