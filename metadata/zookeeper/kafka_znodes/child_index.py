@@ -37,9 +37,9 @@ class ChildIndex:
     def below(self, path: str) -> list[str]:
         """The paths of the znode, if it exists, and its descendants; children before their parents."""
         visited: list[str] = []
-        waiting = [path]
-        while waiting:
-            current = waiting.pop()
+        to_visit = [path]
+        while to_visit:
+            current = to_visit.pop()
             visited.append(current)
-            waiting += [f"{current}/{name}" for name in self.children(current)]
+            to_visit += [f"{current}/{name}" for name in self.children(current)]
         return [znode_path for znode_path in reversed(visited) if znode_path in self.tree]

@@ -53,8 +53,8 @@ class Kept:
 
     def without(self, path: str, settings: Mapping[str, str]) -> dict[str, str]:
         """The znode's settings without the kept ones."""
-        kept = self.settings.get(path, {})
-        return {key: value for key, value in settings.items() if kept.get(key) != value}
+        preserved = self.settings.get(path, {})
+        return {key: value for key, value in settings.items() if preserved.get(key) != value}
 
 
 NOTHING_KEPT: Final = Kept()

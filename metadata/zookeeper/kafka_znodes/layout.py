@@ -202,13 +202,15 @@ def unwritable(image: MetadataImage, *, with_secret: bool) -> tuple[Unwritable, 
 
 def _unwritable_topics(image: MetadataImage) -> Iterator[Unwritable]:
     for topic in image.topics:
-        placed = eligible = 0
+        with_directories = eligible = 0
         for _, partition in topic.partitions():
-            placed += any(directory.int for directory in partition.directories)
+            with_directories += any(directory.int for directory in partition.directories)
             eligible += bool(partition.eligible_leader_replicas or partition.last_known_elr)
         about = f"topic {topic.name}"
-        if placed:
-            message = f"the log directories of {_partition_count(placed)}; the brokers report them again"
+        if with_directories:
+            message = (
+                f"the log directories of {_partition_count(with_directories)}; the brokers report them again"
+            )
             yield Unwritable(Category.PARTITIONS, about, message)
         if eligible:
             message = f"the eligible leader replicas of {_partition_count(eligible)}"

@@ -100,11 +100,11 @@ def reject_unwritable(
 
 def _configs(changes: Changes, with_secret: bool) -> Iterator[str]:
     for (kind, name), settings in changes.changed_configs.items():
-        set_now = [key for key, value in settings.items() if value is not None]
-        if kind not in _WITH_CONFIGS and set_now:
+        set_keys = [key for key, value in settings.items() if value is not None]
+        if kind not in _WITH_CONFIGS and set_keys:
             yield f"configs of {shortened(name)!r}; only topics, brokers, users, clients and IPs have configs there"
         elif kind == ResourceType.BROKER and not with_secret:
-            for key in filter(is_password, set_now):
+            for key in filter(is_password, set_keys):
                 yield (
                     f"the password {shortened(key)}, which is written encrypted. Set password.encoder.secret on all "
                     "brokers and controllers"

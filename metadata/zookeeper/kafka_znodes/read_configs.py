@@ -116,8 +116,8 @@ class ConfigsReader:
         try:
             return decrypted(value, self.options.secrets)
         except ZnodeFormatError as error:
-            named = ZnodeFormatError(error.code, f"{key}: {error}")
-            self.issues.undecodable(Category.BROKER_CONFIGS, path, named, "The key is left out")
+            key_error = ZnodeFormatError(error.code, f"{key}: {error}")
+            self.issues.undecodable(Category.BROKER_CONFIGS, path, key_error, "The key is left out")
             return None
 
     def clients(self) -> Iterator[Batch]:

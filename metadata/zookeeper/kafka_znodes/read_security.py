@@ -50,7 +50,7 @@ class SecurityReader:
 
         The batches have the same size as in Kafka's migration.
         """
-        waiting: list[AnyDataRecord] = []
+        records: list[AnyDataRecord] = []
         seen: set[Acl] = set()
         for node in self._nodes():
             for acl in self._of(node):
@@ -59,12 +59,12 @@ class SecurityReader:
                     self.issues.note(Category.ACLS, node.path, "double-acl", message)
                     continue
                 seen.add(acl)
-                waiting.append(acl_record(acl_id(self.cluster_id, acl), acl))
-                if len(waiting) == ACLS_PER_BATCH:
-                    yield Batch(category=Category.ACLS, path=node.path, records=tuple(waiting))
-                    waiting = []
-        if waiting:
-            yield Batch(category=Category.ACLS, path=paths.LITERAL_ACLS, records=tuple(waiting))
+                records.append(acl_record(acl_id(self.cluster_id, acl), acl))
+                if len(records) == ACLS_PER_BATCH:
+                    yield Batch(category=Category.ACLS, path=node.path, records=tuple(records))
+                    records = []
+        if records:
+            yield Batch(category=Category.ACLS, path=paths.LITERAL_ACLS, records=tuple(records))
 
     def _nodes(self) -> Iterator[AclNode]:
         for store, pattern in _STORES:
