@@ -36,10 +36,10 @@ class Entity:
 
 @attrs.frozen
 class Kept:
-    """Data that stays in ZooKeeper and is not in the log."""
+    """Settings and znodes that are not copied to the metadata log, and that writes to ZooKeeper must preserve."""
 
     settings: Mapping[str, Mapping[str, str]] = attrs.Factory(dict)
-    """Znode -> the settings in it that brokers ignore."""
+    """The settings that brokers ignore, by znode path."""
     znodes: frozenset[str] = frozenset()
     """Znodes that stay: those with such settings, and all znodes of an entity that has several."""
 
@@ -48,11 +48,11 @@ class Kept:
         return any(znode_path == path or znode_path.startswith(f"{path}/") for znode_path in self.znodes)
 
     def merged(self, path: str, settings: Mapping[str, str]) -> dict[str, str]:
-        """The full data of the znode: `settings` from the log, and the kept ones."""
+        """Returns the znode's full data: `settings` from the log, and the preserved ones."""
         return {**self.settings.get(path, {}), **settings}
 
     def without(self, path: str, settings: Mapping[str, str]) -> dict[str, str]:
-        """The znode's settings without the kept ones."""
+        """Returns the znode's settings without the preserved ones."""
         preserved = self.settings.get(path, {})
         return {key: value for key, value in settings.items() if preserved.get(key) != value}
 
@@ -69,7 +69,7 @@ class Clients:
     malformed: list[tuple[str, ZnodeFormatError]] = attrs.Factory(list)
     """Znodes with invalid names."""
     duplicates: dict[str, str] = attrs.Factory(dict)
-    """Duplicate znode -> the effective one of the same entity: `a b` -> `a%20b`."""
+    """Maps each duplicate znode to the effective one of the same entity, such as `a b` to `a%20b`."""
 
 
 def find_clients(child_index: ChildIndex) -> Clients:

@@ -43,7 +43,7 @@ QUOTA_KEYS: Final[Mapping[str, Mapping[str, int | None]]] = {
     "client-id": _RATES,
     "ip": {"connection_creation_rate": INT32_MAX},
 }
-"""Entity type -> key -> the maximum of an integer quota; None: the quota is a Double."""
+"""The maximum of each integer quota, by entity type and key. It is None for a quota that is a Double."""
 _EPSILON: Final = 1e-6
 """Tolerance for writing a rate as an integer (`ZkAdminManager`)."""
 
@@ -90,10 +90,10 @@ class ClientConfig:
 
     quotas: Mapping[str, float]
     credentials: Mapping[int, ScramCredential]
-    """Mechanism -> credential; users only."""
+    """A user's credentials, by SCRAM mechanism."""
     bad: tuple[BadValue, ...]
     ignored: Mapping[str, str]
-    """Key -> why Kafka brokers in ZooKeeper mode ignore it."""
+    """The reason why Kafka brokers in ZooKeeper mode ignore a setting, by key."""
 
 
 def client_config(settings: Mapping[str, str], quota_type: str, *, is_named_user: bool) -> ClientConfig:

@@ -37,7 +37,7 @@ class WriteOptions:
     secret: str | None = attrs.field(default=None, repr=False)
     """`password.encoder.secret` of the brokers; required to write their passwords."""
     own_secrets: Mapping[str, str] = attrs.field(factory=dict, repr=False)
-    """By broker id: the secret of a broker that may have another one."""
+    """The secrets of brokers that may use another one than `secret`, by broker id."""
     encoder: EncoderSettings = attrs.Factory(EncoderSettings)
     entropy: Entropy
     """The source of random salts and IVs for encrypted passwords."""
@@ -74,7 +74,7 @@ def partition_state(partition: PartitionRegistration, controller_epoch: int) -> 
 
 
 def broker_settings(settings: Mapping[str, str], options: WriteOptions) -> dict[str, str]:
-    """A broker's configs in ZooKeeper's form: passwords are encrypted, or omitted without a secret."""
+    """Returns a broker's configs as ZooKeeper stores them: passwords are encrypted, or omitted without a secret."""
     written: dict[str, str] = {}
     for key in sorted(settings):
         if not is_password(key):
@@ -120,7 +120,7 @@ def is_storable(entity: QuotaKey) -> bool:
 
 
 def quota_settings(entity: QuotaKey, quotas: Mapping[str, float]) -> dict[str, str]:
-    """Quotas in ZooKeeper's form, without those that it cannot store."""
+    """Formats quotas as ZooKeeper stores them, omitting those that it cannot store."""
     kind = "user" if "user" in dict(entity) else entity[0][0]
     written: dict[str, str] = {}
     for key in sorted(quotas):
@@ -155,7 +155,7 @@ def _any_name(entity: QuotaKey) -> tuple[tuple[str, bool, str], ...]:
 
 
 def producer_id_block(next_producer_id: int) -> ProducerIdBlock | None:
-    """The block that ends right before the next id, so that the next allocation continues there; None: none allocated.
+    """Returns the block that ends just before the next producer id, or None if no ids were allocated.
 
     Kafka writes the block that begins there, and each migration and rollback skips a thousand ids.
     """

@@ -98,12 +98,12 @@ def desanitized(text: str) -> str:
 
 
 def entity_node(name: str | None) -> str:
-    """The node of a user, client or IP; None: the default of its type."""
+    """Returns the znode name of a user, client or IP. A `name` of None means the default entity."""
     return DEFAULT_ENTITY if name is None else sanitized(name)
 
 
 def entity_name(node: str) -> str | None:
-    """The user, client or IP of a node; None: the default of its type.
+    """Returns the user, client or IP that a znode name encodes, or None for the default entity.
 
     Raises:
         ZnodeFormatError: see `desanitized`.
@@ -166,7 +166,7 @@ def name(path: str) -> str:
 
 
 def why_no_node(name: str) -> str | None:
-    """Why a name is invalid for a znode; None: it is valid."""
+    """Returns why a name is invalid for a znode, or None if it is valid."""
     if not name:
         return "an empty name"
     if name in (".", ".."):

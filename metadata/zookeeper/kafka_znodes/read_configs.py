@@ -95,7 +95,9 @@ class ConfigsReader:
                 yield ConfigRecord(resource_type=BROKER, resource_name=name, name=key, value=value)
 
     def _clear_text(self, path: str, key: str, value: str) -> str | None:
-        """The value in clear text; None: it cannot be decrypted. Ciphertext is never taken for a password."""
+        """Returns the value in clear text, or None if it cannot be decrypted. Ciphertext is never used as a
+        password.
+        """
         if not looks_encrypted(value):
             if is_password(key):
                 message = f"The password {key} is in clear text: it is copied unchanged"

@@ -57,7 +57,7 @@ class TopicsReader:
     defaulted: list[tuple[str, int]] = attrs.Factory(list)
     assigned: Counter[int] = attrs.Factory(Counter)
     named_by: dict[int, dict[str, None]] = attrs.Factory(dict)
-    """Broker -> topics with a replica on it."""
+    """The topics that have a replica on each broker."""
     highest_controller_epoch: int = 0
     _ids: dict[uuid.UUID, str] = attrs.Factory(dict)
 
