@@ -111,7 +111,7 @@ class _ClusterReader:
 
     def cluster_id(self) -> str | None:
         missing = "The cluster has no id: this ZooKeeper holds no Kafka cluster, or the chroot is wrong"
-        remedy = "Give --zookeeper, and zookeeper.connect of the controllers, the brokers' chroot"
+        remedy = "Use the brokers' chroot in --zookeeper and in the controllers' zookeeper.connect"
         return self._decoded(paths.CLUSTER_ID, decode_cluster_id, _BROKERS_ID, (missing, remedy))
 
     def controller_epoch(self) -> int | None:
@@ -166,7 +166,7 @@ class _ClusterReader:
                 "A migration does not wait for it: until it is back, partitions may be leaderless. Topics: "
                 f"{', '.join(named[:_TOPICS_SHOWN])}{more}"
             )
-            remedy = "Start it before the migration, or reassign its partitions if it is gone for good"
+            remedy = "Start it before the migration, or reassign its partitions if it is decommissioned"
             path = f"{paths.BROKER_IDS}/{broker_id}"
             self.issues.warn(Category.BROKERS, path, "missing-broker", message, remedy)
 
