@@ -158,13 +158,13 @@ class _ClusterReader:
         for broker_id in sorted(topics.assigned):
             if broker_id in brokers:
                 continue
-            named = list(topics.named_by[broker_id])
-            more = f" and {len(named) - _TOPICS_SHOWN} more" if len(named) > _TOPICS_SHOWN else ""
+            topic_names = list(topics.named_by[broker_id])
+            more = f" and {len(topic_names) - _TOPICS_SHOWN} more" if len(topic_names) > _TOPICS_SHOWN else ""
             count = topics.assigned[broker_id]
             message = (
                 f"Broker {broker_id} holds {count} {'replica' if count == 1 else 'replicas'} and is not registered. "
                 "A migration does not wait for it: until it is back, partitions may be leaderless. Topics: "
-                f"{', '.join(named[:_TOPICS_SHOWN])}{more}"
+                f"{', '.join(topic_names[:_TOPICS_SHOWN])}{more}"
             )
             remedy = "Start it before the migration, or reassign its partitions if it is decommissioned"
             path = f"{paths.BROKER_IDS}/{broker_id}"

@@ -125,9 +125,9 @@ class _Reconciler:
         )
 
     def _removal(self, name: str) -> Iterator[Step]:
-        below = paths.partitions(name)
-        for partition in self._child_index.children(below):
-            yield Remove(f"{below}/{partition}")
+        partitions_path = paths.partitions(name)
+        for partition in self._child_index.children(partitions_path):
+            yield Remove(f"{partitions_path}/{partition}")
         yield Remove(paths.topic(name))
         yield Remove(paths.topic_config(name))
 
@@ -144,15 +144,15 @@ class _Reconciler:
         yield from self._writer.write(Category.PARTITIONS, self._partitions(topic))
 
     def _partitions(self, topic: TopicImage) -> Iterator[Step]:
-        below = paths.partitions(topic.name)
+        partitions_path = paths.partitions(topic.name)
         indexes: set[str] = set()
         for index, partition in topic.partitions():
             indexes.add(str(index))
             if not self._has_state(paths.state(topic.name, index), partition):
                 yield state_step(topic.name, index, partition, self._options)
-        for name in self._child_index.children(below):
+        for name in self._child_index.children(partitions_path):
             if name not in indexes:
-                yield Remove(f"{below}/{name}")
+                yield Remove(f"{partitions_path}/{name}")
 
     def _has_state(self, path: str, partition: PartitionRegistration) -> bool:
         stored = self._decoded(path, decode_state)
@@ -256,11 +256,13 @@ class _Reconciler:
 
     def _obsolete_entities(self, desired: Mapping[str, None]) -> Iterator[Write]:
         """Removes entities that the image does not have."""
-        keeping = {paths.parent(paths.parent(path)) for path in desired if path.count("/") == _PAIR_DEPTH}
+        users_with_clients = {
+            paths.parent(paths.parent(path)) for path in desired if path.count("/") == _PAIR_DEPTH
+        }
         for name in self._child_index.children(paths.USERS):
             user = f"{paths.USERS}/{name}"
             if user not in self._duplicates:
-                keeps = user in keeping or self._kept.holds(user)
+                keeps = user in users_with_clients or self._kept.holds(user)
                 yield from self._obsolete_user(user, desired, keeps_clients=keeps)
         for folder in (paths.CLIENTS, paths.IPS):
             for name in self._child_index.children(folder):
@@ -286,8 +288,8 @@ class _Reconciler:
         """Removes `path`, if any of its entities is obsolete."""
         obsolete = [entity for entity in entities if self._is_obsolete(entity, desired)]
         if obsolete:
-            announced = map(config_notification, obsolete)
-            yield from self._write(Category.QUOTAS, removal(path, self._kept), *announced)
+            notifications = map(config_notification, obsolete)
+            yield from self._write(Category.QUOTAS, removal(path, self._kept), *notifications)
 
     def _is_obsolete(self, path: str, desired: Mapping[str, None]) -> bool:
         """Whether the znode has settings that brokers apply, but its entity is not in the image."""

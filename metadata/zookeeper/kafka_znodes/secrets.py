@@ -65,9 +65,9 @@ def decode_secret(value: str, secret: str) -> str:
     parts = _parts(value)
     key = _key(parts, secret)
     cipher = parts.get("cipherAlgorithm", "")
-    vector, encrypted = _bytes(parts, "initializationVector"), _bytes(parts, _CIPHERTEXT)
+    iv, encrypted = _bytes(parts, "initializationVector"), _bytes(parts, _CIPHERTEXT)
     try:
-        clear = _DECIPHER[cipher](key, vector, encrypted, parts)
+        clear = _DECIPHER[cipher](key, iv, encrypted, parts)
     except KeyError:
         raise ZnodeFormatError(
             "unknown-cipher", f"it is encrypted by {cipher!r}; only {CBC} and {GCM} are supported"
@@ -90,15 +90,15 @@ def encode_secret(clear: str, secret: str, settings: EncoderSettings, entropy: E
     data = clear.encode()
     if settings.cipher == GCM:
         parts["authenticationTagLength"] = str(_TAG_BYTES * 8)
-        vector = entropy(_GCM_VECTOR_BYTES)
-        sealing = Cipher(algorithms.AES(key), modes.GCM(vector)).encryptor()
-        encrypted = sealing.update(data) + sealing.finalize() + sealing.tag
+        iv = entropy(_GCM_VECTOR_BYTES)
+        gcm = Cipher(algorithms.AES(key), modes.GCM(iv)).encryptor()
+        encrypted = gcm.update(data) + gcm.finalize() + gcm.tag
     else:
-        vector = entropy(_BLOCK_BITS // 8)
+        iv = entropy(_BLOCK_BITS // 8)
         padding = PKCS7(_BLOCK_BITS).padder()
-        ciphering = Cipher(algorithms.AES(key), modes.CBC(vector)).encryptor()
-        encrypted = ciphering.update(padding.update(data) + padding.finalize()) + ciphering.finalize()
-    written = {"initializationVector": _base64(vector), **parts, **iterations}
+        cbc = Cipher(algorithms.AES(key), modes.CBC(iv)).encryptor()
+        encrypted = cbc.update(padding.update(data) + padding.finalize()) + cbc.finalize()
+    written = {"initializationVector": _base64(iv), **parts, **iterations}
     written |= {"passwordLength": str(_utf16_length(clear)), _CIPHERTEXT: _base64(encrypted)}
     return ",".join(f"{name}:{part}" for name, part in written.items())
 
@@ -112,9 +112,9 @@ def _parts(value: str) -> Mapping[str, str]:
 def _key(parts: Mapping[str, str], secret: str) -> bytes:
     derivation = _DERIVATION.fullmatch(parts.get("keyFactoryAlgorithm", ""))
     if derivation is None:
-        named = parts.get("keyFactoryAlgorithm")
+        algorithm = parts.get("keyFactoryAlgorithm")
         raise ZnodeFormatError(
-            "unknown-cipher", f"its key is derived by {named!r}; only PBKDF2WithHmacSHA… is supported"
+            "unknown-cipher", f"its key is derived by {algorithm!r}; only PBKDF2WithHmacSHA… is supported"
         )
     bits, iterations = _number(parts, "keyLength"), _number(parts, "iterations")
     if bits not in _KEY_BITS or not 0 < iterations <= _MAX_ITERATIONS:
@@ -125,18 +125,18 @@ def _key(parts: Mapping[str, str], secret: str) -> bytes:
     return hashlib.pbkdf2_hmac(derivation[1].lower(), secret.encode(), salt, iterations, bits // 8)
 
 
-def _decipher_cbc(key: bytes, vector: bytes, encrypted: bytes, parts: Mapping[str, str]) -> bytes:
-    deciphering = Cipher(algorithms.AES(key), modes.CBC(vector)).decryptor()
-    padded = deciphering.update(encrypted) + deciphering.finalize()
+def _decipher_cbc(key: bytes, iv: bytes, encrypted: bytes, parts: Mapping[str, str]) -> bytes:
+    decryptor = Cipher(algorithms.AES(key), modes.CBC(iv)).decryptor()
+    padded = decryptor.update(encrypted) + decryptor.finalize()
     unpadding = PKCS7(_BLOCK_BITS).unpadder()
     return unpadding.update(padded) + unpadding.finalize()
 
 
-def _decipher_gcm(key: bytes, vector: bytes, encrypted: bytes, parts: Mapping[str, str]) -> bytes:
+def _decipher_gcm(key: bytes, iv: bytes, encrypted: bytes, parts: Mapping[str, str]) -> bytes:
     tag_bytes = _number(parts, "authenticationTagLength") // 8
     body, tag = encrypted[:-tag_bytes], encrypted[-tag_bytes:]
-    opening = Cipher(algorithms.AES(key), modes.GCM(vector, tag, min_tag_length=tag_bytes)).decryptor()
-    return opening.update(body) + opening.finalize()
+    decryptor = Cipher(algorithms.AES(key), modes.GCM(iv, tag, min_tag_length=tag_bytes)).decryptor()
+    return decryptor.update(body) + decryptor.finalize()
 
 
 _DECIPHER: Final[Mapping[str, Callable[[bytes, bytes, bytes, Mapping[str, str]], bytes]]] = {

@@ -67,11 +67,11 @@ def decode_topic(data: bytes | None) -> TopicZnode:
 
 def encode_topic(topic: TopicZnode) -> bytes:
     """Encodes a topic's znode in version 3, as Kafka 2.8 and newer write it."""
-    named = {} if topic.topic_id is None else {"topic_id": uuid_to_text(topic.topic_id)}
+    id_member = {} if topic.topic_id is None else {"topic_id": uuid_to_text(topic.topic_id)}
     return encoded(
         {
             "partitions": _replicas_map(topic.partitions),
-            **named,
+            **id_member,
             "adding_replicas": _replicas_map(topic.adding),
             "removing_replicas": _replicas_map(topic.removing),
             "version": _TOPIC_VERSION,

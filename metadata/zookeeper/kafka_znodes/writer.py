@@ -196,7 +196,7 @@ def config_notification(path: str) -> Notify:
     return Notify(paths.CONFIG_CHANGE_PREFIX, encode_config_change(path.removeprefix(f"{paths.CONFIG}/")))
 
 
-def client_steps(after: MetadataImage, entity: QuotaKey, kept: Kept) -> list[Step]:
+def client_steps(after: MetadataImage, entity: QuotaKey, preserved: Kept) -> list[Step]:
     """Writes an entity's znode with all its settings; removes it, and empty parents, if there are none."""
     try:
         path = client_path(entity)
@@ -204,7 +204,7 @@ def client_steps(after: MetadataImage, entity: QuotaKey, kept: Kept) -> list[Ste
         return []
     settings = client_settings(after, entity)
     if settings:
-        return [Put(path, encode_config(kept.merged(path, settings))), config_notification(path)]
+        return [Put(path, encode_config(preserved.merged(path, settings))), config_notification(path)]
     user, is_pair = dict(entity).get("user"), len(entity) == 2
     if "user" in dict(entity):
         has_pairs = any(
@@ -212,17 +212,20 @@ def client_steps(after: MetadataImage, entity: QuotaKey, kept: Kept) -> list[Ste
         )
         user_has_settings = bool(client_settings(after, (("user", user),)))
         if not is_pair and has_pairs:
-            return [Put(path, encode_config(kept.merged(path, {}))), config_notification(path)]
+            return [Put(path, encode_config(preserved.merged(path, {}))), config_notification(path)]
         if is_pair and not has_pairs:
-            above = paths.user(user)
-            emptied = f"{above}/clients" if user_has_settings else above
-            return [removal(path if kept.holds(emptied) else emptied, kept), config_notification(path)]
-    return [removal(path, kept), config_notification(path)]
+            user_path = paths.user(user)
+            emptied = f"{user_path}/clients" if user_has_settings else user_path
+            return [
+                removal(path if preserved.holds(emptied) else emptied, preserved),
+                config_notification(path),
+            ]
+    return [removal(path, preserved), config_notification(path)]
 
 
-def removal(path: str, kept: Kept) -> Step:
+def removal(path: str, preserved: Kept) -> Step:
     """Removes an entity's znode with all below it; keeps settings that brokers ignore."""
-    return Put(path, encode_config(kept.merged(path, {}))) if kept.holds(path) else Remove(path)
+    return Put(path, encode_config(preserved.merged(path, {}))) if preserved.holds(path) else Remove(path)
 
 
 def producer_ids_step(image: MetadataImage) -> Put:
@@ -242,10 +245,10 @@ def token_steps(image: MetadataImage, token_id: str) -> list[Step]:
 class AssumedTree:
     """The znodes that ZooKeeper has if it equals an image; derived without reading it."""
 
-    def __init__(self, image: MetadataImage, kept: Kept = NOTHING_KEPT) -> None:
+    def __init__(self, image: MetadataImage, preserved: Kept = NOTHING_KEPT) -> None:
         self._image = image
         self._always = set(_FOLDERS)
-        for path in kept.znodes:
+        for path in preserved.znodes:
             while path not in self._always:
                 self._always.add(path)
                 path = paths.parent(path)

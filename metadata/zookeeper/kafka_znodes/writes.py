@@ -90,38 +90,38 @@ class Write:
 class Writer:
     """Groups steps into writes. Each write assumes that all earlier ones were applied."""
 
-    def __init__(self, known: Known) -> None:
-        self._plan: Final = _Plan(known)
+    def __init__(self, existing: Known) -> None:
+        self._plan: Final = _Plan(existing)
 
     def write(self, category: Category, steps: Iterable[Step]) -> Iterator[Write]:
         """Yields one write for the steps, several if they are too large, or none if they only notify.
 
         Steps are never split, and keep their order. A notification stays with the change before it.
         """
-        waiting: list[Step] = []
+        batch: list[Step] = []
         ops: list[Op] = []
         size = 0
-        changes = False
+        has_changes = False
         for step in steps:
             step_ops = list(self._plan.ops([step]))
             step_bytes = sum(map(op_bytes, step_ops))
             is_full = len(ops) + len(step_ops) > MAX_WRITE_OPS or size + step_bytes > MAX_WRITE_BYTES
             if ops and is_full and not isinstance(step, Notify):
-                yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
-                waiting, ops, size = [], [], 0
-            changes = changes or (bool(step_ops) and not isinstance(step, Notify))
-            waiting.append(step)
+                yield Write(category=category, steps=tuple(batch), ops=tuple(ops))
+                batch, ops, size = [], [], 0
+            has_changes = has_changes or (bool(step_ops) and not isinstance(step, Notify))
+            batch.append(step)
             ops += step_ops
             size += step_bytes
-        if ops and changes:
-            yield Write(category=category, steps=tuple(waiting), ops=tuple(ops))
+        if ops and has_changes:
+            yield Write(category=category, steps=tuple(batch), ops=tuple(ops))
 
 
 class _Plan:
     """Computes the ops of successive steps."""
 
-    def __init__(self, known: Known) -> None:
-        self._known = known
+    def __init__(self, existing: Known) -> None:
+        self._known = existing
         self._created: set[str] = {"/"}
         self._deleted: set[str] = set()
 
@@ -149,9 +149,9 @@ class _Plan:
 
     def _ancestors(self, path: str) -> Iterator[Op]:
         parts = path.split("/")[1:-1]
-        above = ["/" + "/".join(parts[: i + 1]) for i in range(len(parts))]
+        ancestors = ["/" + "/".join(parts[: i + 1]) for i in range(len(parts))]
         missing = []
-        for ancestor in reversed(above):
+        for ancestor in reversed(ancestors):
             if self._exists(ancestor):
                 break
             missing.append(ancestor)
