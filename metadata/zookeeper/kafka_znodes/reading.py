@@ -54,7 +54,7 @@ class Reading:
     cluster_id: str | None
     controller: ControllerZnode | None
     controller_is_ephemeral: bool
-    """True: a broker is the controller. The `/controller` of a quorum is persistent."""
+    """Whether `/controller` is ephemeral, which means that a broker is the controller. A quorum's is persistent."""
     controller_epoch: int | None
     highest_controller_epoch: int
     """The highest controller epoch in any partition state. A controller with a lower one may not update that state."""
@@ -65,7 +65,7 @@ class Reading:
     pending_deletions: tuple[str, ...]
     """Topics that are being deleted; `batches` omits them."""
     defaulted: tuple[tuple[str, int], ...]
-    """(topic, partition) without a state; its record has the defaults of Kafka's migration."""
+    """The (topic, partition) pairs without a state znode. Their records have the defaults of Kafka's migration."""
     batches: tuple[Batch, ...]
     kept: Kept
     """Data that is in no record, and that writes to ZooKeeper preserve."""
@@ -75,7 +75,7 @@ class Reading:
         return (record for batch in self.batches for record in batch.records)
 
     def kept_issues(self) -> tuple[Finding, ...]:
-        """The issues of `kept`."""
+        """Returns the findings about data that stays in ZooKeeper and is not copied."""
         return tuple(issue for issue in self.issues if issue.code in _OF_KEPT)
 
     def of(self, severity: Severity) -> tuple[Finding, ...]:

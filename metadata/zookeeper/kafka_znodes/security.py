@@ -27,12 +27,12 @@ TOKEN_VERSION: Final = 3
 
 
 def pascal(name: str) -> str:
-    """`DESCRIBE_CONFIGS` -> `DescribeConfigs`."""
+    """Converts a name such as `DESCRIBE_CONFIGS` to `DescribeConfigs`."""
     return "".join(part.capitalize() for part in name.split("_"))
 
 
 RESOURCE_NODES: Final[Mapping[str, int]] = {pascal(kind.name): kind.value for kind in Resource}
-"""`Topic` -> its number: the nodes below `/kafka-acl`."""
+"""The resource type number for each znode name below `/kafka-acl`, such as `Topic`."""
 _NODE_OF_RESOURCE: Final = {number: node for node, number in RESOURCE_NODES.items()}
 _OPERATIONS: Final = {pascal(operation.name).lower(): operation.value for operation in Operation}
 _OPERATION_NAMES: Final = {operation.value: pascal(operation.name) for operation in Operation} | {
@@ -75,7 +75,7 @@ def acl_node(acl: Acl) -> AclNode:
 
 
 def why_no_acl_node(node: AclNode) -> str | None:
-    """Why ZooKeeper cannot store ACLs of this resource; None: it can."""
+    """Returns why ZooKeeper cannot store ACLs of this resource, or None if it can."""
     if node.pattern_type not in _STORES or node.resource_type not in _NODE_OF_RESOURCE:
         return "a pattern or a type of resource that Kafka's ZooKeeper mode does not have"
     return paths.why_no_node(node.name)

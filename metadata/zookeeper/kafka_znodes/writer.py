@@ -229,7 +229,7 @@ def removal(path: str, preserved: Kept) -> Step:
 
 
 def producer_ids_step(image: MetadataImage) -> Put:
-    """Writes the last allocated block; null data: none."""
+    """Writes the last allocated producer id block, or null data if there is none."""
     block = producer_id_block(image.producer_ids.next_producer_id)
     return Put(paths.PRODUCER_IDS, None if block is None else encode_producer_ids(block))
 
