@@ -31,8 +31,8 @@ def check_cordoning(request: Any, own_id: NodeId) -> None:
         if target_id not in (own_id, None):
             raise RequestRejected(
                 ErrorCode.invalid_request,
-                f"Unexpected broker id, expected {own_id}, but received {target_id}: {_KEY} is set at the broker itself, "
-                "which alone knows its directories.",
+                f"Unexpected broker id, expected {own_id}, but received {target_id}: {_KEY} is set at the broker "
+                "itself, which alone knows its directories.",
             )
 
 

@@ -69,14 +69,14 @@ async def run_broker(
     """Runs a broker until `stop` is set, then shuts it down: the controlled shutdown comes first.
 
     It counts as started when its listeners are bound. Clients that connect before it is unfenced wait in the backlog,
-    as with Kafka's brokers.
+    as with Kafka brokers.
 
     If the quorum was recovered from another log, the broker restarts itself with an empty log.
 
     Raises:
         CannotListen, TlsConfigError, StorageRefused, InvalidSettings, ClusterIdUnknown: it cannot start.
         CannotJoin: it was not registered in time, or the bootstrap servers belong to several quorums.
-        StorageFailed, InvariantViolated: the process must end: its disk or its state can no longer be trusted.
+        StorageFailed, InvariantViolated: the process must exit: its disk or its state can no longer be trusted.
     """
     certificates = NodeCertificates(config)
     if config.auto_format and not await format_if_empty(config, certificates, stop):
@@ -224,8 +224,8 @@ class _Broker:
             raise CannotJoin(
                 f"Broker {self._config.node_id} is exiting: {ending.reason}",
                 why=self._last_controller_results(),
-                remedy="check that a majority of the controllers is running and that controller.quorum.bootstrap.servers "
-                "names some of them;\nif they reject this broker, their log and the text above say why",
+                remedy="check that a majority of the controllers is running and that "
+                "controller.quorum.bootstrap.servers names some of them;\nif they reject this broker, their log and the text above say why",
             )
 
     def _last_controller_results(self) -> str:

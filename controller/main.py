@@ -107,7 +107,7 @@ async def run_controller(
 
     Raises:
         CannotListen, TlsConfigError, StorageRefused, InvalidSettings: it cannot start.
-        StorageFailed, InvariantViolated: the process must end: its disk or its state can no longer be trusted.
+        StorageFailed, InvariantViolated: the process must exit: its disk or its state can no longer be trusted.
     """
     policies = load_policies(config)
     to_zookeeper = tls_settings(config.zookeeper) if config.migration_enabled else None

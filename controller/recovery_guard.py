@@ -39,19 +39,19 @@ class RecoveryGuard:
         """The running brokers whose logs were found to be ahead, before any broker was served."""
 
     def judge(
-        self, image: MetadataImage, asked: FetchRequest | FetchSnapshotRequest, now_ms: int
+        self, image: MetadataImage, request: FetchRequest | FetchSnapshotRequest, now_ms: int
     ) -> str | None:
         """Returns why a fetch in Kafka's record format is rejected, or None. Rejected brokers are recorded for
         `findings`.
         """
-        broker_id = asked.replica.id
+        broker_id = request.replica.id
         if self._recovery_id is None or broker_id < 0:  # a tool that only reads has no partitions to lose
             return None
         is_loaded = any(record.recovery_id == self._recovery_id for record in image.recoveries)
         if not is_loaded:
             return _COMPLETING
-        reason = self._refusal(image, asked, now_ms)
-        if isinstance(asked, FetchRequest) and broker_id in called_brokers(image):
+        reason = self._refusal(image, request, now_ms)
+        if isinstance(request, FetchRequest) and broker_id in called_brokers(image):
             self._note_answer(image, broker_id, now_ms, is_ahead=reason is not None)
         if reason is not None:
             self._refused.add(broker_id, "", reason, now_ms)

@@ -51,14 +51,18 @@ class RefusedLogs:
         self._recent = RejectedBrokers()
         self._is_confirming = False
 
-    def judge(self, asked: FetchRequest | FetchSnapshotRequest) -> str | None:
+    def judge(self, request: FetchRequest | FetchSnapshotRequest) -> str | None:
         """Returns why a fetch in Kafka's record format is rejected, or None. FetchSnapshot is not checked, because
         a Fetch always precedes it.
         """
-        node, broker_id = self._node, asked.replica.id
-        if not isinstance(asked, FetchRequest) or broker_id < 0 or node.voters.last.contains(asked.replica):
+        node, broker_id = self._node, request.replica.id
+        if (
+            not isinstance(request, FetchRequest)
+            or broker_id < 0
+            or node.voters.last.contains(request.replica)
+        ):
             return None
-        end = OffsetAndEpoch(asked.offset, asked.last_fetched_epoch)
+        end = OffsetAndEpoch(request.offset, request.last_fetched_epoch)
         if self._ends.get(broker_id, end) != end:
             self._forget(broker_id)
         if node.leads and end.epoch == node.election.epoch and end.offset > node.log_state.end.offset:
@@ -69,10 +73,10 @@ class RefusedLogs:
             self._refuse(broker_id, end)
         elif node.leads and end.epoch > node.election.epoch:
             self._if_still_leading(partial(self._refuse, broker_id, end))
-        elif set_back.lacks_record(node.log_state, self._certain_end(asked), end):
+        elif set_back.lacks_record(node.log_state, self._certain_end(request), end):
             if self._machine.caught_up_image is None:
                 return _UNDECIDED
-            if self._was_committed(asked, end):
+            if self._was_committed(request, end):
                 self._refuse(broker_id, end)
         return _REFUSED if broker_id in self._ends else None
 

@@ -3,7 +3,7 @@
 If the committed image does not have this incarnation with these listeners, a ControllerRegistration is sent to the
 active controller. Repeated registrations are harmless.
 
-A standby beside Apache Kafka's voters does not register, because it must write nothing to their log. Below
+A standby beside Kafka voters does not register, because it must write nothing to their log. Below
 metadata.version 33 Kafka could not remove the registration, and it would limit every later upgrade of a feature.
 """
 
@@ -51,7 +51,7 @@ async def keep_registered(
             pause = _FIRST_PAUSE_S
             await trio.sleep(_POLL_INTERVAL_S)
         elif not machine.node.is_voter and machine.caught_up_image is None:
-            await trio.sleep(_FIRST_PAUSE_S)  # only the replayed log shows whether a voter is Kafka's
+            await trio.sleep(_FIRST_PAUSE_S)  # only the replayed log shows whether a voter runs Kafka
         elif not machine.node.is_voter and registered_as_kafka(
             machine.image.cluster, machine.node.voters.last
         ):

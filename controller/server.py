@@ -2,7 +2,7 @@
 
 a node's request                 gets NOT_CONTROLLER unless this controller is active
 every other request              is authorized first, also the one inside an Envelope
-Raft requests                    to `RaftService`; `kafka_brokers.service` serves the log in Kafka's form
+Raft requests                    to `RaftService`; `kafka_brokers.service` serves the log in Kafka's record format
 an Envelope                      is opened, and its request handled like a direct one (KIP-590)
 writes, registrations            to the active controller, which responds when their records are committed
 reads                            from the committed image: the active controller first confirms its leadership, so its

@@ -229,7 +229,7 @@ class ActiveController:
         """Processes one event.
 
         Raises:
-            InvariantViolated: a committed record cannot be replayed, or Raft's guarantees are broken. The process ends.
+            InvariantViolated: a committed record cannot be replayed, or Raft's guarantees are broken. This is fatal.
         """
         if now_ms - self._last_turn_ms >= LATE_MS:
             self._note_missed_deadline(now_ms)
@@ -290,6 +290,7 @@ class ActiveController:
     def _hold_during_roll_call(
         self, leadership: Leadership, pending: PendingRequest, now_ms: int
     ) -> ControllerEffects:
+        """Holds a broker registration while a recovery waits for the running brokers to report (the roll call)."""
         if len(leadership.held) >= self._config.max_queued_requests:
             return ControllerEffects(responses=(pending.reject_for(Situation.TOO_BUSY),))
         request = pending.request

@@ -15,7 +15,7 @@ class Counters:
     """Heartbeats among them: a sign of overload [TimedOutBrokerHeartbeatCount]."""
     heartbeats_without_records: int = 0
     requests_over_limit: int = 0
-    """Rejected because the queue or the purgatory was full."""
+    """Requests that were rejected because the queue or the purgatory was full."""
     requests_rejected: int = 0
     """Requests that their handler rejected."""
     faults: int = 0

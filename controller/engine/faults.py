@@ -9,7 +9,7 @@
     its records were replaced                NOT_CONTROLLER                      -
     timed out with an unknown outcome        REQUEST_TIMED_OUT                   -
     a bug after the records were appended    -                         yes       resigns
-    a committed record cannot be replayed    -                         yes       ends its process
+    a committed record cannot be replayed    -                         yes       exits
 
 After a bug the leader resigns only if records were appended: clients retry at the next controller, and one bad request
 would make each of them resign.

@@ -5,7 +5,7 @@ a failover fences no broker. A session changes when a heartbeat *arrives*, howev
 records about brokers are replayed. Handlers never change it, so a failed operation has no effect here (in Kafka it
 does).
 
-When a broker's process ends, the kernel closes its connection, so a closed connection means that the process has ended.
+When a broker's process exits, the kernel closes its connection, so a closed connection means that the process is gone.
 The exception: a second process tried to register the id, and the first one continued. Then two are alive, and after a
 connection breaks only the address shows which of them sends a registration.
 """

@@ -212,9 +212,9 @@ def remove_missing_replicas(context: Context, restart: Restart) -> BrokerChange:
 def _after_restart(restart: Restart, context: Context, broker_id: int, rows: Slice) -> Records:
     intact_rows = _where(context, rows, restart.keeps)
     missing = sorted(set(rows).difference(intact_rows))
-    change_kept = _taken_from if restart.is_clean else _data_lost
+    intact_rule = _taken_from if restart.is_clean else _data_lost
     return Records(
-        change_kept(context, broker_id, intact_rows),
+        intact_rule(context, broker_id, intact_rows),
         _data_lost(context, broker_id, missing, restart.last_known_after_loss),
     )
 

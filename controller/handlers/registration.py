@@ -6,11 +6,11 @@ A repeated registration by the same process keeps epoch and flags.
 Another process with the same id is rejected while the first one is alive, and replaces it afterwards. A killed
 and restarted broker need not wait for the end of its session: it has the same directories, and the connection of its
 previous process is closed. The directories alone prove nothing, since they may be copies. It does wait for
-the brokers that fell silent before it (`_check_order_of_silence`).
+the brokers that stopped responding before it (`_check_order_of_silence`).
 
 Controllers and brokers share one id space (`shared_ids`). A new broker with a controller's id is rejected. A
 registered broker with data is accepted with a warning: its id is in its directories and in every partition, so the
-controller has to change its own. A voter is never rejected, and neither is a node of Kafka that has both roles.
+controller has to change its own. A voter is never rejected, and neither is a Kafka node that has both roles.
 
 If the previous process is not fenced yet, the broker is first removed from its ISRs, as if that one had been fenced.
 The controller does not know whether the previous process shut down cleanly. Since metadata.version 23 a broker proves

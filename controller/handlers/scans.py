@@ -27,9 +27,9 @@ _Found = TypeVar("_Found")
 WORK_PER_SLICE: Final = 20_000
 """A slice ends after this much searching, even if it is empty. The unit is one replica found: about 0.5 µs."""
 _WORK_PER_PAGE: Final = 8
-"""Reading a page once costs as much as finding so many replicas, even if it has none."""
+"""Reading a page once costs as much as finding this many replicas, even if it has none."""
 _WIDE_PAGE_BYTES: Final = 2_048
-"""Searching so many bytes of brokers counts as a further page."""
+"""Searching this many bytes of brokers counts as a further page."""
 
 
 def replicas_on(newest: Newest, broker_id: int, matches: Wanted, size: int) -> Iterator[Slice]:

@@ -165,8 +165,8 @@ def _own_spelling(context: Context) -> str:
     if len(denied) > 1:
         reject(
             ErrorCode.delegation_token_authorization_failed,
-            f"DENY ACLs name both {all_names[0]} and its former spelling {all_names[1]}, and a token has only one owner. "
-            "Write all of them in the new spelling.",
+            f"DENY ACLs name both {all_names[0]} and its former spelling {all_names[1]}, and a token has only "
+            "one owner. Write all of them in the new spelling.",
         )
     if not denied <= set(own_names):
         reject(

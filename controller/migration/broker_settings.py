@@ -94,9 +94,9 @@ def _unchecked(
     brokers: Collection[ComparedSettings],
     controllers: Mapping[int, ComparedSettings | None],
 ) -> Iterator[Finding]:
-    unchecked_ids = sorted({*reading.brokers, *reading.assigned} - {broker.node_id for broker in brokers})
-    if unchecked_ids:
-        message = f"Not checked against the brokers that show no settings in {paths.BROKER_IDS}: {listed(unchecked_ids)}"
+    unchecked = sorted({*reading.brokers, *reading.assigned} - {broker.node_id for broker in brokers})
+    if unchecked:
+        message = f"Not checked against the brokers that show no settings in {paths.BROKER_IDS}: {listed(unchecked)}"
         remedy = "Run `quorate migrate plan` with --server-properties and --controller-config"
         yield _warning(_NOT_CHECKED, message, remedy)
     for node_id, settings in controllers.items():

@@ -209,7 +209,7 @@ async def claim(
 
     `ownership` decides whether this is allowed. `is_signed`: the existing claim is this quorum's, so its Raft epoch
     is compared. `above`: the highest controller epoch in partition states, if known; /controller_epoch is lower only if
-    it was set back by hand. `finished`: the text for /migration if the migration is finalized. After an unknown outcome
+    it was lowered by hand. `finished`: the text for /migration if the migration is finalized. After an unknown outcome
     it is safe to claim again, which uses a higher epoch.
 
     Raises:

@@ -201,7 +201,7 @@ def give_order(
 
     `replaces`: the claim that it allows to replace (`ClaimZnodes.name`). `expected`: the previous order.
     Raises (when it is run):
-        RequestRejected: INVALID_REQUEST; the previous order is another one, or a voter is Kafka's.
+        RequestRejected: INVALID_REQUEST; the previous order is another one, or a voter runs Kafka.
     """
 
     def run(context: Context) -> ControllerResult[None]:
@@ -219,8 +219,8 @@ def give_order(
         ):
             reject(
                 ErrorCode.invalid_request,
-                f"Voter {listed(kafka_voters)} is a Kafka controller, and would not write to ZooKeeper as the leader. The "
-                "migration can begin once all voters run Quorate.",
+                f"Voter {listed(kafka_voters)} is a Kafka controller, and would not write to ZooKeeper as the "
+                "leader. The migration can begin once all voters run Quorate.",
             )
         record = MigrationOrderRecord(
             order=order.value, attempt=attempt, forced=forced, time_ms=context.wall_ms, operator=operator
