@@ -272,7 +272,7 @@ class NodeCertificates:
         for broker, configs in ignored.items():
             if configs and configs != self._ignored.get(broker):
                 _log.warning(
-                    "dynamic TLS configs have no effect: set them in the node's file and restart it",
+                    "dynamic TLS configs have no effect: set them in the node's configuration and restart it",
                     node=broker,
                     keys=sorted(configs)[:_MAX_NAMED_KEYS],
                 )

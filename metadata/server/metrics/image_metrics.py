@@ -22,7 +22,7 @@ IMAGE_OFFSET: Final = gauge(
 )
 IMAGE_TIME: Final = gauge(
     "metadata_image_timestamp_seconds",
-    "When the leader appended that record, wall clock; 0 while there is none.",
+    "When the leader appended the image's last record, by its wall clock; 0 while there is none.",
     unit="seconds",
     kafka="last-applied-record-timestamp",
 )

@@ -58,7 +58,8 @@ DISK_FREE: Final = gauge(
     unit="bytes",
 )
 DISK_LOW: Final = gauge(
-    "disk_low", "1 while free space is below quorate.free.space.floor.bytes, so that writes are rejected."
+    "disk_low",
+    "1 while free space is below quorate.free.space.floor.bytes. A controller then rejects administrative writes.",
 )
 CONNECTIONS: Final = gauge(
     "listener_connections",
