@@ -128,15 +128,15 @@ class LogSink(io.TextIOBase):
                 self._changed.wait_for(lambda: self._lines or self._closing)
                 if not self._lines:
                     return
-                batch, missing = self._take_batch(), self._unreported
+                batch, dropped_count = self._take_batch(), self._unreported
                 self._writing = True
             head = b"\n" if self._torn else b""
-            if missing:
-                head += self.notice(missing).encode() + b"\n"
+            if dropped_count:
+                head += self.notice(dropped_count).encode() + b"\n"
             unwritten = self._write_fully(head + batch)
             with self._changed:
                 if len(unwritten) <= len(batch):
-                    self._unreported -= missing
+                    self._unreported -= dropped_count
                 self._count_dropped(unwritten[-len(batch) :].count(b"\n"))
                 self._writing = False
                 self._changed.notify_all()

@@ -237,8 +237,8 @@ class NodeCertificates:
         from quorate.metadata.network.security.certificates import time_text
 
         for name, store, certificate in self.expiring(now_s):
-            left_s = certificate.not_after_s - now_s
-            day = int(min(left_s, WARN_BEFORE_S) // _DAY_S)
+            remaining_s = certificate.not_after_s - now_s
+            day = int(min(remaining_s, WARN_BEFORE_S) // _DAY_S)
             if self._announced.get((name, store)) == (certificate, day):
                 continue
             self._announced[name, store] = (certificate, day)
@@ -248,9 +248,9 @@ class NodeCertificates:
                 subject=certificate.subject,
                 until=time_text(certificate.not_after_s),
             )
-            if left_s < 0:
+            if remaining_s < 0:
                 log.error("a certificate has expired: new connections fail until it is renewed")
-            elif left_s < WARN_BEFORE_S:
+            elif remaining_s < WARN_BEFORE_S:
                 log.warning("a certificate expires soon: renew it", days_left=day)
             else:
                 log.info("using a certificate")

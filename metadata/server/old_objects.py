@@ -42,14 +42,18 @@ _ALL: Final = 2
 
 async def freeze_as_topics_change(current: Callable[[], MetadataImage | None]) -> None:
     """Freezes live objects periodically while the topics of a large image change. Runs until cancelled."""
-    seen, partitions = id(MetadataImage.EMPTY.topics), 0
+    last_topics_id, partitions = id(MetadataImage.EMPTY.topics), 0
     frozen_offset, freezes, has_just_frozen = 0, 0, False
     while True:
         await trio.sleep(_CHECK_S)
         image = current() or MetadataImage.EMPTY
         records = _RECORDS if image.topics.partition_count > partitions else _RECORDS_WITHOUT_GROWTH
-        is_due = id(image.topics) != seen and _is_large(image) and image.offset >= frozen_offset + records
-        seen, partitions, offset = id(image.topics), image.topics.partition_count, image.offset
+        is_due = (
+            id(image.topics) != last_topics_id
+            and _is_large(image)
+            and image.offset >= frozen_offset + records
+        )
+        last_topics_id, partitions, offset = id(image.topics), image.topics.partition_count, image.offset
         del image  # it would keep every page alive that changes before the next check
         if is_due:
             frozen_offset, freezes = offset, freezes + 1

@@ -133,11 +133,11 @@ class _Describer:
         exists.
         """
         resource = _AUTHORIZED_BY_NAME.get(kind, Resource.CLUSTER)
-        named = CLUSTER_NAME if resource is Resource.CLUSTER else name
-        if not self._permits(Operation.DESCRIBE_CONFIGS, resource, named):
+        acl_resource_name = CLUSTER_NAME if resource is Resource.CLUSTER else name
+        if not self._permits(Operation.DESCRIBE_CONFIGS, resource, acl_resource_name):
             raise RequestRejected(
                 DENIAL_CODES[resource],
-                f"Not authorized to describe the configs of {resource.name} {named!r}.",
+                f"Not authorized to describe the configs of {resource.name} {acl_resource_name!r}.",
             )
 
     def _configs(self, resource: DescribeConfigsResource) -> tuple[DescribeConfigsResourceResult, ...]:
@@ -145,8 +145,10 @@ class _Describer:
         self._check_permitted(kind, name)
         if kind == ResourceType.TOPIC and self._image.topics.by_name(name) is None:
             raise RequestRejected(unknown_topic(name), f"There is no topic named {name!r}.")
-        is_alike = kind in _ALIKE_WITHOUT_OVERRIDES and name and not self._image.configs.of(kind, name)
-        key = (kind, None if is_alike else name, keys)
+        has_only_defaults = (
+            kind in _ALIKE_WITHOUT_OVERRIDES and name and not self._image.configs.of(kind, name)
+        )
+        key = (kind, None if has_only_defaults else name, keys)
         configs = self._described.get(key)
         if configs is None:
             configs = self._described[key] = self._describe(
@@ -234,9 +236,9 @@ class _Describer:
             )
 
     def _shown(self, configs: Iterable[EffectiveConfig]) -> tuple[DescribeConfigsResourceResult, ...]:
-        shown = tuple(_shown(config, self._request) for config in configs)
-        self._count += max(len(shown), 1)
-        return shown
+        results = tuple(_shown(config, self._request) for config in configs)
+        self._count += max(len(results), 1)
+        return results
 
 
 def _dynamic_configs(image: MetadataImage, kind: int, name: str) -> dict[str, str]:

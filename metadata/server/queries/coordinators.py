@@ -64,13 +64,13 @@ def find_coordinator_response(
     coordinators = tuple(_coordinator(image, request.key_type, key, viewpoint, permits) for key in keys)
     if version >= _KEYS_SINCE:
         return FindCoordinatorResponse(coordinators=coordinators)
-    (only,) = coordinators
+    (coordinator,) = coordinators
     return FindCoordinatorResponse(
-        error_code=only.error_code,
-        error_message=only.error_message,
-        node_id=only.node_id,
-        host=only.host,
-        port=only.port,
+        error_code=coordinator.error_code,
+        error_message=coordinator.error_message,
+        node_id=coordinator.node_id,
+        host=coordinator.host,
+        port=coordinator.port,
     )
 
 
