@@ -1,10 +1,10 @@
-"""A text stream that never blocks and never raises: the stdout and stderr of a node (shell).
+"""A text stream for a node's stdout and stderr that never blocks for long and never raises (shell).
 
-A thread writes the lines to the descriptor. If that is closed, full or not read, lines are dropped and counted, and one
-line reports their number when it works again. A writer waits a moment for its line, so that a line is normally out
-before the action that follows it, and survives a crash. That waiting has a small budget of time.
+A thread writes the lines to the file descriptor. If that is closed, full or not being read, lines are dropped, and
+their number is reported once it works again. A caller waits briefly for its line, within a small time budget, so
+that the line is normally written before the next action and survives a crash.
 
-Only the standard library is imported: the command installs it before anything else.
+This module imports only the standard library, because the command installs it before anything else.
 """
 
 import contextlib

@@ -79,8 +79,9 @@ class NodeCertificates:
             for name, tls in settings.items()
         }
         self.zookeeper = None if zookeeper is None else self._for_zookeeper(zookeeper)
-        """The TLS contexts for ZooKeeper, or None if TLS is off or the client must read the files for each
-        connection.
+        """The TLS contexts for ZooKeeper.
+
+        It is None if TLS is off, or if the client must read the files for each connection.
         """
         if self.zookeeper is not None:
             self.by_listener[_ZOOKEEPER] = self.zookeeper
@@ -91,7 +92,7 @@ class NodeCertificates:
         self._ignored: dict[int, dict[str, str]] = {}
 
     def login(self, listener: str | None = None) -> ClientLogin:
-        """How the node connects to a listener of other nodes; by default, to the controllers."""
+        """Returns the client security for a listener of other nodes, by default that of the controllers."""
         name = self._controller_listener if listener is None else listener
         return ClientLogin(self._clients[name], self.by_listener.get(name))
 
@@ -147,9 +148,7 @@ class NodeCertificates:
 
     @contextlib.contextmanager
     def _reporting_errors(self) -> Iterator[None]:
-        """Suppresses errors, logging each type once. The node continues, because the loaded certificates still
-        work.
-        """
+        """Suppresses errors and logs each type once, because the loaded certificates still work."""
         try:
             yield
         except Exception as error:  # noqa: BLE001  logged
@@ -178,9 +177,7 @@ class NodeCertificates:
         return use
 
     def _for_zookeeper(self, settings: TlsSettings) -> TlsContexts | None:
-        """Loads the TLS contexts for ZooKeeper. A failure only warns, because a controller serves without
-        ZooKeeper.
-        """
+        """Loads the TLS contexts for ZooKeeper. A failure only warns, because a controller can serve without it."""
         use = TlsUse(name=_ZOOKEEPER, connects=True)
         try:
             return TlsContexts(settings, use, reread=partial(self._reread_zookeeper, settings))

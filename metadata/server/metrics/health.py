@@ -24,7 +24,7 @@ def shutdown_check(*, stopping: bool) -> Checks:
 
 
 def report(probe: str, checks: Checks, only: str = "", query: str = "") -> tuple[HTTPStatus, str]:
-    """The status and the body for `/probe/only?query`."""
+    """Returns the HTTP status and the body for the request `/<probe>/<only>?<query>`."""
     if only:
         if only not in checks:
             return HTTPStatus.NOT_FOUND, f"No such check. /{probe} has: {', '.join(checks)}.\n"

@@ -1,7 +1,7 @@
 """The response to DescribeCluster: the brokers or the controllers (pure; KIP-700, KIP-919, KIP-1073).
 
-A client that asks a controller for brokers gets the same nodes as from Metadata there, including the active controller:
-only here controllers are listed as brokers.
+A client that asks a controller for brokers gets the same nodes as in that controller's Metadata response, which
+lists the active controller as a broker.
 """
 
 from typing import Final, assert_never

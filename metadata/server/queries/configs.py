@@ -1,7 +1,7 @@
 """The response to DescribeConfigs: the configs of resources, with values and sources (pure; KIP-133, KIP-226).
 
-Inherited values come from the file and the dynamic configs of the responding node. Only a node itself can describe its
-BROKER resource; controllers do so in the same way (KIP-919).
+Inherited values come from the responding node's static and dynamic configs. A running broker or controller
+describes its own BROKER resource (KIP-919).
 """
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
@@ -61,7 +61,7 @@ class DescribingNode:
     own_keys: Mapping[str, ConfigKey]
     """Keys that Kafka does not have: `type(config).own_keys()`."""
     observed: Callable[[], Mapping[str, str]] = dict
-    """Observations of the node, which a client can request by name like configs."""
+    """Returns status values of the node, which a client can request by name as read-only configs."""
     log_levels: Callable[[], Mapping[str, str]] | None = None
     """Returns the level of each logger. It is None if this node's levels can be neither listed nor changed."""
 
@@ -129,9 +129,7 @@ class _Describer:
         )
 
     def _check_permitted(self, kind: int, name: str) -> None:
-        """Checks DESCRIBE_CONFIGS. It runs first, so an unauthorized client cannot learn whether the resource
-        exists.
-        """
+        """Checks DESCRIBE_CONFIGS first, so that an unauthorized client cannot learn whether the resource exists."""
         resource = _AUTHORIZED_BY_NAME.get(kind, Resource.CLUSTER)
         acl_resource_name = CLUSTER_NAME if resource is Resource.CLUSTER else name
         if not self._permits(Operation.DESCRIBE_CONFIGS, resource, acl_resource_name):
