@@ -111,6 +111,6 @@ def _of_metadata(request: MetadataRequest, image: MetadataImage, authorizes: boo
 
 
 def _of_resource(resource: DescribeConfigsResource, image: MetadataImage) -> int:
-    of_kind = _PER_BROKER_RESOURCE if resource.resource_type == ResourceType.BROKER else _PER_RESOURCE
+    base_cost = _PER_BROKER_RESOURCE if resource.resource_type == ResourceType.BROKER else _PER_RESOURCE
     overrides = image.configs.of(resource.resource_type, resource.resource_name)
-    return of_kind + len(overrides) + len(resource.configuration_keys or ())
+    return base_cost + len(overrides) + len(resource.configuration_keys or ())

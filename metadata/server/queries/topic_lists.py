@@ -119,9 +119,9 @@ class TopicListFormat(Generic[_T]):
             yield b"".join(islice(rows, rows_left)) + after
 
     def _rows(self, view: PartitionView, page: Page) -> Iterator[bytes]:
-        def encode_sample(made_up: Page, kind: _RowKind) -> bytes:
+        def encode_sample(sample_page: Page, kind: _RowKind) -> bytes:
             _, statuses = kind
-            return self._encode_row(view.assuming(made_up.partition(0), statuses), made_up, 0)
+            return self._encode_row(view.assuming(sample_page.partition(0), statuses), sample_page, 0)
 
         encode = partial(self._encode_row, view)
         if not any(map(fits_a_source, page.patterns)):  # the statuses of wide rows would only cost time

@@ -92,26 +92,26 @@ class _Page:
                 DescribeTopicPartitionsResponseTopic(error_code=unknown_topic(name), name=name)
             )
             return True
-        shown, following = self._take(topic, first)
-        self._remaining -= len(shown)
-        self.topics.append(Topic(topic.name, topic.key, shown, len(shown)))
-        if following is not None:
-            self.next_cursor = Cursor(topic_name=name, partition_index=following)
-        return following is None
+        rows, next_index = self._take(topic, first)
+        self._remaining -= len(rows)
+        self.topics.append(Topic(topic.name, topic.key, rows, len(rows)))
+        if next_index is not None:
+            self.next_cursor = Cursor(topic_name=name, partition_index=next_index)
+        return next_index is None
 
     def _take(self, topic: TopicImage, first: int) -> tuple[Sequence[int], int | None]:
         """The rows of the partitions that fit on the page, and the index of the next one."""
         if topic.partition_count == len(topic.rows):  # no number is missing
             end = first + self._remaining
             return topic.rows[first:end], end if end < len(topic.rows) else None
-        shown: list[int] = []
+        rows: list[int] = []
         for index in range(first, len(topic.rows)):
             if topic.rows[index] == NO_ROW:
                 continue
-            if len(shown) == self._remaining:
-                return shown, index
-            shown.append(topic.rows[index])
-        return shown, None
+            if len(rows) == self._remaining:
+                return rows, index
+            rows.append(topic.rows[index])
+        return rows, None
 
 
 @cache

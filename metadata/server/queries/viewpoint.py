@@ -90,14 +90,18 @@ def visible_active_controller(image: MetadataImage, viewpoint: AtController) -> 
     On the quorum's own listener the voter endpoint always wins: it is known to work, and the registered one is not.
     """
     active = viewpoint.leader.leader_id
-    reached: Endpoint | BrokerEndpoint | None = viewpoint.leader.endpoint
+    leader_endpoint: Endpoint | BrokerEndpoint | None = viewpoint.leader.endpoint
     if active is None:
         return None
-    if reached is None or reached.name != viewpoint.listener_name:
+    if leader_endpoint is None or leader_endpoint.name != viewpoint.listener_name:
         registration = image.cluster.controllers.get(active)
         endpoint = None if registration is None else registration.listener(viewpoint.listener_name)
-        reached = endpoint or reached
-    return None if reached is None else VisibleNode(id=active, host=reached.host, port=reached.port)
+        leader_endpoint = endpoint or leader_endpoint
+    return (
+        None
+        if leader_endpoint is None
+        else VisibleNode(id=active, host=leader_endpoint.host, port=leader_endpoint.port)
+    )
 
 
 def visible_controllers(image: MetadataImage, viewpoint: AtController) -> tuple[VisibleNode, ...]:
