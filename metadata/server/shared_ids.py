@@ -1,14 +1,14 @@
 """Detects node ids that a controller and a broker use at the same time (pure).
 
-Controllers and brokers share one range of ids: both are replicas of the metadata log, and a broker does not follow a
-leader that has its own id. While that controller leads, the broker is fenced and its partitions have no leader.
+Controllers and brokers share one range of ids: both are replicas of the metadata log, and a broker does not follow
+a leader that has its own id. While that controller leads, the broker is fenced and its partitions have no leader.
 
-A registration alone does not make a controller: an imported log still has those of Kafka controllers. A node counts
-as a controller if it is a voter, or if it is registered as one and currently fetches with a directory that is not the
-broker's.
+A registration alone does not make a controller, because an imported log still has those of Kafka controllers. A
+node counts as a controller if it is a voter, or if it is registered as one and currently fetches with a directory
+that is not the broker's.
 
-A process of Apache Kafka in combined mode is one node: its controller and its broker have one id and one replica of the
-log. So only a controller of Quorate can never share its id with a broker.
+A Kafka process in combined mode is one node, whose controller and broker share an id and a log replica. The
+conflict therefore concerns only Quorate controllers.
 """
 
 import json
@@ -39,7 +39,7 @@ def controller_with(
     observers: Collection[ReplicaKey],
     kafkas_voters: Collection[int],
 ) -> str | None:
-    """Names the controller of Quorate that has the id of the broker with these directories; None if there is none."""
+    """Describes the Quorate controller that shares this broker's id, or returns None if there is none."""
     if node_id in kafkas_voters:
         return None
     if node_id in voters.voters:
@@ -123,7 +123,7 @@ def first_address(listeners: Iterable[HasAddress]) -> str:
 
 
 def observed(problems: Mapping[int, str]) -> str:
-    """The problems as the value of a config; those with the lowest ids, if not all of them fit."""
+    """Encodes the problems as a JSON config value. If not all fit, it keeps those with the lowest node ids."""
     fitting: dict[str, str] = {}
     size_bytes = 0
     for node_id in sorted(problems):

@@ -40,7 +40,8 @@ def in_small_batches(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
 
 
 def unwrapped(batches: Iterable[RecordBatch]) -> Iterator[RecordBatch]:
-    """Yields a complete snapshot in format 1 without Kafka's batches. Each batch takes a short step.
+    """Yields a complete snapshot in format 1, converting wrapped Kafka batches. Each yielded batch takes little
+    time.
 
     Raises:
         MalformedRecord: a record cannot be read.

@@ -70,7 +70,8 @@ def metadata_response(
 def unknown_names(
     image: MetadataImage, request: MetadataRequest, permits: Permits = permit_everything
 ) -> tuple[str, ...]:
-    """The requested topics that a broker may create automatically: valid, missing, and visible to the caller.
+    """Returns the requested topics that may be auto-created: those that are valid, missing and visible to the
+    caller.
 
     Kafka's internal topics are left to the brokers that use them: they need special configs, and a running coordinator
     keeps the partition count that it started with.

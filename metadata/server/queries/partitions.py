@@ -83,7 +83,7 @@ class PartitionView:
         ])  # fmt: skip
 
     def statuses(self, page: Page) -> bytes:
-        """A number for each replica of a page. This view treats replicas with the same number alike."""
+        """Returns a status code for each replica in a page, as an index into `_STATUSES`."""
         brokers = unpack(f">{len(page.directories)}i", page.brokers)
         try:
             return bytes(map(self._statuses.__getitem__, zip(brokers, page.directories, strict=True)))
@@ -96,7 +96,9 @@ class PartitionView:
             return self.statuses(page)
 
     def assuming(self, partition: PartitionRegistration, statuses: bytes) -> "PartitionView":
-        """A view in which the replicas of a made-up partition have these statuses."""
+        """Returns a view in which the replicas of a sample partition have these statuses, to derive a byte
+        template.
+        """
         view = PartitionView(MetadataImage.EMPTY, self._viewpoint)
         for replica, directory, status in zip(
             partition.replicas, partition.directories, statuses, strict=True
