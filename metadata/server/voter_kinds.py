@@ -29,7 +29,7 @@ class Fetchers:
     in_kafkas_form: frozenset[ReplicaKey] = frozenset()
     in_any_form: frozenset[ReplicaKey] = frozenset()
     joining: frozenset[NodeId] = frozenset()
-    """Controllers of Kafka that may become voters at any moment, because a request to add them is under way."""
+    """The Kafka controllers that may become voters at any moment, because a request to add them is in progress."""
 
 
 NO_FETCHERS: Final = Fetchers()
@@ -79,5 +79,5 @@ def of_kafka(kinds: Mapping[NodeId, VoterKind]) -> list[NodeId]:
 
 
 def is_mixed(kinds: Mapping[NodeId, VoterKind]) -> bool:
-    """Tells whether the next leader may be Kafka's. An unknown voter counts, because caution only costs speed."""
+    """Whether the next leader may be a Kafka controller. An unknown voter counts, because that only costs speed."""
     return any(kind is not VoterKind.QUORATE for kind in kinds.values())
