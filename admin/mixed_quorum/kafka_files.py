@@ -67,7 +67,7 @@ class KafkaFile:
         text = self.texts.get(key, "")
         if text is None:
             raise Refused(
-                f"The value of {key} is not at hand.",
+                f"The value of {key} is not available.",
                 where=str(self.path),
                 why="it has a ${…} that no config provider replaces here",
                 remedy="run the command with the files and the environment of that controller, or write the value out",
@@ -157,7 +157,7 @@ def read_kafka_file(path: pathlib.Path) -> KafkaFile:
     else:
         return attrs.evolve(file, node_id=int(ids[0]))
     raise Refused(
-        "This is not the file of one of Kafka's controllers.",
+        "This is not the configuration of a Kafka controller.",
         where=str(path),
         why=why,
         remedy="name the .properties file with which that controller starts. If it gets keys from --override or from "
@@ -255,7 +255,7 @@ def _check_place(kafka: KafkaFile, location: Place, names: Sequence[str]) -> Non
         raise WrongUsage(
             f"Node {kafka.node_id} is a broker too.",
             where=str(kafka.path),
-            why="Quorate's controller cannot share an id with a broker",
+            why="a Quorate controller cannot share an id with a broker",
             remedy="add --node-id with an unused id, and --address HOST:PORT",
         )
     if has_new_id and not location.addresses:

@@ -36,7 +36,7 @@ def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partition
     elif mount_point(beside) == volume:
         return beside
     elif has_partitions:
-        why = "it is a mount point, and Kafka's broker would take a folder inside it for a partition"
+        why = "it is a mount point, and the Kafka broker would take a folder inside it for a partition"
     else:
         return kafka_dir / f"quorate-{node_id}"
     raise WrongUsage(

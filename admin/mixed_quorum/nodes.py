@@ -117,7 +117,7 @@ def unasked(nodes: Iterable[DescribedNode]) -> Iterator[Incompatibility]:
                 VoterSeverity.UNKNOWN,
                 f"Controller {node.node_id} did not describe its settings: {node.error.rstrip('.')}.",
                 why="it may have settings that differ, or that Quorate does not support",
-                remedy="give its file to `quorate quorum check-controller` with --kafka-config, or use a login that "
+                remedy="give its config to `quorate quorum check-controller` with --kafka-config, or use a user that "
                 "may describe the cluster's configs",
             )
 
@@ -153,7 +153,7 @@ def id_and_address_findings(
             "new-address",
             VoterSeverity.WARNING,
             f"Voter {node_id} is at {Address(known.host, known.port)}, and its replacement advertises {address}.",
-            why="Kafka's brokers look for a new leader only at their bootstrap servers",
+            why="Kafka brokers look for a new leader only at their bootstrap servers",
             remedy=f"put {known} into advertised.listeners, or add the new address to "
             "controller.quorum.bootstrap.servers of all nodes. A standby needs an unused node.id",
         )

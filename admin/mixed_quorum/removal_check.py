@@ -143,17 +143,17 @@ def _rejoining(
     if controller is not None and not has_successor:
         if controller.joins_again:
             yield _Harm(
-                what=f"Kafka's controller {removed.id} has {AUTO_JOIN}, so it would join again at once.",
-                remedy="remove that key from its file, and restart it while the other voters are a majority",
+                what=f"Kafka controller {removed.id} has {AUTO_JOIN}, so it would join again at once.",
+                remedy="remove that key from its configuration, and restart it while the other voters are a majority",
                 is_certain=True,
             )
     elif controller is not None and controller.is_kafkas:
         return  # a rollback
     elif any(node.joins_again for node in controllers.values()):
         yield _Harm(
-            what=f"Kafka's controllers have {AUTO_JOIN}. If the former voter {removed.id} is one of them, it takes "
+            what=f"Kafka controllers have {AUTO_JOIN}. If the former voter {removed.id} is one of them, it takes "
             "its vote back whenever it runs.",
-            remedy="remove that key from its file, or disable its service",
+            remedy="remove that key from its configuration, or disable its service",
         )
 
 

@@ -16,7 +16,7 @@ def spelling_findings(image: MetadataImage) -> Iterator[Incompatibility]:
         yield Incompatibility(
             "acl-host",
             VoterSeverity.WARNING,
-            f"The ACLs of these hosts apply only on Quorate's controllers: {_listed(hosts)}.",
+            f"The ACLs of these hosts apply only on Quorate controllers: {_listed(hosts)}.",
             why="Kafka matches an IPv6 address only as Java spells it",
             remedy="remove them, or add them again with all eight groups, such as 0:0:0:0:0:0:0:1",
         )
@@ -25,7 +25,7 @@ def spelling_findings(image: MetadataImage) -> Iterator[Incompatibility]:
         yield Incompatibility(
             "scram-name",
             VoterSeverity.WARNING,
-            f"These users cannot log in by SCRAM at Quorate's controllers: {_listed(users)}.",
+            f"These users cannot authenticate with SCRAM to Quorate controllers: {_listed(users)}.",
             why="Quorate normalizes a name by SASLprep, and Kafka does not",
             remedy="if they connect to controllers, give them names in ASCII",
         )

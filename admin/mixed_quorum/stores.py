@@ -79,7 +79,7 @@ def _java_pem(store: Store) -> bytes:
     def number(size: int) -> int:
         digits = stream.read(size)
         if len(digits) < size:
-            raise ValueError("the store is cut short")
+            raise ValueError("the store is truncated")
         return int.from_bytes(digits)
 
     def certificate() -> str:

@@ -190,7 +190,7 @@ def _wrong_process(survey: _Survey) -> str | None:
         if former is not None and _is_running(joining, former, survey.report):
             advice = survey.report.instead_of_stop(key.id) or "stop it first"
             return f"the former voter {former} still runs there; {advice}"
-        return "the process there is another controller of Kafka" if joining.has_another_id else None
+        return "the process there is another Kafka controller" if joining.has_another_id else None
     identity = (joining.versions.replica_id, joining.versions.replica_directory_id)
     if identity != (key.id, key.directory_id):
         return f"the process there is node {identity[0]} with the directory id {uuid_to_text(identity[1])}, not {key}"
@@ -213,9 +213,9 @@ def _denials(survey: _Survey) -> Iterator[Incompatibility]:
     if joining.kind is not Kind.QUORATE or joining.versions is None:
         return
     if joining.versions.denies_voters:
-        yield denied_voters(joining.node_id, "Kafka's voters")
+        yield denied_voters(joining.node_id, "Kafka voters")
     elif joining.is_denied and any(kafka.texts is not None for kafka in survey.of_kind(Kind.KAFKA)):
-        yield denied_voters(joining.node_id, "this client, which Kafka's controllers admit")
+        yield denied_voters(joining.node_id, "this client, which Kafka controllers admit")
 
 
 def _undescribed(survey: _Survey) -> str | None:
@@ -262,7 +262,7 @@ def _unknown_kinds() -> Incompatibility:
         "not-asked",
         VoterSeverity.UNKNOWN,
         "No voter responded to this client, so the new voter was not checked.",
-        why="if a voter is Kafka's, their settings may differ",
+        why="if a voter runs Kafka, their settings may differ",
         remedy="in that case, run `quorate quorum check-controller` on the new controller's host",
     )
 
@@ -272,7 +272,7 @@ def _earlier_release(node_id: int) -> Incompatibility:
         "earlier-release",
         VoterSeverity.NO_VOTE,
         f"Controller {node_id} runs Quorate 0.3.0 or earlier.",
-        why="it cannot follow a leader of Kafka",
+        why="it cannot follow a Kafka leader",
         remedy="upgrade it first",
     )
 
