@@ -88,7 +88,7 @@ class KafkaFile:
         is_known = all(self.texts.get(key, "") is not None for key in ("log.dirs", "log.dir"))
         if "broker" not in self.listed("process.roles") or not is_known:
             return False
-        return any(directory.is_relative_to(os.path.realpath(own)) for own in self.log_directories)
+        return any(directory.is_relative_to(os.path.realpath(log_dir)) for log_dir in self.log_directories)
 
 
 @attrs.frozen(kw_only=True)
@@ -194,28 +194,32 @@ def write_from(
         Refused: the file exists.
         WrongUsage: `location` does not fit.
     """
-    own = _own_keys(kafka, path, location)
-    own |= _equivalent_keys(kafka)
+    overrides = _own_keys(kafka, path, location)
+    overrides |= _equivalent_keys(kafka)
     if accepted:
-        own[ACCEPTED] = ",".join(accepted)
+        overrides[ACCEPTED] = ",".join(accepted)
     dropped = {key: why for key, why in _REPLACED_BECAUSE.items() if key in kafka.written}
-    if "advertised.listeners" in kafka.written and "advertised.listeners" not in own:
+    if "advertised.listeners" in kafka.written and "advertised.listeners" not in overrides:
         dropped["advertised.listeners"] = "listeners has the controller's address"
-    values = own | {key: text for key, text in kafka.written.items() if key not in own and key not in dropped}
+    values = overrides | {
+        key: text for key, text in kafka.written.items() if key not in overrides and key not in dropped
+    }
     dropped |= _without_effect(values)
-    dropped |= {key: f"{own_key} has its value" for key, own_key in OWN_LIMITS.items() if own_key in own}
-    kept = {key: text for key, text in values.items() if key not in dropped}
+    dropped |= {
+        key: f"{own_key} has its value" for key, own_key in OWN_LIMITS.items() if own_key in overrides
+    }
+    retained_values = {key: text for key, text in values.items() if key not in dropped}
     as_text = toml_text if path.suffix.lower() == ".toml" else properties_text
     comment = (
         f"Written by `quorate quorum check-controller` from {str(kafka.path)!a}. It may contain passwords."
     )
-    _create(path, as_text(kept, [comment]))
-    changed = {key: value for key, value in own.items() if value != kafka.written.get(key, "").strip()}
+    _create(path, as_text(retained_values, [comment]))
+    changed = {key: value for key, value in overrides.items() if value != kafka.written.get(key, "").strip()}
     return WrittenFile(
         source=kafka.path,
         changed=changed,
         dropped=dict(sorted(dropped.items())),
-        directory=pathlib.Path(own[_DIRECTORY]),
+        directory=pathlib.Path(overrides[_DIRECTORY]),
         lacks_host=not location.addresses and any(map(_lacks_host, _advertised(kafka, location))),
     )
 
@@ -234,7 +238,7 @@ def _own_keys(kafka: KafkaFile, path: pathlib.Path, location: Place) -> dict[str
         advertised = _advertised(kafka, location)
         if advertised == listeners and "advertised.listeners" not in kafka.written:
             advertised = []
-    own = {
+    values = {
         "process.roles": "controller",
         "node.id": str(node_id),
         "listeners": ",".join(listeners),
@@ -246,7 +250,7 @@ def _own_keys(kafka: KafkaFile, path: pathlib.Path, location: Place) -> dict[str
         if location.directory
         else _new_directory(kafka, path, node_id),
     }
-    return {key: value for key, value in own.items() if value}
+    return {key: value for key, value in values.items() if value}
 
 
 def _check_place(kafka: KafkaFile, location: Place, names: Sequence[str]) -> None:
@@ -280,15 +284,19 @@ def _advertised(kafka: KafkaFile, location: Place) -> list[str]:
     Kafka would use its machine's canonical name there, and Quorate the short one, which other hosts may not resolve.
     """
     names = [name.upper() for name in kafka.listed(_NAMES)]
-    known = location.logged or _static_endpoints(kafka, names[0])
+    voter_endpoints = location.logged or _static_endpoints(kafka, names[0])
     advertised = []
     for name in names:
-        given = _of_listeners(kafka, "advertised.listeners", [name])
-        for member in given or _of_listeners(kafka, "listeners", [name]):
-            if known and _lacks_host(member):
-                on_same_host = Endpoint(name, known[0].host, int(member.rpartition(":")[2]))
+        configured = _of_listeners(kafka, "advertised.listeners", [name])
+        for member in configured or _of_listeners(kafka, "listeners", [name]):
+            if voter_endpoints and _lacks_host(member):
+                on_same_host = Endpoint(name, voter_endpoints[0].host, int(member.rpartition(":")[2]))
                 advertised.append(
-                    str(next((endpoint for endpoint in known if endpoint.name == name), on_same_host))
+                    str(
+                        next(
+                            (endpoint for endpoint in voter_endpoints if endpoint.name == name), on_same_host
+                        )
+                    )
                 )
             else:
                 advertised.append(member)

@@ -24,17 +24,17 @@ def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partition
         WrongUsage: there is none.
     """
     kafka_dir = Path(os.path.realpath(kafka_dir))
-    beside = Path(f"{kafka_dir}-quorate-{node_id}")
+    sibling = Path(f"{kafka_dir}-quorate-{node_id}")
     is_for_unit = file.absolute() == UNIT_FILE
     if not os.path.isdir(kafka_dir):
-        return UNIT_DIRECTORY if is_for_unit else beside
+        return UNIT_DIRECTORY if is_for_unit else sibling
     volume = mount_point(kafka_dir)
     if is_for_unit:
         if mount_point(UNIT_DIRECTORY) == volume:
             return UNIT_DIRECTORY
         why = f"the unit quorate@controller writes only in {UNIT_DIRECTORY}, which is on another volume"
-    elif mount_point(beside) == volume:
-        return beside
+    elif mount_point(sibling) == volume:
+        return sibling
     elif has_partitions:
         why = "it is a mount point, and the Kafka broker would take a folder inside it for a partition"
     else:

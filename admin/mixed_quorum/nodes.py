@@ -127,8 +127,8 @@ def id_and_address_findings(
 ) -> Iterator[Incompatibility]:
     """Judges the id and the advertised address of a new controller against the voters."""
     node_id = settings.node_id
-    known = report.endpoints.get(node_id) if node_id in report.voters else None
-    if known is None and not voting and settings.values[AUTO_JOIN] == "true":
+    voter_endpoint = report.endpoints.get(node_id) if node_id in report.voters else None
+    if voter_endpoint is None and not voting and settings.values[AUTO_JOIN] == "true":
         yield Incompatibility(
             "auto-join",
             VoterSeverity.WARNING,
@@ -148,12 +148,12 @@ def id_and_address_findings(
                 why="no voter and no broker would reach it",
                 remedy="give it its own address in listeners and advertised.listeners",
             )
-    if known is not None and Address(known.host, known.port) != address:
+    if voter_endpoint is not None and Address(voter_endpoint.host, voter_endpoint.port) != address:
         yield Incompatibility(
             "new-address",
             VoterSeverity.WARNING,
-            f"Voter {node_id} is at {Address(known.host, known.port)}, and its replacement advertises {address}.",
+            f"Voter {node_id} is at {Address(voter_endpoint.host, voter_endpoint.port)}, and its replacement advertises {address}.",
             why="Kafka brokers look for a new leader only at their bootstrap servers",
-            remedy=f"put {known} into advertised.listeners, or add the new address to "
+            remedy=f"put {voter_endpoint} into advertised.listeners, or add the new address to "
             "controller.quorum.bootstrap.servers of all nodes. A standby needs an unused node.id",
         )

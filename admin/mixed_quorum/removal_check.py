@@ -106,13 +106,13 @@ async def check_removal(
             others = {id: endpoint for id, endpoint in registered.items() if id not in endpoints}
             controllers |= await _ask(session, _addresses(others))
             endpoints |= others
-    harms = list(_rejoining(removed, controllers, has_successor=keeps_address))
+    risks = list(_rejoining(removed, controllers, has_successor=keeps_address))
     if not keeps_address:
         addresses = _places(report, endpoints, controllers)
         reachable = [address for id in report.voters if id != removed.id for address in addresses.get(id, ())]
         reachable += [Address(endpoint.host, endpoint.port) for endpoint in added]
         # The removal of a stopped voter takes nothing from the brokers.
-        known = (
+        controller_addresses = (
             [address for own in addresses.values() for address in own] if removed.id in controllers else []
         )
         brokers, unasked = await _brokers(session, report, removed, controllers)
@@ -121,15 +121,15 @@ async def check_removal(
         doubtful = [node.servers for node in brokers.values() if set(node.servers).isdisjoint(reachable)]
         unknown = {server for servers in doubtful for server in servers}.difference(*addresses.values())
         reachable += await _leading_to(session, unknown, remaining)
-        harms += [*await _stranded(brokers, reachable, known), *unasked]
-    certain = [harm for harm in harms if harm.is_certain]
+        risks += [*await _stranded(brokers, reachable, controller_addresses), *unasked]
+    certain = [harm for harm in risks if harm.is_certain]
     if certain and not force:
         raise Refused(
             f"Controller {removed.id} cannot leave the voters yet; nothing was changed.",
             why="\n".join(harm.what for harm in certain),
             remedy="\n".join([*(harm.remedy for harm in certain), "--force proceeds anyway"]),
         )
-    return [f"{harm.what} What to do: {harm.remedy}." for harm in harms]
+    return [f"{harm.what} What to do: {harm.remedy}." for harm in risks]
 
 
 def _rejoining(
@@ -194,16 +194,20 @@ async def _leading_to(
 
 
 async def _stranded(
-    brokers: Mapping[int, _Node], left: Collection[Address], known: Collection[Address]
+    brokers: Mapping[int, _Node], remaining: Collection[Address], controller_addresses: Collection[Address]
 ) -> list[_Harm]:
     """Finds the brokers without a server in `left`. That is certain if all their servers are `known`."""
     doubtful = {
-        id: node for id, node in brokers.items() if node.servers and set(node.servers).isdisjoint(left)
+        id: node for id, node in brokers.items() if node.servers and set(node.servers).isdisjoint(remaining)
     }
     if not doubtful:
         return []
     spellings = await _spellings(
-        {*left, *known, *(server for node in doubtful.values() for server in node.servers)}
+        {
+            *remaining,
+            *controller_addresses,
+            *(server for node in doubtful.values() for server in node.servers),
+        }
     )
 
     def is_among(server: Address, addresses: Iterable[Address]) -> bool:
@@ -211,7 +215,7 @@ async def _stranded(
 
     ids_by_servers: dict[tuple[Address, ...], list[int]] = {}
     for id, node in sorted(doubtful.items()):
-        if not any(is_among(server, left) for server in node.servers):
+        if not any(is_among(server, remaining) for server in node.servers):
             ids_by_servers.setdefault(tuple(node.servers), []).append(id)
     return [
         _Harm(
@@ -219,7 +223,7 @@ async def _stranded(
             f"{', '.join(map(str, servers))}. A broker looks for the leader there.",
             remedy=_ADD_SERVERS,
             is_certain=any(brokers[id].is_kafkas for id in ids)
-            and all(is_among(server, known) for server in servers),
+            and all(is_among(server, controller_addresses) for server in servers),
         )
         for servers, ids in ids_by_servers.items()
     ]
@@ -259,11 +263,11 @@ async def _brokers(
     if addresses is not None:
         ids &= addresses.keys()
         brokers = await _ask(session, {id: addresses[id] for id in ids})
-    silent = sorted(ids - brokers.keys())
-    if not silent:
+    unresponsive_ids = sorted(ids - brokers.keys())
+    if not unresponsive_ids:
         return combined | brokers, []
     unasked = _Harm(
-        what=f"The bootstrap servers of node {listed(silent)} were not checked: this client cannot ask for them.",
+        what=f"The bootstrap servers of node {listed(unresponsive_ids)} were not checked: this client cannot ask for them.",
         remedy=f"make sure that {_SERVERS} of each broker names a remaining voter",
     )
     return combined | brokers, [unasked]

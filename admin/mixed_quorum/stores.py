@@ -34,8 +34,8 @@ def settings_with_stores(node_id: int, texts: Texts, *, is_kafka: bool) -> Compa
     visible = {key: text or "" for key, text in in_effect(texts, is_kafka=is_kafka).items()}
     listeners = {}
     for name, listener in settings.listeners.items():
-        given = SecurityValues(visible, lambda _key, _why: None, listener_prefix(name))
-        tls = with_stores(TlsSettings(), given)
+        security_values = SecurityValues(visible, lambda _key, _why: None, listener_prefix(name))
+        tls = with_stores(TlsSettings(), security_values)
         values = dict(listener.values)
         if AUTHORITIES in values:
             trusted = _certificates(TlsSettings(trusted=tls.trusted))

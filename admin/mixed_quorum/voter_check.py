@@ -56,14 +56,14 @@ class _Survey:
 
 
 async def wait_for_observer(
-    session: Session, report: VoterReport, node_id: int, given: Address | None
+    session: Session, report: VoterReport, node_id: int, explicit_address: Address | None
 ) -> VoterReport:
     """Returns the leader's report once a controller that is starting beside Kafka's has fetched, or at the timeout.
 
     Without a node of Kafka, and while the voter with that id still runs, there is nothing to wait for.
     """
-    known = report.endpoints.get(node_id)
-    address = given or (None if known is None else Address(known.host, known.port))
+    endpoint = report.endpoints.get(node_id)
+    address = explicit_address or (None if endpoint is None else Address(endpoint.host, endpoint.port))
     deadline = trio.current_time() + session.timeout_ms / 1000
     while address is not None and not report.is_ensemble and trio.current_time() < deadline:
         if any(key.id == node_id and key in report.fetching for key in report.observers):
@@ -85,9 +85,11 @@ def _is_running(node: DescribedNode, voter: ReplicaKey, report: VoterReport) -> 
     if node.versions is None:
         return False
     if node.kind is Kind.KAFKA:
-        known = report.endpoints.get(voter.id)
+        endpoint = report.endpoints.get(voter.id)
         return (
-            voter in report.fetching and known is not None and Address(known.host, known.port) == node.address
+            voter in report.fetching
+            and endpoint is not None
+            and Address(endpoint.host, endpoint.port) == node.address
         )
     return node.versions.replica_directory_id == voter.directory_id
 

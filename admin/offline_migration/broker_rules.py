@@ -205,15 +205,17 @@ def _check_deletions(
 ) -> None:
     """Warns about DELETE permission on the cluster, which allows deleting every topic only in KRaft mode."""
     of_cluster = [acl for acl in acls if acl.resource_type == Resource.CLUSTER]
-    who = sorted(
+    principals = sorted(
         {
             acl.principal
             for acl in of_cluster
             if acl.permission_type == Permission.ALLOW and acl.operation in (Operation.ALL, Operation.DELETE)
         }
     )
-    if who:
-        message = f"{', '.join(who)!r:.200} may delete every topic in KRaft mode, by an ACL of the cluster"
+    if principals:
+        message = (
+            f"{', '.join(principals)!r:.200} may delete every topic in KRaft mode, by an ACL of the cluster"
+        )
         remedy = "If that is too much, replace that ACL by one for each other operation"
     elif not of_cluster and old.is_on("allow.everyone.if.no.acl.found"):
         message = "Every user may delete every topic in KRaft mode, despite its ACLs: the cluster resource has no ACL"

@@ -128,13 +128,13 @@ class BrokerCheck:
             is_known = not synonyms.isdisjoint(self._wanted) or (
                 self._knows_file and bool(synonyms) and (name in running.given or name in _RETENTION)
             )
-            wanted = effective_topic_value(name, {}, self._node) if is_known else None
+            expected = effective_topic_value(name, {}, self._node) if is_known else None
             if (
-                wanted is not None
+                expected is not None
                 and synonyms.isdisjoint(self._skipped)
-                and _of_topic(name, wanted) != _of_topic(name, value)
+                and _of_topic(name, expected) != _of_topic(name, value)
             ):
-                yield f"topic {topic}: {name} is {value} on broker {self._id} instead of {wanted}"
+                yield f"topic {topic}: {name} is {value} on broker {self._id} instead of {expected}"
 
     def may_delete(self, overrides: Mapping[str, str]) -> bool:
         """Whether the old broker's retention applied to a topic."""
@@ -170,15 +170,15 @@ def controller_differences(
     manifest: Manifest, controllers: Mapping[int, Running], accepted: Collection[str]
 ) -> tuple[int, list[str]]:
     """Compares the controllers' configs with the old brokers'. Returns the number of values and the differences."""
-    olds = [manifest.old_config(broker) for broker in manifest.brokers if broker.config is not None]
-    new = [server_properties.carried(old, manifest.target) for old in olds]
-    wanted = controller_config.shared(new, FindingCollector(frozenset()))
-    before = ComparedSettings.of(-1, wanted)
-    keys = _OF_CONTROLLERS - {*accepted, *(key for key, value in known(wanted).items() if "${" in value)}
+    old_configs = [manifest.old_config(broker) for broker in manifest.brokers if broker.config is not None]
+    new = [server_properties.carried(old, manifest.target) for old in old_configs]
+    expected = controller_config.shared(new, FindingCollector(frozenset()))
+    before = ComparedSettings.of(-1, expected)
+    keys = _OF_CONTROLLERS - {*accepted, *(key for key, value in known(expected).items() if "${" in value)}
     if not manifest.tokens:
         keys -= {TOKEN_SECRET}
     compared, differences = 0, list[str]()
-    for id, running in controllers.items() if olds else ():
+    for id, running in controllers.items() if old_configs else ():
         texts = {key: running.values.get(key) for key in running.given}
         texts[AUTHORIZER] = before.values[AUTHORIZER]
         compared += len(keys)

@@ -45,33 +45,33 @@ def converted_configs(
         else (Category.BROKER_CONFIGS, paths.broker_config(name))
     )
     prefix = "" if kind == TOPIC else "log."
-    kept = dict(settings)
+    converted = dict(settings)
     for key in settings:
         if not _is_dropped(kind, key, prefix, target):
             continue
-        value = kept.pop(key)
-        heirs = [
+        value = converted.pop(key)
+        successor_keys = [
             prefix + successor
             for successor in _SUCCESSORS
-            if key == prefix + _DIFFERENCE and prefix + successor not in kept
+            if key == prefix + _DIFFERENCE and prefix + successor not in converted
         ]
-        kept.update(dict.fromkeys(heirs, value))
-        if heirs:
-            issues.warn(category, path, "config-renamed", f"{key} becomes {' and '.join(heirs)}", "")
+        converted.update(dict.fromkeys(successor_keys, value))
+        if successor_keys:
+            issues.warn(category, path, "config-renamed", f"{key} becomes {' and '.join(successor_keys)}", "")
         else:
             message = f"{key} is dropped: Kafka {target} in KRaft mode does not use it"
             issues.warn(category, path, "config-dropped", message, "")
     if kind != TOPIC:
-        for key in [key for key in kept if is_for_the_file(name, key)]:
-            del kept[key]
+        for key in [key for key in converted if is_for_the_file(name, key)]:
+            del converted[key]
             issues.warn(category, path, "config-to-file", f"{key} moves into the brokers' new files", "")
-        if target is Target.KAFKA_4_4 and JMX_REPORTER not in kept.get("metric.reporters", JMX_REPORTER):
-            kept["metric.reporters"] = ",".join(
-                filter(None, (kept["metric.reporters"].strip(), JMX_REPORTER))
+        if target is Target.KAFKA_4_4 and JMX_REPORTER not in converted.get("metric.reporters", JMX_REPORTER):
+            converted["metric.reporters"] = ",".join(
+                filter(None, (converted["metric.reporters"].strip(), JMX_REPORTER))
             )
             message = "metric.reporters gets JmxReporter: Kafka 4 has JMX only if it is listed"
             issues.warn(category, path, "config-changed", message, "")
-    for why in _rejections(kind, name, kept, target):
+    for why in _rejections(kind, name, converted, target):
         remedy = (
             "Change or delete the config with kafka-configs while the old cluster runs, or with "
             "Kafka's zookeeper-shell. A broker's read-only key belongs in its server.properties"
@@ -80,7 +80,7 @@ def converted_configs(
     for key in ("remote.storage.enable", VENDORS_TIERING) if kind == TOPIC else ():
         if is_true(settings.get(key)):
             block_tiered_storage(issues, path, f"The topic {name}", key)
-    return kept
+    return converted
 
 
 def block_tiered_storage(issues: FindingCollector, where: str, who: str, key: str) -> None:
