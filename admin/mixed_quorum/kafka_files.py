@@ -59,7 +59,7 @@ class KafkaFile:
     """The values that Kafka uses. None: a config provider has the value, and cannot be asked here."""
 
     def listed(self, key: str) -> list[str]:
-        """Returns the members of a list.
+        """Returns the entries of a comma-separated setting.
 
         Raises:
             Refused: its value is not at hand.
@@ -185,7 +185,8 @@ def _provided(raw: RawSettings, key: str) -> str | None:
 def write_from(
     kafka: KafkaFile, path: pathlib.Path, location: Place, accepted: Sequence[str] = ()
 ) -> WrittenFile:
-    """Creates the file of a controller of Quorate that behaves like Kafka's. Only its owner can read it.
+    """Writes a Quorate controller configuration that is equivalent to the Kafka controller's. Only its owner can
+    read it.
 
     A key that asks for a protection which Quorate cannot give, such as a Java authorizer, is kept. The controller then
     refuses to start, and does not run without that protection.
@@ -225,7 +226,7 @@ def write_from(
 
 
 def _own_keys(kafka: KafkaFile, path: pathlib.Path, location: Place) -> dict[str, str]:
-    """Returns the keys that say who and where the controller is. A broker's listeners are left out."""
+    """Returns the settings for the new controller's id, addresses and directory. A broker's listeners are left out."""
     names = [name.upper() for name in kafka.listed(_NAMES)]
     _check_place(kafka, location, names)
     node_id = kafka.node_id if location.node_id is None else location.node_id
@@ -274,7 +275,7 @@ def _check_place(kafka: KafkaFile, location: Place, names: Sequence[str]) -> Non
 
 
 def _of_listeners(kafka: KafkaFile, key: str, names: Sequence[str]) -> list[str]:
-    """Returns the members of a list that begin with one of these names and a colon."""
+    """Returns the entries of a list setting that belong to these listeners."""
     return [member for member in kafka.listed(key) if member.partition(":")[0].strip().upper() in names]
 
 
@@ -327,7 +328,7 @@ def _new_directory(kafka: KafkaFile, path: pathlib.Path, node_id: int) -> str:
 
 
 def _equivalent_keys(kafka: KafkaFile) -> dict[str, str]:
-    """Returns the keys that Quorate needs in order to do what Kafka does, where it reads the same file differently."""
+    """Returns the extra settings that make Quorate behave like Kafka where the two interpret a key differently."""
     original = ComparedSettings.of(kafka.node_id, kafka.texts)
     copied = ComparedSettings.of(kafka.node_id, kafka.texts, is_kafka=False)
     keys = {own: original.values[key] for key, own in OWN_LIMITS.items() if not original.has_default(key)}
@@ -339,7 +340,7 @@ def _equivalent_keys(kafka: KafkaFile) -> dict[str, str]:
 
 
 def _without_effect(values: Mapping[str, str]) -> dict[str, str]:
-    """Returns the keys of which the controller would warn at each start that it ignores them, with its reasons."""
+    """Returns the keys that the controller would ignore with a warning at each start, and the reason for each."""
     reader = Reader(RawSettings.of(values))
     for _, declared in settings_of(ControllerConfig):
         reader.read(declared)

@@ -18,7 +18,7 @@ UNIT_DIRECTORY: Final = Path("/var/lib/quorate/controller")
 
 
 def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partitions: bool) -> Path:
-    """Returns the first suitable directory on the volume of Kafka's. `file` is the new controller's configuration.
+    """Chooses a directory on the same volume as Kafka's metadata log. `file` is the new controller's configuration.
 
     Raises:
         WrongUsage: there is none.
@@ -48,7 +48,7 @@ def choose_directory(kafka_dir: Path, file: Path, node_id: int, *, has_partition
 
 
 def unit_advice(file: Path, directory: Path) -> Iterator[str]:
-    """Yields the lines that say what the shipped unit needs to run this file; none if it does so as it is."""
+    """Yields the overrides that the shipped systemd unit needs for this configuration, if any."""
     lines = []
     if file.absolute() != UNIT_FILE:
         lines += ["ExecStart=", f"ExecStart=/opt/quorate/bin/quorate controller start {_quoted(file)}"]

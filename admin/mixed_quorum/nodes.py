@@ -36,9 +36,9 @@ class DescribedNode:
     texts: Texts | None = attrs.field(default=None, repr=False)
     """The settings in a Kafka controller's configuration."""
     report: NodeReport | None = None
-    """The report of Quorate's controller; earlier releases have none."""
+    """A Quorate controller's report. Earlier releases send none."""
     error: str | None = None
-    """Why it has not described its settings."""
+    """The reason why the node's settings are unavailable."""
     is_denied: bool = False
     """Whether `error` is an authorization failure of this client."""
     has_another_id: bool = False
@@ -125,7 +125,7 @@ def unasked(nodes: Iterable[DescribedNode]) -> Iterator[Incompatibility]:
 def id_and_address_findings(
     settings: ComparedSettings, address: Address, report: VoterReport, *, voting: bool
 ) -> Iterator[Incompatibility]:
-    """Judges the id and the advertised address of a new controller against the voters."""
+    """Checks a new controller's id and advertised address against those of the voters."""
     node_id = settings.node_id
     voter_endpoint = report.endpoints.get(node_id) if node_id in report.voters else None
     if voter_endpoint is None and not voting and settings.values[AUTO_JOIN] == "true":

@@ -196,7 +196,9 @@ async def _leading_to(
 async def _stranded(
     brokers: Mapping[int, _Node], remaining: Collection[Address], controller_addresses: Collection[Address]
 ) -> list[_Harm]:
-    """Finds the brokers without a server in `left`. That is certain if all their servers are `known`."""
+    """Finds the brokers with no bootstrap server in `remaining`. The risk is certain for a Kafka broker whose
+    servers are all in `controller_addresses`.
+    """
     doubtful = {
         id: node for id, node in brokers.items() if node.servers and set(node.servers).isdisjoint(remaining)
     }
@@ -247,9 +249,9 @@ async def _spellings(addresses: Collection[Address]) -> dict[Address, set[Addres
 async def _brokers(
     session: Session, report: VoterReport, removed: ReplicaKey, controllers: Mapping[int, _Node]
 ) -> tuple[dict[int, _Node], list[_Harm]]:
-    """Asks the brokers that will have no vote, and reports those that do not tell.
+    """Fetches the settings of the brokers that will not be voters, and reports those that do not respond.
 
-    Only those that fetch count: the copy of a cluster has the original's registrations.
+    Only brokers that fetch the log count, because a cloned cluster still has the original's registrations.
     """
     ids = {key.id for key in report.observers if key in report.fetching and key.id not in report.voters}
     combined = {

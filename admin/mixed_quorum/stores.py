@@ -20,7 +20,7 @@ from quorate.metadata.network.security.settings import (
 from quorate.metadata.network.security.tls import Store, TlsConfigError, Truststore, read_stores
 
 _JAVA_STORES: Final = (b"\xfe\xed\xfe\xed\0\0\0\2", b"\xce\xce\xce\xce\0\0\0\2")
-"""How version 2 of JKS and of JCEKS begins."""
+"""The magic bytes of JKS and JCEKS, version 2."""
 _KEY_ENTRY: Final = 1
 _CERTIFICATE_ENTRY: Final = 2
 _TIMESTAMP_BYTES: Final = 8
@@ -28,7 +28,9 @@ _KEY_DIGITS: Final = 16
 
 
 def settings_with_stores(node_id: int, texts: Texts, *, is_kafka: bool) -> ComparedSettings:
-    """Returns the settings with what the stores hold. A store that cannot be read on this host stays hidden."""
+    """Returns a controller's settings, including its trusted CAs and certificate issuer. These stay unknown if a
+    store cannot be read on this host.
+    """
     settings = ComparedSettings.of(node_id, texts, is_kafka=is_kafka)
     # A hidden value must still override the same key without a prefix.
     visible = {key: text or "" for key, text in in_effect(texts, is_kafka=is_kafka).items()}

@@ -1,4 +1,4 @@
-"""Reads the log in the name of a controller that need not run.
+"""Fetches the metadata log with a controller's credentials, without starting that controller.
 
 It sends only what that controller sends: ApiVersions, Fetch and FetchSnapshot. A client's search for the leader needs
 more rights than a standby has, so the administrator's session does that.

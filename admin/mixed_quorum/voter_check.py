@@ -58,9 +58,10 @@ class _Survey:
 async def wait_for_observer(
     session: Session, report: VoterReport, node_id: int, explicit_address: Address | None
 ) -> VoterReport:
-    """Returns the leader's report once a controller that is starting beside Kafka's has fetched, or at the timeout.
+    """Waits until a controller that is joining Kafka controllers has fetched the log, or until the timeout. Returns
+    the leader's latest report.
 
-    Without a node of Kafka, and while the voter with that id still runs, there is nothing to wait for.
+    It does not wait if no Kafka controller is involved, or if the voter with that id still runs.
     """
     endpoint = report.endpoints.get(node_id)
     address = explicit_address or (None if endpoint is None else Address(endpoint.host, endpoint.port))
@@ -97,7 +98,8 @@ def _is_running(node: DescribedNode, voter: ReplicaKey, report: VoterReport) -> 
 async def check_new_voter(
     session: Session, report: VoterReport, step: Step, waiting: Callable[[str], None], *, guards_removal: bool
 ) -> list[Incompatibility]:
-    """Returns the findings that allow the vote. If no node of Kafka is involved, it waits only with `guards_removal`.
+    """Waits until a controller is ready to vote, and returns the non-blocking findings. If no Kafka controller is
+    involved, it waits only with `guards_removal`.
 
     Raises:
         Refused: a finding rules out the vote.
@@ -210,7 +212,7 @@ def _not_caught_up(survey: _Survey) -> str | None:
 
 
 def _denials(survey: _Survey) -> Iterator[Incompatibility]:
-    """Yields the signs that the new controller admits other principals than Kafka's controllers do."""
+    """Yields a finding if the new controller denies principals that the Kafka controllers authorize."""
     joining = survey.joining
     if joining.kind is not Kind.QUORATE or joining.versions is None:
         return
@@ -221,7 +223,9 @@ def _denials(survey: _Survey) -> Iterator[Incompatibility]:
 
 
 def _undescribed(survey: _Survey) -> str | None:
-    """Says why the new controller cannot be asked. A denial is an answer, which `_denials` judges."""
+    """Returns why the new controller did not describe its settings, or None. `_denials` handles authorization
+    failures.
+    """
     if survey.joining.error is None or survey.joining.is_denied:
         return None
     return f"it does not describe its settings, so it may refuse the other nodes too: {survey.joining.error}"
@@ -236,7 +240,7 @@ def _findings(survey: _Survey) -> Iterator[Incompatibility]:
         kafka_nodes, quorate_nodes = survey.of_kind(Kind.KAFKA), [survey.joining]
     if not quorate_nodes:
         return
-    if not kafka_nodes:  # the last voter of Kafka is leaving, or is down
+    if not kafka_nodes:  # the last Kafka voter is leaving, or is down
         if survey.joining.report is not None:
             findings = survey.joining.report.findings or ()
             yield from (

@@ -51,7 +51,7 @@ def check_brokers(
 
 
 def last_activity_ms(tree: Tree) -> int:
-    """When a controller was last elected, or a partition last changed."""
+    """Returns the time of the last controller election or partition state change."""
     written = (
         node for path, node in tree.items() if path.endswith("/state") or path == paths.CONTROLLER_EPOCH
     )
@@ -74,7 +74,7 @@ def oldest_possible(settings: Mapping[str, str], cluster_id: str | None) -> tupl
 
 
 def oldest_release(inventories: Sequence[Inventory]) -> str:
-    """The oldest release that any of the brokers can have run."""
+    """Returns the oldest release that any of the brokers can have run."""
     releases = (oldest_possible(inventory.settings, inventory.cluster_id) for inventory in inventories)
     return release_text(min(releases, default=(0, 0, 0)))
 

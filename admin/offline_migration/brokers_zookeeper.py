@@ -33,7 +33,7 @@ class BrokersZooKeeper:
     hosts: str | None
     """The ZooKeeper connect string, or None to use zookeeper.connect from `config`."""
     login: pathlib.Path | None
-    """The file with the settings of the connection. None: the broker's."""
+    """The file with the connection's security settings, or None to use the broker's configuration."""
     timeout_s: float | None = None
 
     def __attrs_post_init__(self) -> None:
@@ -69,7 +69,7 @@ class BrokersZooKeeper:
 
 
 def secrets_of(config: pathlib.Path, warn: Warn) -> tuple[str, ...]:
-    """The secrets of a broker's passwords, the current one first. They may differ between the brokers.
+    """Returns a broker's password encoder secrets, the current one first. They may differ between brokers.
 
     Raises:
         InvalidSettings

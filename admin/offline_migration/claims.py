@@ -37,10 +37,13 @@ class Wait:
 
     brokers: tuple[int, ...]
     backup_end: int | None
-    """The offset of the backup that was written; None: the metadata is that of the stop."""
+    """The offset of the backup that was written to ZooKeeper, or None if the metadata is unchanged since the
+    shutdown.
+    """
     since_ms: int
 
     def covers(self, report: int) -> bool:
+        """Tells whether the restored metadata includes everything up to a broker's reported end offset."""
         return UNSTARTED <= report <= (self.backup_end or UNSTARTED)
 
 

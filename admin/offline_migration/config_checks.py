@@ -120,7 +120,7 @@ class BrokerCheck:
         return len(keys), differences + [f"broker {self._id}: {key} is missing" for key in lost]
 
     def inherited(self, topic: str, overrides: Mapping[str, str], running: Running) -> Iterator[str]:
-        """The differences in the values that a topic has from this broker."""
+        """Yields the differences in the defaults that a topic inherits from this broker."""
         for name, value in known(running.values).items():
             if name in overrides or name not in TOPIC_KEYS:
                 continue

@@ -38,7 +38,9 @@ def is_for_the_file(name: str, key: str) -> bool:
 def converted_configs(
     kind: int, name: str, settings: Mapping[str, str], target: Target, issues: FindingCollector
 ) -> dict[str, str]:
-    """The configs that a topic or broker gets. Each change is a warning, and each invalid value a blocker."""
+    """Returns a topic's or broker's converted configs. Each change adds a warning, and each invalid value a
+    blocker.
+    """
     category, path = (
         (Category.TOPIC_CONFIGS, paths.topic_config(name))
         if kind == TOPIC
