@@ -179,7 +179,7 @@ def check_stores(
             is_java = (by_name if path_key in choices.settings else kind or by_name) in _JAVA_STORES
         if is_java:
             message = (
-                f"{path_key} is {path}, a JKS or JCEKS store, with which Quorate's controllers do not start"
+                f"{path_key} is {path}, a JKS or JCEKS store, with which Quorate controllers do not start"
             )
             remedy = (
                 "Convert it with `keytool -importkeystore -deststoretype PKCS12`, and add "
@@ -313,8 +313,8 @@ def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issu
             other = (
                 f"Kafka's default principals, also on the brokers, with --controller-set {PRINCIPAL_BUILDER}="
             )
-        message = f"{key} is {value!r:.200}, and Quorate's controllers cannot load Java classes"
-        remedy = f"Use Kafka's controllers with --controllers-of kafka; or choose {other}"
+        message = f"{key} is {value!r:.200}, and Quorate controllers cannot load Java classes"
+        remedy = f"Use Kafka controllers with --controllers-of kafka; or choose {other}"
         issues.block(Category.BROKER_CONFIGS, where, "java-plugin", message, remedy)
 
 
@@ -378,9 +378,9 @@ def _check_login(broker: Configs, prefix: str, mechanism: str, issues: FindingCo
         how = f"a Java class ({handler})"
     else:
         return
-    message = f"The brokers log in to each other with {how}, which Quorate's controllers do not have"
+    message = f"The brokers authenticate to each other with {how}, which Quorate controllers do not support"
     remedy = (
-        "Use Kafka's controllers with --controllers-of kafka; or do without SASL: --controller-security SSL"
+        "Use Kafka controllers with --controllers-of kafka; or do without SASL: --controller-security SSL"
     )
     issues.block(Category.CLUSTER, _WHERE, "controller-login", message, remedy)
 
@@ -417,7 +417,7 @@ def _super_users(settings: dict[str, str | None], nodes: str | None, issues: Fin
     if _ANONYMOUS in principals(settings.get(SUPER_USERS)):
         message = (
             f"{_ANONYMOUS} {'becomes' if is_new and nodes == _ANONYMOUS else 'is'} a super user there: a client "
-            "without a login may change all metadata, also through a broker's listener without logins"
+            "without credentials may change all metadata, also through a broker's listener without authentication"
         )
-        remedy = "Keep clients away from such listeners, or give the nodes logins: --controller-security"
+        remedy = "Keep clients away from such listeners, or give the nodes credentials: --controller-security"
         issues.warn(Category.ACLS, _WHERE, "anonymous-super-user", message, remedy)

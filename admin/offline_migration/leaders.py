@@ -69,7 +69,7 @@ def choose(
         raise Undecided(
             "replica-missing",
             f"No broker of its ISR {list(state.isr)} has its directory, so it would be served empty",
-            "Mount the disk or complete log.dirs, and inspect again. If the messages are lost for good, create the "
+            "Mount the disk or complete log.dirs, and inspect again. If the messages are permanently lost, create the "
             "directory on such a broker: empty, or as a copy of another replica",
         )
     best = max(members, key=lambda id: (copies[id].position, id == state.leader))

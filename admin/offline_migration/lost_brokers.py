@@ -21,7 +21,7 @@ _CONTENTS: Final = {OFFSETS: "offsets of groups", TRANSACTIONS: "states of trans
 
 
 def declare(id: int) -> str:
-    return f"If its disks are gone for good, add --lost-broker {id}, which lists what that costs"
+    return f"If its disks are permanently lost, add --lost-broker {id}, which lists what that costs"
 
 
 def check_lost(
