@@ -99,15 +99,15 @@ def old_brokers(
     by_mark = {secret_mark(secret): secret for secret in secrets if secret}
     with_file, without = list[OldBroker](), list[OldBroker]()
     for inventory in inventories:
-        own = next((file for file in files if _is_of(file, inventory)), None)
-        file = {**(inventory.file if own is None else own)}
+        matching_file = next((file for file in files if _is_of(file, inventory)), None)
+        file = {**(inventory.file if matching_file is None else matching_file)}
         if inventory.token_secret is not None:
             file[TOKEN_SECRET] = by_mark.get(inventory.token_secret)
-        (without if own is None else with_file).append(
+        (without if matching_file is None else with_file).append(
             OldBroker(
                 where=f"broker {inventory.broker_id}, {inventory.server_properties}",
                 config=survey.old_config(inventory.broker_id, file),
-                is_complete=own is not None or inventory.config is not None,
+                is_complete=matching_file is not None or inventory.config is not None,
             )
         )
     return with_file + without
@@ -137,12 +137,14 @@ def controller_settings(
     settings: dict[str, str | None] = {**shared(new, issues)}
     if of is ControllersOf.KAFKA and new:
         settings |= _of_kafka(new[0], brokers[0].config, issues)
-    nodes = _listener(settings, {**(new[0] if new else {}), **choices.settings}, of, issues)
+    node_principal = _listener(settings, {**(new[0] if new else {}), **choices.settings}, of, issues)
     if has_tokens and new:
         settings.setdefault(TOKEN_SECRET, None)
     settings |= choices.settings
     if settings.get(AUTHORIZER):
-        _super_users(settings, nodes if count > 1 and SUPER_USERS not in choices.settings else None, issues)
+        _super_users(
+            settings, node_principal if count > 1 and SUPER_USERS not in choices.settings else None, issues
+        )
     if any("${" in value for value in known(settings).values()) and new:
         providers = {key: value for key, value in new[0].items() if key.startswith("config.providers")}
         settings = providers | settings
@@ -340,11 +342,13 @@ def _listener(
     settings: dict[str, str | None], broker: Configs, of: ControllersOf, issues: FindingCollector
 ) -> str | None:
     """Adds the listener's security, as the brokers' new files expect it. Returns the nodes' principal, if known."""
-    own = (broker.get(LISTENER_NAMES) or "CONTROLLER").partition(",")[0].strip().upper()
-    prefix = f"listener.name.{own.lower()}."
+    listener_name = (broker.get(LISTENER_NAMES) or "CONTROLLER").partition(",")[0].strip().upper()
+    prefix = f"listener.name.{listener_name.lower()}."
     entries = (entry.strip().upper().partition(":") for entry in (broker.get(_MAP) or "").split(","))
-    protocol = next((security.strip() for name, _, security in entries if name.strip() == own), "PLAINTEXT")
-    settings[_MAP] = f"{own}:{protocol}"
+    protocol = next(
+        (security.strip() for name, _, security in entries if name.strip() == listener_name), "PLAINTEXT"
+    )
+    settings[_MAP] = f"{listener_name}:{protocol}"
     kinds = ("ssl.",) * protocol.endswith("SSL") + ("sasl.",) * protocol.startswith("SASL")
     for key, value in broker.items():
         base = base_name(key)

@@ -176,12 +176,12 @@ def _check_tree(
     strays = sum(
         name.rpartition("-")[0] not in deleted for directory in directories for name in directory.strays
     )
-    unsure = [
+    without_cluster_id = [
         inventory
         for inventory in order.inventories
         if inventory.cluster_id is None and "zookeeper.connect" in inventory.settings
     ]
-    chroots = {_chroot(inventory.settings["zookeeper.connect"]) for inventory in unsure}
+    chroots = {_chroot(inventory.settings["zookeeper.connect"]) for inventory in without_cluster_id}
     if strays and not any(directory.replicas for directory in directories):
         message = f"It knows none of the brokers' replicas ({strays:,}): all would be set aside"
     elif strays and order.zookeeper and chroots - {_chroot(order.zookeeper)}:
@@ -349,26 +349,26 @@ class _Converter:
         """Returns which setting enables unclean election for a topic, if any. Any broker could be the old
         controller.
         """
-        own = self._found.configs.get((TOPIC, topic), {}).get(UNCLEAN_ELECTION)
-        if own is not None:
-            return f"the topic has {UNCLEAN_ELECTION}=true" if is_true(own) else None
+        topic_value = self._found.configs.get((TOPIC, topic), {}).get(UNCLEAN_ELECTION)
+        if topic_value is not None:
+            return f"the topic has {UNCLEAN_ELECTION}=true" if is_true(topic_value) else None
         return f"broker {self._unclean[0]} ran with {UNCLEAN_ELECTION}=true" if self._unclean else None
 
     def _producer_ids(self) -> Iterator[Batch]:
         """Yields a next producer id above all used ones. A reused id makes brokers drop messages (KAFKA-15552)."""
         records = self._found.reading.records()
-        following = max(
+        next_id = max(
             (record.next_producer_id for record in records if isinstance(record, ProducerIdsRecord)),
             default=0,
         )
         copies = (copy for copies in self._copies.values() for copy in copies.values())
         used = max((copy.replica.producer_id for copy in copies), default=NONE)
-        if used >= following:
-            message = f"The logs have producer id {used}, and ZooKeeper would give {following} next: ids go above both"
+        if used >= next_id:
+            message = f"The logs have producer id {used}, and ZooKeeper would give {next_id} next: ids go above both"
             self._issues.warn(Category.PRODUCER_IDS, paths.PRODUCER_IDS, "producer-ids-raised", message, "")
-            following = used + BLOCK_SIZE
-        if following:
-            record = ProducerIdsRecord(broker_id=NodeId(NONE), broker_epoch=NONE, next_producer_id=following)
+            next_id = used + BLOCK_SIZE
+        if next_id:
+            record = ProducerIdsRecord(broker_id=NodeId(NONE), broker_epoch=NONE, next_producer_id=next_id)
             yield Batch(category=Category.PRODUCER_IDS, path=paths.PRODUCER_IDS, records=(record,))
 
     def broker_plan(self, inventory: Inventory) -> BrokerPlan:

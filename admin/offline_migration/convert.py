@@ -93,9 +93,9 @@ def converted(
         raise _occupied(path)
     if (path := directory / BACKUP_FILE).exists() and path.read_bytes() != backup:
         raise _occupied(path)
-    done = Converted(issues=output.issues, manifest=manifest, backup=backup)
-    files = _controller_files(manifest, output.of_controllers, directory, metadata_dir, done.suffix)
-    return attrs.evolve(done, files=dict(files))
+    result = Converted(issues=output.issues, manifest=manifest, backup=backup)
+    files = _controller_files(manifest, output.of_controllers, directory, metadata_dir, result.suffix)
+    return attrs.evolve(result, files=dict(files))
 
 
 def write_controller_files(files: Mapping[str, bytes], directory: pathlib.Path) -> list[pathlib.Path]:

@@ -135,7 +135,7 @@ def _own_disks(broker: Broker, reversal: Reversal) -> OwnDisks:
     )
 
 
-def _decide(broker: Broker, given: Release | None, progress: Progress) -> Reversal:
+def _decide(broker: Broker, requested_release: Release | None, progress: Progress) -> Reversal:
     raise_if_any(broker.id, started_unprepared(broker))
     journals = {
         log_dir.path: log_dir.journal for log_dir in broker.directories if log_dir.journal is not None
@@ -148,9 +148,9 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
     path = log_dirs.kraft_config_path(broker.config)
     path = next((pathlib.Path(journal.kraft_config) for journal in journals.values()), path)
     has_config = bool(journals) and path.exists()
-    release = given or oldest_possible(broker.settings, broker.cluster_id)
+    release = requested_release or oldest_possible(broker.settings, broker.cluster_id)
     blockers = list(_other_directories(broker, path)) if has_config else []
-    for message, change in () if given is None else unfit(broker.settings, given):
+    for message, change in () if requested_release is None else unfit(broker.settings, requested_release):
         blockers.append(
             host_blocker(code="old-config", path=str(broker.config), message=message, remedy=change)
         )
@@ -158,10 +158,15 @@ def _decide(broker: Broker, given: Release | None, progress: Progress) -> Revers
     blockers += log_dirs.unexpected_directories(broker) if after_start else log_dirs.falsely_clean(broker)
     # A directory id may be the only trace of a start before `prepare`. A second `revert` may name an older release.
     if after_start or any(
-        log_dir.meta.directory_id or (given and log_dir.reverted) for log_dir in broker.directories
+        log_dir.meta.directory_id or (requested_release and log_dir.reverted)
+        for log_dir in broker.directories
     ):
-        blockers += _lost_records(broker, release, given is not None, progress) if release < TOLERANT else ()
-    is_repeated = given is None and not journals and broker.reverted_from is not None
+        blockers += (
+            _lost_records(broker, release, requested_release is not None, progress)
+            if release < TOLERANT
+            else ()
+        )
+    is_repeated = requested_release is None and not journals and broker.reverted_from is not None
     if release < _KNOWS_STRAYS and not is_repeated:
         renames = _stray_renames(broker, blockers)
     else:
@@ -191,9 +196,9 @@ def _free_name(path: pathlib.Path) -> pathlib.Path:
 
 
 def _other_directories(broker: Broker, kraft_config: pathlib.Path) -> Iterator[Finding]:
-    known = {log_dir.path for log_dir in broker.directories}
+    old_paths = {log_dir.path for log_dir in broker.directories}
     for path in log_dirs.configured_paths(kraft_config, log_dirs.read_settings(kraft_config)):
-        if path not in known:
+        if path not in old_paths:
             message = f"only {kraft_config} has this log directory: the old broker would not see its replicas"
             remedy = "move them to the other directories in KRaft mode, then take it out of log.dirs"
             yield host_blocker(code="added-directory", path=path, message=message, remedy=remedy)
@@ -208,7 +213,7 @@ def _lost_records(broker: Broker, release: Release, is_given: bool, progress: Pr
     ]
     old = f"Kafka {release_text(release)}" + ("" if is_given else ", which this broker may have run,")
     with progress("Reading group offsets and transactions", len(replicas)) as advance:
-        for done, (path, topic) in enumerate(replicas):
+        for index, (path, topic) in enumerate(replicas):
             try:
                 record = coordinator_logs.too_new(path, topic, release)
             except Unreadable as error:
@@ -225,7 +230,7 @@ def _lost_records(broker: Broker, release: Release, is_given: bool, progress: Pr
                 yield host_blocker(
                     code="too-new", path=record.segment, message=message, remedy=_upgrade(record.needs)
                 )
-            advance(done)
+            advance(index)
 
 
 def _upgrade(needed: Release) -> str:
@@ -277,9 +282,9 @@ def _stray_renames(broker: Broker, blockers: list[Finding]) -> dict[str, str]:
     for log_dir in broker.directories:
         announced = _announced(log_dir)
         for stray in log_dir.strays:
-            cut_name = log_dirs.replica_of(stray)
-            name = announced.get(cut_name, cut_name)
-            if cut_name in announced and name not in taken:
+            truncated_name = log_dirs.replica_of(stray)
+            name = announced.get(truncated_name, truncated_name)
+            if truncated_name in announced and name not in taken:
                 taken.add(name)
                 renames[f"{log_dir.path}/{stray}"] = f"{log_dir.path}/{name}"
             else:
@@ -375,13 +380,13 @@ def _write_journal(directory: str, name: str, journal: Journal) -> None:
 def _remove_topic_ids(reversal: Reversal, progress: Progress) -> None:
     for path, journal in reversal.journals.items():
         with progress(f"Removing topic ids in {path}", len(journal.topic_id_files)) as advance:
-            for done, (name, size) in enumerate(journal.topic_id_files.items()):
+            for index, (name, size) in enumerate(journal.topic_id_files.items()):
                 file = f"{path}/{name}/{TOPIC_ID_FILE}"
                 if size == ABSENT:
                     host_files.remove(file)
                 else:
                     host_files.write_file(file, bytes(size), os.stat(file))
-                advance(done)
+                advance(index)
     changed = (
         f"{path}/{name}" for path, journal in reversal.journals.items() for name in journal.topic_id_files
     )

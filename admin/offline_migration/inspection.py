@@ -75,7 +75,10 @@ def local_brokers(manifest: Manifest, host: str) -> Iterator[Broker]:
             and broker.cluster_id in (None, manifest.cluster_id)
         ):
             journals = (
-                kept for log_dir in broker.directories for kept in (log_dir.journal, log_dir.reverted) if kept
+                journal
+                for log_dir in broker.directories
+                for journal in (log_dir.journal, log_dir.reverted)
+                if journal
             )
             if plan.host == host or any(journal.manifest == digest for journal in journals):
                 yield broker
