@@ -1,7 +1,7 @@
 """Derives the controllers' configuration files from the brokers' configuration (pure).
 
-In ZooKeeper mode a broker authorizes and checks the requests that change metadata. In KRaft mode it forwards them, and
-the active controller decides by its own file.
+In ZooKeeper mode a broker authorizes and validates the requests that change metadata. In KRaft mode it forwards
+them, and the active controller applies its own configuration.
 """
 
 import hashlib
@@ -76,7 +76,7 @@ class ControllerChoices:
 
     @property
     def for_brokers(self) -> Choices:
-        """What `prepare` must be told."""
+        """The matching options that `prepare` needs for the brokers."""
         names = {key: value for key, value in self.settings.items() if key == LISTENER_NAMES and value}
         return Choices(controller_security=self.security, settings=names)
 
@@ -88,7 +88,7 @@ class OldBroker:
     where: str
     config: OldConfig
     is_complete: bool = True
-    """False: its inventory is of a release that recorded only a few keys, and its file is not at hand."""
+    """False if the inventory is from a release that recorded only a few keys, and server.properties is unavailable."""
 
 
 def old_brokers(
@@ -243,7 +243,7 @@ def controller_file(own: Controller, voters: Sequence[Controller], directory: st
 def _check_choices(
     settings: Configs, brokers: Sequence[Configs], choices: ControllerChoices, issues: FindingCollector
 ) -> None:
-    """Names the protections that the operator gives up. `shared` loses none, and --controller-set accepts the loss."""
+    """Warns about the protections that the operator gives up with --controller-set."""
     controllers = ComparedSettings.of(-1, {key: value for key, value in settings.items() if value != ""})
     before = ComparedSettings.of(-1, shared(brokers, FindingCollector(frozenset())))
     for diff in differences(controllers, before, Handover.MIGRATION) if brokers else ():
@@ -282,6 +282,7 @@ def _is_of(file: Mapping[str, str], inventory: Inventory) -> bool:
 
 
 def _one_of(key: str, values: Sequence[str]) -> str:
+    """Merges the brokers' values of one key into the controllers' value, preferring one that loses no protection."""
     if key == SUPER_USERS:
         return ";".join(sorted({principal for value in values for principal in principals(value)}))
     if key in _FALSE_IS_SAFE and not any("${" in value for value in values):
@@ -390,6 +391,7 @@ def _check_login(broker: Configs, prefix: str, mechanism: str, issues: FindingCo
 
 
 def _logins(settings: dict[str, str | None], prefix: str, mechanism: str) -> str | None:
+    """Adds the SASL settings with which controllers authenticate to each other. Returns their principal, if known."""
     settings.pop(f"{prefix}sasl.enabled.mechanisms", None)
     settings |= {"sasl.enabled.mechanisms": mechanism, _MECHANISM: mechanism}
     if not _has_users(mechanism):

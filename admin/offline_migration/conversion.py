@@ -82,12 +82,12 @@ class Order:
     controllers: tuple[Controller, ...]
     inventories: Sequence[Inventory]
     lost: Collection[int] = ()
-    """Brokers whose disks are gone for good."""
+    """The brokers whose disks are permanently lost."""
     zookeeper: str = ""
     """The connect string with which the tree was read."""
     secrets: tuple[str, ...] = attrs.field(default=(), repr=False)
     files: Sequence[Mapping[str, str]] = attrs.field(default=(), repr=False)
-    """The brokers' server.properties that are at hand: inventories have no secrets."""
+    """The available server.properties files. They supply the secrets, which inventories omit."""
     choices: ControllerChoices = attrs.field(factory=ControllerChoices)
     is_java_store: Callable[[str], bool | None] = lambda _: None
     """Tells whether a file is a JKS or JCEKS store, or returns None if the file is unavailable."""

@@ -35,11 +35,11 @@ from quorate.metadata.zookeeper.live_tree import ROOTS, differences
 from quorate.metadata.zookeeper.znodes import Check, Create, Delete, ErrorCode, MultiFailed, Tree
 
 EXPORT_FILE: Final = "export.properties"
-"""For Kafka's controllers: the configuration with which the backup is restored, to be exported."""
+"""The configuration with which the backup is restored before it is exported to Kafka controllers."""
 EXPORT_DIRECTORY: Final = "restored"
 
 WITHHELD: Final = ".incomplete"
-"""The end of the names of controllers' files that lack something: no step finds them under their usual names."""
+"""The suffix of incomplete controller configurations. It keeps later steps from using them."""
 
 _PENDING: Final = ".pending"
 _OWNER_ONLY: Final = 0o600
@@ -122,7 +122,7 @@ def _with_backup(manifest: Manifest, image: MetadataImage) -> tuple[Manifest, by
 def _repeated(
     tree: Tree, manifest: Manifest, image: MetadataImage, directory: pathlib.Path
 ) -> tuple[Manifest, bytes] | None:
-    """The claimed result in the directory, if only ZooKeeper's producer ids have changed since.
+    """Returns the earlier run's manifest and backup, if only ZooKeeper's producer ids have changed since its claim.
 
     Before protocol 3.0, a broker that is started by mistake takes a block of them despite the claim. It leads no
     partition, so no log has those ids.

@@ -51,7 +51,7 @@ _T = TypeVar("_T")
 
 
 class Ask(Protocol):
-    """Runs a function in a session of the broker's ZooKeeper. None: that has failed."""
+    """Runs a function in a session with the broker's ZooKeeper. Returns None if ZooKeeper is unavailable."""
 
     def __call__(self, work: Callable[[ZooKeeper], Awaitable[_T]], /) -> _T | None: ...
 
@@ -74,7 +74,7 @@ class Reversal:
     kept_config: pathlib.Path | None
     """Where the new server.properties goes if it was edited, or has values of --set that were in force."""
     has_reported: bool = False
-    """ZooKeeper was compared with the disks, and its claim knows of them."""
+    """Whether the disks were compared with ZooKeeper, and the result was recorded in the claim, if there is one."""
     claim: Claim | None = None
     """The conversion's claim in ZooKeeper after this step."""
 
@@ -136,6 +136,7 @@ def _own_disks(broker: Broker, reversal: Reversal) -> OwnDisks:
 
 
 def _decide(broker: Broker, requested_release: Release | None, progress: Progress) -> Reversal:
+    """Runs all checks and plans the changes, without writing. Raises `Blocked` if a check fails."""
     raise_if_any(broker.id, started_unprepared(broker))
     journals = {
         log_dir.path: log_dir.journal for log_dir in broker.directories if log_dir.journal is not None
@@ -205,6 +206,7 @@ def _other_directories(broker: Broker, kraft_config: pathlib.Path) -> Iterator[F
 
 
 def _lost_records(broker: Broker, release: Release, is_given: bool, progress: Progress) -> Iterator[Finding]:
+    """Yields a blocker for each group or transaction log that the old release may be unable to read."""
     replicas = [
         (f"{log_dir.path}/{name}", topic)
         for log_dir in broker.directories
@@ -238,7 +240,7 @@ def _upgrade(needed: Release) -> str:
 
 
 def _announced(directory: LogDir) -> dict[str, str]:
-    """The replicas that `convert` expected to become strays, by what a stray's name has of them."""
+    """Returns the replicas that `convert` expected to become strays, keyed by their possibly truncated names."""
     journal = directory.journal or directory.reverted
     return {log_dirs.name_in_stray(name): name for name in journal.strays} if journal else {}
 
@@ -333,6 +335,7 @@ def _withdraw_config(reversal: Reversal) -> None:
 
 
 def _remove_traces(broker: Broker, reversal: Reversal, progress: Progress) -> None:
+    """Deletes the broker's metadata log after a start in KRaft mode, and records that start in the journals."""
     end = log_dirs.metadata_end(broker)
     journals = {
         path: attrs.evolve(journal, started=broker.has_started, metadata_end=end)

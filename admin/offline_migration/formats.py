@@ -1,4 +1,4 @@
-"""The manifest of a conversion and the report of a repair. `kafka_disks/checked_files.py` has the form on disk."""
+"""Defines the conversion manifest and the repair report. `kafka_disks/checked_files.py` defines their file format."""
 
 import enum
 import pathlib
@@ -131,7 +131,7 @@ class Quota:
 
 @attrs.frozen(kw_only=True)
 class Notice:
-    """A change or a risk that `convert` announced."""
+    """A finding of `convert` as the manifest stores it. Its text is part of the manifest's digest."""
 
     code: str
     where: str

@@ -31,7 +31,7 @@ _READ_WRITE: Final = 0o666
 
 
 def write_file(path: str, data: bytes, like: os.stat_result, *, durable: bool = False) -> None:
-    """Writes in place. `like`: the file or directory whose owner and permissions it gets."""
+    """Writes a file in place, with the owner and permissions of `like`."""
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600)
     try:
         _adopt(fd, like)

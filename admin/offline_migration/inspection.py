@@ -63,7 +63,7 @@ def inspect_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Pr
 
 
 def local_brokers(manifest: Manifest, host: str) -> Iterator[Broker]:
-    """The manifest's brokers that are on this host.
+    """Yields the manifest's brokers that are on this host.
 
     Hosts may share paths, so the disks must have the broker's id, and this manifest's journal or host.
     """

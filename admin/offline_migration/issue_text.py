@@ -15,7 +15,7 @@ _IN_JSON: Final = 1000
 
 
 def issues_document(issues: Sequence[Finding]) -> dict[str, Any]:
-    """The members "counts" and "troubles"."""
+    """Returns the JSON members "counts" and "troubles"."""
     counts = Counter(issue.severity for issue in issues)
     return {
         "counts": {severity.value: counts[severity] for severity in Severity},

@@ -54,7 +54,7 @@ def choose(
     has_state: bool,
     only_one: bool,
 ) -> Choice:
-    """The members of the ISR with the most complete log. An ISR is never widened.
+    """Chooses the ISR members with the most complete log. An ISR is never expanded.
 
     `only_one`: Kafka's controllers take a first registration for an unclean restart and remove that broker from
     shared ISRs, so that its partitions wait for the other members.
