@@ -88,9 +88,9 @@ class ClusterSource:
 
     async def image(self, last: Offset | None) -> MetadataImage:
         builder = ImageBuilder()
-        replayed_to, rewound = Offset(-1), False
+        offset, rewound = Offset(-1), False
         while (piece := await self._log.next(wait=False)) is not None:
-            if replayed_to < 0:
+            if offset < 0:
                 await self._session.refuse_ensemble()
             if isinstance(piece, LoadedSnapshot):
                 if last is not None and piece.id.offset > last + 1:
@@ -104,16 +104,16 @@ class ClusterSource:
                         remedy="name a later offset",
                     )
                 builder.load_snapshot(piece.id, piece.batches)
-                replayed_to = Offset(piece.id.offset - 1)
+                offset = Offset(piece.id.offset - 1)
                 continue
             if last is not None and piece.end_offset > last + 1:
                 break
             builder.add(piece)
-            replayed_to = Offset(piece.end_offset - 1)
-        if last is not None and replayed_to != last:
+            offset = Offset(piece.end_offset - 1)
+        if last is not None and offset != last:
             raise Refused(
                 f"There is no image at offset {last}.",
-                why=f"a batch ends at offset {replayed_to}; the next one does not end at {last}, or is not committed yet",
+                why=f"a batch ends at offset {offset}; the next one does not end at {last}, or is not committed yet",
                 remedy="name the last offset of a batch; `quorate log tail` shows them",
             )
         return builder.image()
