@@ -104,8 +104,8 @@ class InitialMetadata:
         if self.disks or self.running or self.is_for_new_brokers or not self.has_kafka_brokers:
             return []
         warning = (
-            "the disks of Kafka's brokers were not compared. If this copy lacks later changes of ISRs, replicas or "
-            "topics, the brokers will cut or set aside messages. If a broker is lost, its partitions can stay "
+            "the disks of the Kafka brokers were not compared. If this copy lacks later changes of ISRs, replicas or "
+            "topics, the brokers will truncate or set aside messages. If a broker is lost, its partitions can stay "
             "without a leader. --inventory prevents both. If they still run, add --brokers-running "
             "(docs/recovery.md)"
         )
@@ -270,9 +270,9 @@ def _above_disks(state: RecoveryStateRecord, disks: Disks) -> RecoveryStateRecor
 
 def _check_room(state: RecoveryStateRecord) -> None:
     for name, counter, highest in (
-        ("epochs of partitions", recovery.EPOCHS, state.highest_epoch),
+        ("partition epochs", recovery.EPOCHS, state.highest_epoch),
         ("producer ids", recovery.IDS, state.highest_producer_id),
-        ("epochs of brokers", recovery.IDS, state.highest_broker_epoch),
+        ("broker epochs", recovery.IDS, state.highest_broker_epoch),
     ):
         if not counter.has_room_above(highest):
             raise Refused(

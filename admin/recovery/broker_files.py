@@ -45,7 +45,7 @@ def _role_changes(file: Configs) -> Iterator[str]:
     """Yields the changes that make a combined node a broker. Kafka rejects a controller listener on such a node."""
     if not _is_combined(file):
         return
-    yield "set process.roles=broker, or the combined nodes found an EMPTY cluster"
+    yield "set process.roles=broker, or the combined nodes bootstrap an EMPTY cluster"
     of_controller = {name.upper() for name in _items(file, "controller.listener.names")}
     for key in ("listeners", "advertised.listeners"):
         listeners = _items(file, key)

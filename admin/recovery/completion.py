@@ -250,4 +250,4 @@ def missing_messages(
     if short:
         yield f"Messages are missing: {listed(short)}. Keep the clients stopped, and look for -stray directories."
     if unanswered:
-        yield f"The leaders did not tell where these partitions end: {listed(unanswered)}."
+        yield f"The leaders did not report the end offsets of these partitions: {listed(unanswered)}."

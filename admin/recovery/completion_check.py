@@ -157,7 +157,7 @@ async def _ask_leaders(
         answer = await _ask_any_listener(broker, led[broker_id], which, options)
         if isinstance(answer, str):
             problems.append(
-                f"Broker {broker_id} could not be asked where its partitions end: {answer}. If it needs another login "
+                f"Broker {broker_id} could not be asked where its partitions end: {answer}. If it needs other credentials "
                 "than the controllers, add --broker-command-config."
             )
         else:

@@ -140,7 +140,7 @@ class Disks:
                 why="its disks may have messages that no other broker has",
                 remedy="run `quorate storage inspect` on its host, and add the file with --inventory.\n"
                 f"If you cannot reach it now, add --absent-broker {missing[0]}.\n"
-                f"If its disks are gone for good, or it has left the cluster, add --lost-broker {missing[0]}",
+                f"If its disks are permanently lost, or it has left the cluster, add --lost-broker {missing[0]}",
             )
 
     def check_not_outdated(self, image: MetadataImage) -> None:
@@ -186,7 +186,7 @@ class Disks:
                 ids[name] = chosen or candidates[0]
         if ambiguous:
             raise Refused(
-                "The disks have several topics of one name.",
+                "The disks have several topics with the same name.",
                 why="\n".join(ambiguous),
                 remedy="the topic was deleted and created again while a broker was down, and that broker has the old "
                 "one.\nChoose the new one with --topic-id NAME=ID. The other one is set aside",

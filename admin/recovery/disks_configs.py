@@ -20,7 +20,7 @@ _ORIGINS: Final = {
     ConfigSource.TOPIC: "the topic",
     ConfigSource.DYNAMIC_BROKER: "the dynamic configs of broker {broker_id}",
     ConfigSource.DYNAMIC_DEFAULT_BROKER: "the cluster's dynamic defaults",
-    ConfigSource.STATIC_BROKER: "the brokers' files",
+    ConfigSource.STATIC_BROKER: "the brokers' configuration files",
     ConfigSource.DEFAULT: "Kafka's defaults",
 }
 
@@ -118,7 +118,9 @@ def _rejected_steps(configs: NodeConfigs) -> list[str]:
         default = None if key is None else key.default
         at_start = configs.static.get(name) or configs.static.get(base_name(name)) or default
         if at_start is not None and is_too_far(name, at_start, dynamic):
-            steps.append(f"{name} is {at_start} by its file, and the dynamic value is {dynamic}")
+            steps.append(
+                f"{name} is {at_start} in its configuration file, and the dynamic value is {dynamic}"
+            )
     return steps
 
 
