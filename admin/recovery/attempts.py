@@ -91,12 +91,12 @@ class HighestCounters:
         )
 
     @classmethod
-    def highest(cls, several: Iterable["HighestCounters"]) -> "HighestCounters":
-        copies = [cls(), *several]
+    def highest(cls, all_counters: Iterable["HighestCounters"]) -> "HighestCounters":
+        copies = [cls(), *all_counters]
         return cls(
-            log_offset=max(reached.log_offset for reached in copies),
-            log_epoch=max(reached.log_epoch for reached in copies),
-            partition_epoch=max(reached.partition_epoch for reached in copies),
-            producer_id=max(reached.producer_id for reached in copies),
-            broker_epoch=max(reached.broker_epoch for reached in copies),
+            log_offset=max(counters.log_offset for counters in copies),
+            log_epoch=max(counters.log_epoch for counters in copies),
+            partition_epoch=max(counters.partition_epoch for counters in copies),
+            producer_id=max(counters.producer_id for counters in copies),
+            broker_epoch=max(counters.broker_epoch for counters in copies),
         )

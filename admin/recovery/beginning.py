@@ -53,11 +53,11 @@ class InitialMetadata:
 
     def document(self) -> dict[str, Any]:
         disks, state = self.disks, self.image.recovery_state
-        named = disks or self.running
+        broker_inputs = disks or self.running
         return {
             "holds_kafka_brokers": recovery.holds_kafka_brokers(self.image),
             "inspected_brokers": [] if disks is None else list(disks.broker_ids),
-            "lost_brokers": [] if named is None else sorted(named.lost_brokers),
+            "lost_brokers": [] if broker_inputs is None else sorted(broker_inputs.lost_brokers),
             "absent_brokers": list(self.image.absent_brokers),
             "running_brokers": [] if state is None else list(state.running_brokers),
             "remarks": [remark.document() for remark in self.remarks],

@@ -46,20 +46,24 @@ def _role_changes(file: Configs) -> Iterator[str]:
     if not _is_combined(file):
         return
     yield "set process.roles=broker, or the combined nodes bootstrap an EMPTY cluster"
-    of_controller = {name.upper() for name in _items(file, "controller.listener.names")}
+    controller_listeners = {name.upper() for name in _items(file, "controller.listener.names")}
     for key in ("listeners", "advertised.listeners"):
         listeners = _items(file, key)
-        kept = [listener for listener in listeners if listener.partition(":")[0].upper() not in of_controller]
-        if kept != listeners:
-            yield f"set {key}={','.join(kept)}" if kept else f"remove {key}"
+        broker_listeners = [
+            listener
+            for listener in listeners
+            if listener.partition(":")[0].upper() not in controller_listeners
+        ]
+        if broker_listeners != listeners:
+            yield f"set {key}={','.join(broker_listeners)}" if broker_listeners else f"remove {key}"
 
 
 def _quorum_changes(file: Configs, servers: Sequence[str]) -> Iterator[str]:
     is_static = bool(_items(file, _VOTERS))
     if is_static:
         yield f"remove {_VOTERS}"
-    named = _items(file, _SERVERS)
-    if (named or is_static) and unknown_addresses(servers, named):
+    configured = _items(file, _SERVERS)
+    if (configured or is_static) and unknown_addresses(servers, configured):
         yield f"set {_SERVERS}={','.join(servers)}"
 
 

@@ -55,16 +55,18 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
             f"That concerns {listed(_partitions_with(image, Trait.LEADERLESS))}. "
             "`quorate topics describe --unavailable-partitions` shows the brokers that they wait for."
         )
-    if held := [f"{name}-{index}" for name, index in sorted(former_isr.held_partitions(image))]:
+    if offline_partitions := [f"{name}-{index}" for name, index in sorted(former_isr.held_partitions(image))]:
         yield (
-            f"The controller keeps {listed(held)} offline, because the last leader was unregistered or may have lost "
+            f"The controller keeps {listed(offline_partitions)} offline, because the last leader was unregistered or may have lost "
             "messages. The logs of the former ISR must be compared: a plain unclean election can choose the shortest."
         )
     yield from _lagging_replicas(image)
-    known = {*image.cluster.brokers, *image.awaited_brokers}
-    if gone := [broker_id for broker_id in image.topics.brokers_with_replicas() if broker_id not in known]:
+    expected_brokers = {*image.cluster.brokers, *image.awaited_brokers}
+    if removed_brokers := [
+        broker_id for broker_id in image.topics.brokers_with_replicas() if broker_id not in expected_brokers
+    ]:
         yield (
-            f"Broker {listed(gone)} is gone, so its partitions have fewer copies than before. Start it, on new disks "
+            f"Broker {listed(removed_brokers)} is gone, so its partitions have fewer copies than before. Start it, on new disks "
             "if it was named as lost, or move its replicas with `quorate brokers drain`."
         )
 
@@ -145,12 +147,12 @@ def _causes_of_lag(image: MetadataImage) -> Iterator[str]:
         yield "The metadata may have an outdated broker password (`quorate users alter`), or lack an ACL."
 
 
-def _missing_voters(view: QuorumView, image: MetadataImage, wanted: int | None) -> Iterator[str]:
-    if wanted is None:
-        wanted = 0 if image.recovery_state is None else image.recovery_state.former_voters
-    if len(view.voters) < wanted:
+def _missing_voters(view: QuorumView, image: MetadataImage, expected_count: int | None) -> Iterator[str]:
+    if expected_count is None:
+        expected_count = 0 if image.recovery_state is None else image.recovery_state.former_voters
+    if len(view.voters) < expected_count:
         yield (
-            f"The quorum has {len(view.voters)} of {wanted} voters. Add the others with `quorate storage join CONFIG`, "
+            f"The quorum has {len(view.voters)} of {expected_count} voters. Add the others with `quorate storage join CONFIG`, "
             "and start them. Or name the intended number with --voters."
         )
 
@@ -194,9 +196,9 @@ def expected_ends(image: MetadataImage, disks: Disks) -> dict[Partition, Expecte
     for name, stored in disks.by_topic.items():
         topic = image.topics.by_name(name)
         topic_id = None if topic is None else uuid_to_text(topic.id)
-        own = [holder for holder in stored if holder.replica.topic_id == topic_id]
-        for index, best in _best_replicas(own or stored).items():
-            partition = topic.partition(index) if topic is not None and own else None
+        matching_replicas = [holder for holder in stored if holder.replica.topic_id == topic_id]
+        for index, best in _best_replicas(matching_replicas or stored).items():
+            partition = topic.partition(index) if topic is not None and matching_replicas else None
             leader = None if partition is None else partition.leader
             expected[name, index] = Expected(
                 start_offset=best.start_offset, end_offset=best.replica.end_offset, leader=leader

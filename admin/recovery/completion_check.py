@@ -127,8 +127,10 @@ async def _is_of_old_quorum(
     if versions.is_from_kafka_controller:
         described = await call_node(address, DescribeClusterRequest(endpoint_type=CONTROLLERS), options)
         return isinstance(described, Failure) or described.cluster_id in (cluster_id, "")
-    named = versions.quorum_name
-    return is_quorum_of(named, cluster_id) and named != quorum_name(cluster_id, view.recovery_id)
+    reported_name = versions.quorum_name
+    return is_quorum_of(reported_name, cluster_id) and reported_name != quorum_name(
+        cluster_id, view.recovery_id
+    )
 
 
 async def compare_offsets(
@@ -145,52 +147,52 @@ async def compare_offsets(
 
 
 async def _ask_leaders(
-    image: MetadataImage, expected: Mapping[Partition, Expected], which: int, options: RequestOptions
+    image: MetadataImage, expected: Mapping[Partition, Expected], timestamp: int, options: RequestOptions
 ) -> tuple[dict[Partition, int | ErrorCode], list[str]]:
     """Returns the EARLIEST or LATEST offsets, and a problem for each broker that could not be asked."""
-    led: defaultdict[int | None, list[Partition]] = defaultdict(list)
+    partitions_by_leader: defaultdict[int | None, list[Partition]] = defaultdict(list)
     for partition, on_disks in expected.items():
-        led[on_disks.leader].append(partition)
+        partitions_by_leader[on_disks.leader].append(partition)
     problems: list[str] = []
     offsets: dict[Partition, int | ErrorCode] = {}
     for broker_id, broker in sorted(image.cluster.brokers.items()):
-        answer = await _ask_any_listener(broker, led[broker_id], which, options)
-        if isinstance(answer, str):
+        result = await _ask_any_listener(broker, partitions_by_leader[broker_id], timestamp, options)
+        if isinstance(result, str):
             problems.append(
-                f"Broker {broker_id} could not be asked where its partitions end: {answer}. If it needs other credentials "
+                f"Broker {broker_id} could not be asked where its partitions end: {result}. If it needs other credentials "
                 "than the controllers, add --broker-command-config."
             )
         else:
-            offsets |= answer
+            offsets |= result
     return offsets, problems
 
 
 async def _ask_any_listener(
-    broker: BrokerRegistration, partitions: Sequence[Partition], which: int, options: RequestOptions
+    broker: BrokerRegistration, partitions: Sequence[Partition], timestamp: int, options: RequestOptions
 ) -> dict[Partition, int | ErrorCode] | str:
     """Returns the offsets, or why no listener told them. A listener may deny topics that another one allows."""
     reasons = []
     offsets: dict[Partition, int | ErrorCode] = {}
     for listener in broker.listeners:
-        answer = await _ask(Address(listener.host, listener.port), partitions, which, options)
-        if isinstance(answer, Failure):
-            reasons.append(answer.text)
+        result = await _ask(Address(listener.host, listener.port), partitions, timestamp, options)
+        if isinstance(result, Failure):
+            reasons.append(result.text)
             continue
-        offsets |= answer
-        partitions = [key for key, value in answer.items() if value is ErrorCode.topic_authorization_failed]
+        offsets |= result
+        partitions = [key for key, value in result.items() if value is ErrorCode.topic_authorization_failed]
         if not partitions:
             return offsets
     return offsets or "; ".join(reasons) or "it has no listener"
 
 
 async def _ask(
-    address: Address, partitions: Sequence[Partition], which: int, options: RequestOptions
+    address: Address, partitions: Sequence[Partition], timestamp: int, options: RequestOptions
 ) -> dict[Partition, int | ErrorCode] | Failure:
     offsets: dict[Partition, int | ErrorCode] = dict.fromkeys(
         partitions, ErrorCode.unknown_topic_or_partition
     )
     for first in range(0, len(partitions), _PARTITIONS_PER_REQUEST):
-        request = offsets_request(partitions[first : first + _PARTITIONS_PER_REQUEST], which)
+        request = offsets_request(partitions[first : first + _PARTITIONS_PER_REQUEST], timestamp)
         response = await call_node(address, request, options)
         if isinstance(response, Failure):
             return response

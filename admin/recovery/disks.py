@@ -102,8 +102,8 @@ class Disks:
         replicas: defaultdict[str, list[StoredReplica]] = defaultdict(list)
         for inventory in self.inventories:
             for directory in inventory.directories:
-                named = directory.directory_id
-                directory_id = UNASSIGNED_DIRECTORY if named is None else uuid_from_text(named)
+                id_text = directory.directory_id
+                directory_id = UNASSIGNED_DIRECTORY if id_text is None else uuid_from_text(id_text)
                 for replica in directory.replicas:
                     stored = StoredReplica(
                         broker_id=inventory.broker_id,
@@ -202,7 +202,7 @@ def kafka_brokers(image: MetadataImage) -> set[int]:
 
 
 def _describe_candidate(name: str, topic_id: str, stored: Sequence[StoredReplica]) -> str:
-    own = [holder for holder in stored if holder.replica.topic_id == topic_id]
-    brokers = ", ".join(map(str, sorted({holder.broker_id for holder in own})))
-    size = sum(holder.extent.size_bytes for holder in own if holder.extent is not None)
+    matching_replicas = [holder for holder in stored if holder.replica.topic_id == topic_id]
+    brokers = ", ".join(map(str, sorted({holder.broker_id for holder in matching_replicas})))
+    size = sum(holder.extent.size_bytes for holder in matching_replicas if holder.extent is not None)
     return f"{name}={topic_id} is on broker {brokers}, with {size:,} bytes"

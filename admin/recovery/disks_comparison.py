@@ -146,15 +146,17 @@ class _Comparison:
 
     def _topic(self, name: str, id_text: str) -> Iterator[AnyDataRecord]:
         topic_id = uuid_from_text(id_text)
-        known = self._image.topics.by_name(name)
-        if known is not None and known.id != topic_id:
+        existing_topic = self._image.topics.by_name(name)
+        if existing_topic is not None and existing_topic.id != topic_id:
             self._note(
-                Kind.TAKEN_BACK, name, f"id {id_text} replaces the topic with id {uuid_to_text(known.id)}"
+                Kind.TAKEN_BACK,
+                name,
+                f"id {id_text} replaces the topic with id {uuid_to_text(existing_topic.id)}",
             )
-            known = None
+            existing_topic = None
         holders = self._holders(name, id_text)
-        count = self._partition_count(name, known, holders)
-        configs = self._configs(name, known, count)
+        count = self._partition_count(name, existing_topic, holders)
+        configs = self._configs(name, existing_topic, count)
         stored = [holder for of_partition in holders.values() for holder in of_partition.values()]
         if self._disks.has_tiered_storage and needs_tiering(configs, stored):
             configs = {**configs, TIERED: "true"}
@@ -168,12 +170,15 @@ class _Comparison:
         factor = max(map(len, holders.values()), default=1)
         empty = []
         for index in range(count):
-            before = None if known is None else known.partition(index)
-            own = holders.get(index, {})
-            replicas = self._replicas(index, before, own) or _rotated(self._disks.broker_ids, index)[:factor]
-            replicas = self._with_absent(self._with_lost(replicas, before), before, own)
-            record = self._partition(name, topic_id, index, before, replicas, own)
-            if not own and record.isr[0] not in self._disks.absent_brokers:
+            before = None if existing_topic is None else existing_topic.partition(index)
+            partition_holders = holders.get(index, {})
+            replicas = (
+                self._replicas(index, before, partition_holders)
+                or _rotated(self._disks.broker_ids, index)[:factor]
+            )
+            replicas = self._with_absent(self._with_lost(replicas, before), before, partition_holders)
+            record = self._partition(name, topic_id, index, before, replicas, partition_holders)
+            if not partition_holders and record.isr[0] not in self._disks.absent_brokers:
                 empty.append(index)
             yield record
         if empty:
@@ -196,10 +201,12 @@ class _Comparison:
                 )
         return dict(holders)
 
-    def _partition_count(self, name: str, known: TopicImage | None, holders: Mapping[int, _Holders]) -> int:
+    def _partition_count(
+        self, name: str, existing_topic: TopicImage | None, holders: Mapping[int, _Holders]
+    ) -> int:
         count = max(holders, default=-1) + 1
-        if known is not None:
-            count = max(count, len(known.rows))
+        if existing_topic is not None:
+            count = max(count, len(existing_topic.rows))
         elif self._disks.missing_brokers:  # they may have had the last partitions
             count = max(count, configured_partitions(name, self._disks.inventories[0]))
         if count > MAX_PARTITIONS_PER_TOPIC:
@@ -210,9 +217,9 @@ class _Comparison:
             )
         return count
 
-    def _configs(self, name: str, known: TopicImage | None, count: int) -> Mapping[str, str]:
-        if known is not None:
-            if added := range(len(known.rows), count):
+    def _configs(self, name: str, existing_topic: TopicImage | None, count: int) -> Mapping[str, str]:
+        if existing_topic is not None:
+            if added := range(len(existing_topic.rows), count):
                 self._note(Kind.TAKEN_BACK, name, partitions_text(added))
             return self._image.configs.of(ResourceType.TOPIC, name)
         configs = guessed_configs(name, self._disks.inventories[0])

@@ -80,8 +80,8 @@ def configured_partitions(topic: str, broker: Inventory) -> int:
 
 
 def _setting(broker: Inventory, name: str) -> int:
-    if (own := _number(broker.file.get(name))) is not None:
-        return own
+    if (configured := _number(broker.file.get(name))) is not None:
+        return configured
     key = key_for(ResourceType.BROKER, name)
     assert key is not None
     assert key.default is not None

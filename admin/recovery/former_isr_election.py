@@ -23,10 +23,12 @@ async def plan_election(
 ) -> LongestLogElection:
     """Compares the logs of the former ISRs. Each member must answer, because it may have the only complete log."""
     image = await committed_image(session)
-    held = dict(sorted(held_partitions(image).items()))
-    comparisons = await compare_logs(at_brokers, held, await _usable_listeners(at_brokers, image, held))
+    former_isrs = dict(sorted(held_partitions(image).items()))
+    comparisons = await compare_logs(
+        at_brokers, former_isrs, await _usable_listeners(at_brokers, image, former_isrs)
+    )
     assignments = {}
-    for name, index in held:
+    for name, index in former_isrs:
         topic = image.topics.by_name(name)
         partition = None if topic is None else topic.partition(index)
         assert partition is not None
@@ -43,14 +45,16 @@ async def plan_election(
     )
 
 
-async def _usable_listeners(session: Session, image: MetadataImage, held: Assignments) -> dict[int, Address]:
+async def _usable_listeners(
+    session: Session, image: MetadataImage, former_isrs: Assignments
+) -> dict[int, Address]:
     """Finds a listener that accepts our credentials on each broker with several. A controller lists only one.
 
     A listener that denies a topic is only a fallback, because another may assign a different principal. For example,
     a client with a certificate is anonymous at a listener without `ssl.client.auth`.
     """
     partitions: defaultdict[int, list[TopicPartition]] = defaultdict(list)
-    for topic_partition, former_isr in held.items():
+    for topic_partition, former_isr in former_isrs.items():
         for broker_id in former_isr:
             partitions[broker_id].append(topic_partition)
 

@@ -27,21 +27,21 @@ def incomplete_partitions(copy: MetadataImage, disks: Disks, *, is_current: bool
             if not on_disks or disks.lost_brokers.issuperset(complete):
                 continue
             name = f"{topic.name}-{index}"
-            gone = [
+            affected_brokers = [
                 broker
                 for broker in partition.replicas
                 if broker in without_a_disk and not _has_it(broker, partition, on_disks, disks)
             ]
-            if _lacks_complete_replica(partition, on_disks, disks, has_lost_disk=bool(gone)):
+            if _lacks_complete_replica(partition, on_disks, disks, has_lost_disk=bool(affected_brokers)):
                 best = max(on_disks.values(), key=lambda holder: holder.position)
                 text = (
                     f"the complete replica of broker {listed(complete)} was not found. "
                     f"Broker {best.broker_id} leads, and ends at offset {best.replica.end_offset}"
                 )
                 yield RecoveryRisk(Kind.NO_COMPLETE_REPLICA, name, text)
-            elif gone and not is_current:
+            elif affected_brokers and not is_current:
                 yield RecoveryRisk(
-                    Kind.MISSING_DISK, name, f"its replica of broker {listed(gone)} was not found"
+                    Kind.MISSING_DISK, name, f"its replica of broker {listed(affected_brokers)} was not found"
                 )
     if not is_current:
         yield from _unknown_to_the_copy(copy, disks, without_a_disk)
@@ -59,8 +59,8 @@ def _unknown_to_the_copy(
             if topic is None or is_replaced or topic.partition(holder.replica.partition) is None:
                 holders[holder.replica.name].add(holder.broker_id)
     for name, brokers in sorted(holders.items()):
-        if gone := sorted(without_a_disk - brokers):
-            text = f"it is newer than this copy, and broker {listed(gone)} may have had a replica"
+        if affected_brokers := sorted(without_a_disk - brokers):
+            text = f"it is newer than this copy, and broker {listed(affected_brokers)} may have had a replica"
             yield RecoveryRisk(Kind.MISSING_DISK, name, text)
     for broker_id in sorted(without_a_disk - disks.lost_brokers):
         text = "its missing disk may have had further partitions, which were created or moved after this copy"
