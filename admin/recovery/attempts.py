@@ -33,7 +33,7 @@ def source_end(record: QuorumRecoveryRecord) -> OffsetAndEpoch:
 
 
 def unserved_attempt(image: MetadataImage, end: OffsetAndEpoch) -> QuorumRecoveryRecord | None:
-    """Returns the last recovery of a log that ends at `end`, if no broker can have served under it."""
+    """Returns the last recovery of a log that ends at `end`, if no broker can have served under it. Otherwise None."""
     if not image.recoveries:
         return None
     last = image.recoveries[-1]

@@ -1,7 +1,7 @@
 """Builds the initial metadata of a recovered quorum from the image of a log or a backup (pure).
 
-It depends on neither the time nor the machine, so voters that are restored separately get the same bytes.
-Only the epoch of a recovery without a stop, which has one voter, follows the clock.
+The result depends on neither the time nor the machine, so voters that are restored separately get the same bytes.
+The exception is a recovery with running brokers, which has one voter: its epoch is derived from the clock.
 """
 
 import enum
@@ -162,6 +162,7 @@ def _without_a_stop(
     state: RecoveryStateRecord,
     snapshot_id: OffsetAndEpoch,
 ) -> InitialMetadata:
+    """Builds the initial metadata of a recovery during which the brokers keep running."""
     absent, lost = running.absent_brokers, running.lost_brokers
     brokers = running.checked_brokers(copy, end)
     # No unclean election may take a partition from a fenced broker before that one is unfenced.
@@ -182,6 +183,7 @@ def _compared(
     snapshot_id: OffsetAndEpoch,
     now_ms: int,
 ) -> InitialMetadata:
+    """Builds the initial metadata by reconciling the copy with the inventories of the stopped brokers."""
     absent, lost = disks.absent_brokers, disks.lost_brokers
     missing_brokers.check_named_once(copy, absent, lost)
     was_held = recovery.holds_kafka_brokers(copy) or absence.holds_absent_brokers(copy)
@@ -251,6 +253,7 @@ def _state_of(
 
 
 def _above_disks(state: RecoveryStateRecord, disks: Disks) -> RecoveryStateRecord:
+    """Raises the state's counters to the highest values on the disks, and makes it wait for the inspected brokers."""
     replicas = [holder.replica for stored in disks.by_topic.values() for holder in stored]
     # A client may write with any producer id. The controllers never reach such a high one, so it needs no skip.
     producer_ids = [
@@ -269,6 +272,7 @@ def _above_disks(state: RecoveryStateRecord, disks: Disks) -> RecoveryStateRecor
 
 
 def _check_room(state: RecoveryStateRecord) -> None:
+    """Raises `Refused` if a counter is too close to its limit for the recovery to raise it."""
     for name, counter, highest in (
         ("partition epochs", recovery.EPOCHS, state.highest_epoch),
         ("producer ids", recovery.IDS, state.highest_producer_id),

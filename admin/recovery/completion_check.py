@@ -170,7 +170,7 @@ async def _ask_leaders(
 async def _ask_any_listener(
     broker: BrokerRegistration, partitions: Sequence[Partition], timestamp: int, options: RequestOptions
 ) -> dict[Partition, int | ErrorCode] | str:
-    """Returns the offsets, or why no listener told them. A listener may deny topics that another one allows."""
+    """Returns the offsets, or why no listener reported them. A listener may deny topics that another one allows."""
     reasons = []
     offsets: dict[Partition, int | ErrorCode] = {}
     for listener in broker.listeners:

@@ -77,7 +77,10 @@ class Disks:
         return self.lost_brokers | self.absent_brokers
 
     def show_as_current(self, copy: MetadataImage, end: OffsetAndEpoch) -> bool:
-        """Tells whether the disks vouch for a copy: they have a metadata log, no newer one, and no later leader."""
+        """Returns whether the disks confirm that a copy is current.
+
+        They do if a broker has a metadata log, none has a newer log, and no replica has a later leader epoch.
+        """
         ends = [
             (inventory.metadata_epoch or 0, inventory.metadata_end)
             for inventory in self.inventories

@@ -346,7 +346,7 @@ class _Comparison:
         )
 
     def _has_yet_to_copy(self, broker_id: int, before: PartitionRegistration) -> bool:
-        """Tells a replica that was never made, or whose disk was replaced, from one that was moved away."""
+        """Returns whether a missing replica was never created or lost its disk, rather than being moved away."""
         if broker_id not in self._disks.broker_ids:
             return False
         directory = before.directory(broker_id) or LOST_DIRECTORY

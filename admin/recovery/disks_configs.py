@@ -111,7 +111,7 @@ def _stored_configs(image: MetadataImage, broker: Inventory) -> NodeConfigs:
 
 
 def _rejected_steps(configs: NodeConfigs) -> list[str]:
-    """Describes each dynamic number of threads that is not within half and double of the one at the start."""
+    """Describes each dynamic thread count that is less than half, or more than twice, its value at startup."""
     steps = []
     for name, dynamic in sorted({**configs.cluster_dynamic, **configs.broker_dynamic}.items()):
         key = key_for(ResourceType.BROKER, name)

@@ -185,7 +185,8 @@ def read_inventories(paths: Sequence[pathlib.Path], cluster_id: str) -> tuple[In
 
 
 def check_still_true(inventories: Sequence[Inventory], progress: Progress) -> None:
-    """Compares the inventories of this host with their disks. Of the others, the report can only show the age.
+    """Checks that the inventories taken on this host still match their disks. Those of other hosts cannot be
+    checked.
 
     Raises:
         Refused: a broker has served since its inventory was taken.
