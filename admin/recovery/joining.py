@@ -70,7 +70,7 @@ async def find_recovered_quorum(config: ControllerConfig) -> Generation:
                 return _newest(recovered)
             await trio.sleep(_PAUSE_S)
     states = [
-        f"{server} {'was never recovered' if server in answers else 'does not respond, or refuses the login'}"
+        f"{server} {'was never recovered' if server in answers else 'does not respond, or rejects the credentials'}"
         for server in servers
     ]
     raise _not_found("; ".join(states))
@@ -134,7 +134,7 @@ def _belongs_to(files: Files, directory: Path, quorum: Generation) -> bool:
     own = Generation(quorum_name(meta.cluster_id, meta.recovery_id), election.epoch, election.log_began_ms)
     if is_successor(own, quorum, meta.cluster_id):
         raise Refused(
-            "This directory is of a later recovery than the running quorum.",
+            "This directory belongs to a later recovery than the running quorum.",
             where=str(directory),
             why=f"it has epoch {own.epoch}, and {quorum.quorum_name} has epoch {quorum.epoch}",
             remedy="start this controller, and let the others join it. To give this attempt up instead, first run "

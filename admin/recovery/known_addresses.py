@@ -43,7 +43,7 @@ async def address_warnings(view: QuorumView, image: MetadataImage, options: Requ
 def _warning(broker_ids: Sequence[int], finding: str, voters: Collection[str]) -> str:
     return (
         f"The configuration of broker {listed(broker_ids)} {finding}. Unless a configured name resolves to it, a "
-        "controller failure can cut these brokers off. When the recovery is finished, set "
+        "controller failure can isolate these brokers. When the recovery is finished, set "
         f"controller.quorum.bootstrap.servers={','.join(voters)} and do a rolling restart."
     )
 

@@ -45,7 +45,7 @@ async def ensemble_problems(session: Session, view: QuorumView, wanted_voters: i
     answers |= await _describe(session, others)
     problems = list(_unfinished_members(view, listed, answers))
     if not answers:
-        problems.append("No voter has told its address yet. Wait for that.")
+        problems.append("No voter has reported its address yet. Wait for that.")
     if wanted_voters is not None and len(view.voters) < wanted_voters:
         problems.append(f"The ensemble has {len(view.voters)} of {wanted_voters} voters.")
     return problems

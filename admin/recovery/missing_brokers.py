@@ -24,7 +24,7 @@ def check_named_once(copy: MetadataImage, absent: frozenset[int], lost: frozense
     if both := sorted(absent & lost):
         raise Refused(
             f"Broker {both[0]} is named as absent and as lost.",
-            remedy="keep --lost-broker only if it has stopped, and its disks are gone for good",
+            remedy="keep --lost-broker only if it has stopped, and its disks are permanently lost",
         )
     for broker_id in sorted(absent):
         broker = copy.cluster.broker(broker_id)
@@ -103,7 +103,7 @@ def _what_absence_means(image: MetadataImage, broker_id: int) -> str:
     unregister = f"`quorate brokers unregister --id {broker_id}`"
     if absence.holds_absent_brokers(image):
         return (
-            "this copy may be older than its disks, so it is held back when it returns. Then repeat the recovery "
+            "this copy may be older than its disks, so it is blocked when it returns. Then repeat the recovery "
             f"with its inventory. Or confirm that it has stopped with {unregister}, and risk the messages that "
             "only it has"
         )

@@ -65,7 +65,7 @@ def next_steps(
     if beginning.running is not None:
         steps += _prepare_addresses(beginning, first)
     elif Kind.BROKER_FILE in kinds:
-        steps.append(Step("Change the brokers' files as the report says, before their next start."))
+        steps.append(Step("Change the brokers' configuration as the report says, before their next start."))
     if starts_brokers:
         steps += _prepare_brokers(beginning)
     steps += _start_controllers(beginning, first)
@@ -74,14 +74,14 @@ def next_steps(
             Step(f"Correct the configs that the report names, with `{_command('configs alter', *reach)}`.")
         )
     if starts_brokers:
-        steps.append(Step("Start Kafka's brokers, in any order."))
+        steps.append(Step("Start the Kafka brokers, in any order."))
     steps += _missing_brokers(beginning, reach)
     options = [arg for path in inventories for arg in ("--inventory", path)]
     check = _command("quorum check-recovery", "--wait", *reach, *options)
     steps.append(Step("Wait until the recovery is finished, and then take a backup:", (check,)))
     if beginning.running is not None and Kind.BROKER_FILE in kinds:
         steps.append(
-            Step("Only then change the brokers' files as the report says, and do a rolling restart.")
+            Step("Only then change the brokers' configuration as the report says, and do a rolling restart.")
         )
     return steps
 
@@ -131,11 +131,13 @@ def _start_controllers(beginning: InitialMetadata, first: FirstController) -> It
     state = beginning.image.recovery_state
     former = [] if state is None else [voter.partition("@")[::2] for voter in state.former_addresses]
     if first.new_directory is not None:
-        yield Step(f"In the file of controller {first.node_id}, set metadata.log.dir={first.new_directory}.")
+        yield Step(
+            f"In the configuration of controller {first.node_id}, set metadata.log.dir={first.new_directory}."
+        )
     if former and first.address not in (address for _, address in former):
         yield Step(
             f"Old voters that return do not ask {first.address}. Unless this is only a trial, set "
-            f"quorate.stop.former.voters={uuid_to_text(first.recovery_id)} in the file of controller {first.node_id}."
+            f"quorate.stop.former.voters={uuid_to_text(first.recovery_id)} in the configuration of controller {first.node_id}."
         )
     if first.other_voters:
         others = ", ".join(map(str, first.other_voters))
@@ -148,7 +150,7 @@ def _start_controllers(beginning: InitialMetadata, first: FirstController) -> It
         voting = {str(voter) for voter in (first.node_id, *first.other_voters)}
         names = ", ".join(f"{node_id} at {address}" for node_id, address in former if node_id not in voting)
         yield Step(
-            f"Add {missing} more of the voters{f' ({names})' if names else ''}, each on its host with its own file:",
+            f"Add {missing} more of the voters{f' ({names})' if names else ''}, each on its host with its own configuration:",
             ("quorate storage join CONFIG", "quorate controller start CONFIG"),
         )
 

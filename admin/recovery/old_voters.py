@@ -71,7 +71,7 @@ def _check_no_kafka_controller(responses: Mapping[NodeId, Any], addresses: Mappi
     ]
     if running:
         raise Refused(
-            "One of Apache Kafka's controllers is running at the address of a voter.",
+            "An Apache Kafka controller is running at the address of a voter.",
             where=", ".join(str(addresses[node_id]) for node_id in running),
             why="it may still be a part of a quorum, and two quorums would then serve the cluster",
             remedy="if you can start a majority of the voters, do so: nothing is lost.\n"

@@ -195,7 +195,9 @@ def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[RecoveryRi
         elif choice.static_voters:
             text = f"the old quorum was static. Replace controller.quorum.voters by {wanted}"
         elif old and new:
-            text = f"no old voter had the address {new}. Unless its file leads there already, set {wanted}"
+            text = (
+                f"no old voter had the address {new}. Unless a configured name resolves to it, set {wanted}"
+            )
         else:
             continue
         yield RecoveryRisk(Kind.BROKER_FILE, f"broker {broker_id}", text)

@@ -109,7 +109,7 @@ def checked_voter(voter: NewVoter | None, beginning: InitialMetadata, into: path
     if voter is None or not voter.endpoints:
         raise WrongUsage(
             "It is unknown which controller shall continue with this log.",
-            why="nothing that was given has the id and the address of one of Quorate's controllers",
+            why="nothing that was given has the id and the address of a Quorate controller",
             remedy="name its configuration with --config. The command creates the metadata.log.dir of that file",
         )
     if not (voter.has_old_directory and voter.was_voter):
