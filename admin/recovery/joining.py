@@ -53,11 +53,11 @@ async def find_recovered_quorum(config: ControllerConfig) -> Generation:
     servers = config.bootstrap_servers
     if not servers:
         raise _not_found("the configuration has no bootstrap servers")
-    answers: dict[Address, Generation] = {}
+    quorums: dict[Address, Generation] = {}
 
     async def ask(client: ClusterClient, address: Address) -> None:
         if (quorum := await generation_at(client, address, config.request_timeout_ms)) is not None:
-            answers[address] = quorum
+            quorums[address] = quorum
 
     deadline = trio.current_time() + _WAIT_S
     async with open_client(servers, security=NodeCertificates(config).login()) as client:
@@ -65,12 +65,12 @@ async def find_recovered_quorum(config: ControllerConfig) -> Generation:
             async with trio.open_nursery() as nursery:
                 for address in servers:
                     nursery.start_soon(ask, client, address)
-            recovered = [quorum for quorum in answers.values() if split_quorum_name(quorum.quorum_name)[1]]
+            recovered = [quorum for quorum in quorums.values() if split_quorum_name(quorum.quorum_name)[1]]
             if recovered:
                 return _newest(recovered)
             await trio.sleep(_PAUSE_S)
     states = [
-        f"{server} {'was never recovered' if server in answers else 'does not respond, or rejects the credentials'}"
+        f"{server} {'was never recovered' if server in quorums else 'does not respond, or rejects the credentials'}"
         for server in servers
     ]
     raise _not_found("; ".join(states))
@@ -105,9 +105,9 @@ def join(files: Files, config: ControllerConfig, quorum: Generation, rng: random
     recovery_id = uuid_from_text(recovery or "")
     _check_cluster(quorum, config.cluster_id or cluster_id, "the configuration")
     was_prepared = _belongs_to(files, directory, quorum)
-    kept = None
+    old_files = None
     if not was_prepared:
-        kept = set_aside(files, directory)
+        old_files = set_aside(files, directory)
         plan = FormatPlan(
             directory=directory,
             cluster_id=cluster_id,
@@ -120,7 +120,7 @@ def join(files: Files, config: ControllerConfig, quorum: Generation, rng: random
         format_directory(plan, rng, files)
     with failing_storage("Preparing the directory", directory):
         replace_file(files, directory / JOINS, b"")
-    return Joined(cluster_id=cluster_id, recovery_id=recovery_id, kept=kept, was_prepared=was_prepared)
+    return Joined(cluster_id=cluster_id, recovery_id=recovery_id, kept=old_files, was_prepared=was_prepared)
 
 
 def _belongs_to(files: Files, directory: Path, quorum: Generation) -> bool:
@@ -131,16 +131,16 @@ def _belongs_to(files: Files, directory: Path, quorum: Generation) -> bool:
         election = QuorumStateFile(files, directory).read()
     except StorageRefused:
         return False
-    own = Generation(quorum_name(meta.cluster_id, meta.recovery_id), election.epoch, election.log_began_ms)
-    if is_successor(own, quorum, meta.cluster_id):
+    stored = Generation(quorum_name(meta.cluster_id, meta.recovery_id), election.epoch, election.log_began_ms)
+    if is_successor(stored, quorum, meta.cluster_id):
         raise Refused(
             "This directory belongs to a later recovery than the running quorum.",
             where=str(directory),
-            why=f"it has epoch {own.epoch}, and {quorum.quorum_name} has epoch {quorum.epoch}",
+            why=f"it has epoch {stored.epoch}, and {quorum.quorum_name} has epoch {quorum.epoch}",
             remedy="start this controller, and let the others join it. To give this attempt up instead, first run "
             "`quorate storage set-aside --force`",
         )
-    return own.quorum_name == quorum.quorum_name and not is_successor(quorum, own, meta.cluster_id)
+    return stored.quorum_name == quorum.quorum_name and not is_successor(quorum, stored, meta.cluster_id)
 
 
 def _check_cluster(quorum: Generation, cluster_id: str, witness: str) -> None:

@@ -276,9 +276,9 @@ def _unchanged(directory: pathlib.Path, info: DirectoryInfo) -> Iterator[None]:
     """Holds the directory's lock, after checking that its log and identity still match `info`."""
     lock = DirectoryLock.take(_FILES, directory)
     try:
-        now = salvage(source_of_recovery(directory))
-        if now.info.log.end != info.log.end or (now.has_identity and now.info.meta != info.meta):
-            raise SourceChanged.of(directory, now.info.log.end, info.log.end)
+        current = salvage(source_of_recovery(directory))
+        if current.info.log.end != info.log.end or (current.has_identity and current.info.meta != info.meta):
+            raise SourceChanged.of(directory, current.info.log.end, info.log.end)
         yield
     finally:
         lock.release()

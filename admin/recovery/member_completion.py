@@ -32,19 +32,19 @@ async def ensemble_problems(session: Session, view: QuorumView, wanted_voters: i
         for voter in view.voters
         if voter.id is not None and voter.address
     }
-    answers = await _describe(session, voters)
+    responses = await _describe(session, voters)
     listed: dict[NodeId, Server] = {}
-    for answer in answers.values():
-        if not isinstance(answer, Failure):
-            listed |= servers_of(answer)
+    for response in responses.values():
+        if not isinstance(response, Failure):
+            listed |= servers_of(response)
     others = {
         member_id: Address(server.host, server.port)
         for member_id, server in listed.items()
         if member_id not in voters and not is_wildcard(server.host)
     }
-    answers |= await _describe(session, others)
-    problems = list(_unfinished_members(view, listed, answers))
-    if not answers:
+    responses |= await _describe(session, others)
+    problems = list(_unfinished_members(view, listed, responses))
+    if not responses:
         problems.append("No voter has reported its address yet. Wait for that.")
     if wanted_voters is not None and len(view.voters) < wanted_voters:
         problems.append(f"The ensemble has {len(view.voters)} of {wanted_voters} voters.")
@@ -61,25 +61,25 @@ async def _describe(
 def _unfinished_members(
     view: QuorumView,
     listed: Mapping[NodeId, Server],
-    answers: Mapping[NodeId, DescribeMemberResponse | Failure],
+    responses: Mapping[NodeId, DescribeMemberResponse | Failure],
 ) -> Iterator[str]:
     participants = {member_id for member_id, server in listed.items() if not server.is_observer}
     voting = {voter.id for voter in view.voters}
     in_sync = {replica.id for replica in view.replicas if replica.state == "in step"}
-    for member_id, answer in sorted(answers.items()):
-        if isinstance(answer, Failure):
+    for member_id, response in sorted(responses.items()):
+        if isinstance(response, Failure):
             yield (
-                f"Member {member_id} does not respond: {answer.text}. Start it without its old files, or take its "
+                f"Member {member_id} does not respond: {response.text}. Start it without its old files, or take its "
                 "line out of every zoo.cfg."
             )
-        elif answer.cluster_id not in ("", view.cluster_id):
+        elif response.cluster_id not in ("", view.cluster_id):
             yield (
-                f"Member {member_id} has the log of ensemble {answer.cluster_id:.40}. If that tree is not wanted, "
+                f"Member {member_id} has the log of ensemble {response.cluster_id:.40}. If that tree is not wanted, "
                 f"stop the member, {EMPTY_MEMBER}."
             )
-        elif not answer.cluster_id or member_id not in in_sync:
+        elif not response.cluster_id or member_id not in in_sync:
             yield f"Member {member_id} has not fetched the whole tree yet."
         elif member_id in participants and member_id not in voting:
             yield f"Member {member_id} does not vote yet."
-        elif answer.stands_down:
+        elif response.stands_down:
             yield f"Member {member_id} serves no clients yet."

@@ -126,18 +126,19 @@ def with_recovery(image: MetadataImage, record: QuorumRecoveryRecord) -> Metadat
 def copy_access_of_files(source: Path, target: Path) -> None:
     """Gives each file of a new directory the owner and mode of its namesake in the old one, or else of the old log."""
     files = RealFiles()
-    known = files.names(source)
+    source_names = files.names(source)
     like_log = max(
-        (name for name in known if segment_base(name) is not None or snapshot_id_of(name)), default=None
+        (name for name in source_names if segment_base(name) is not None or snapshot_id_of(name)),
+        default=None,
     )
     for name in files.names(target):
-        model = name if name in known else like_log
+        model = name if name in source_names else like_log
         if model is not None and (target / name).is_file():
             copy_access(source / model, target / name)
 
 
 def _write_snapshot(files: Files, plan: Restoration) -> None:
-    writer = FileSnapshotWriter(files, plan.target, plan.snapshot_id, lambda held: None, failing_storage)
+    writer = FileSnapshotWriter(files, plan.target, plan.snapshot_id, lambda _snapshot: None, failing_storage)
     for batch in sealed(plan.snapshot_id, plan.image, plan.voters):
         writer.append(batch)
     writer.finish()

@@ -48,38 +48,40 @@ class FirstController:
 
 
 def next_steps(
-    beginning: InitialMetadata,
+    initial_metadata: InitialMetadata,
     first: FirstController,
     inventories: Sequence[pathlib.Path],
     command_config: pathlib.Path | None = None,
 ) -> list[Step]:
     """Returns the operator's remaining steps. There are none if the brokers are new or still blocked."""
-    if beginning.is_for_new_brokers or holds_kafka_brokers(beginning.image):
+    if initial_metadata.is_for_new_brokers or holds_kafka_brokers(initial_metadata.image):
         return []
-    reach = ["--bootstrap", first.address]
+    connect_options = ["--bootstrap", first.address]
     if command_config is not None:
-        reach += ["--command-config", str(command_config)]
-    starts_brokers = beginning.has_kafka_brokers and beginning.running is None
-    kinds = {remark.kind for remark in beginning.remarks}
+        connect_options += ["--command-config", str(command_config)]
+    starts_brokers = initial_metadata.has_kafka_brokers and initial_metadata.running is None
+    kinds = {remark.kind for remark in initial_metadata.remarks}
     steps: list[Step] = []
-    if beginning.running is not None:
-        steps += _prepare_addresses(beginning, first)
+    if initial_metadata.running is not None:
+        steps += _prepare_addresses(initial_metadata, first)
     elif Kind.BROKER_FILE in kinds:
         steps.append(Step("Change the brokers' configuration as the report says, before their next start."))
     if starts_brokers:
-        steps += _prepare_brokers(beginning)
-    steps += _start_controllers(beginning, first)
+        steps += _prepare_brokers(initial_metadata)
+    steps += _start_controllers(initial_metadata, first)
     if not kinds.isdisjoint(_ABOUT_CONFIGS):
         steps.append(
-            Step(f"Correct the configs that the report names, with `{_command('configs alter', *reach)}`.")
+            Step(
+                f"Correct the configs that the report names, with `{_command('configs alter', *connect_options)}`."
+            )
         )
     if starts_brokers:
         steps.append(Step("Start the Kafka brokers, in any order."))
-    steps += _missing_brokers(beginning, reach)
+    steps += _missing_brokers(initial_metadata, connect_options)
     options = [arg for path in inventories for arg in ("--inventory", path)]
-    check = _command("quorum check-recovery", "--wait", *reach, *options)
+    check = _command("quorum check-recovery", "--wait", *connect_options, *options)
     steps.append(Step("Wait until the recovery is finished, and then take a backup:", (check,)))
-    if beginning.running is not None and Kind.BROKER_FILE in kinds:
+    if initial_metadata.running is not None and Kind.BROKER_FILE in kinds:
         steps.append(
             Step("Only then change the brokers' configuration as the report says, and do a rolling restart.")
         )
@@ -97,9 +99,9 @@ def _command(name: str, *args: object) -> str:
     return f"quorate {name} {shlex.join(map(str, args))}"
 
 
-def _prepare_addresses(beginning: InitialMetadata, first: FirstController) -> Iterator[Step]:
+def _prepare_addresses(initial_metadata: InitialMetadata, first: FirstController) -> Iterator[Step]:
     def addresses(kind: Kind) -> list[str]:
-        return [remark.subject for remark in beginning.remarks if remark.kind is kind]
+        return [remark.subject for remark in initial_metadata.remarks if remark.kind is kind]
 
     if first.address in addresses(Kind.CONTROLLER_ADDRESS):
         yield Step(
@@ -113,22 +115,22 @@ def _prepare_addresses(beginning: InitialMetadata, first: FirstController) -> It
         )
 
 
-def _prepare_brokers(beginning: InitialMetadata) -> Iterator[Step]:
+def _prepare_brokers(initial_metadata: InitialMetadata) -> Iterator[Step]:
     def set_aside(file: str) -> str:
-        return _command("storage set-aside", file, "--epoch", beginning.snapshot_id.epoch)
+        return _command("storage set-aside", file, "--epoch", initial_metadata.snapshot_id.epoch)
 
-    if beginning.disks is None:
+    if initial_metadata.disks is None:
         commands = [set_aside("SERVER_PROPERTIES")]
     else:
         commands = [
             f"{set_aside(broker.server_properties)}    # broker {broker.broker_id}, on {broker.host}"
-            for broker in beginning.disks.inventories
+            for broker in initial_metadata.disks.inventories
         ]
     yield Step("Prepare each stopped Kafka broker for the new quorum:", tuple(commands))
 
 
-def _start_controllers(beginning: InitialMetadata, first: FirstController) -> Iterator[Step]:
-    state = beginning.image.recovery_state
+def _start_controllers(initial_metadata: InitialMetadata, first: FirstController) -> Iterator[Step]:
+    state = initial_metadata.image.recovery_state
     former = [] if state is None else [voter.partition("@")[::2] for voter in state.former_addresses]
     if first.new_directory is not None:
         yield Step(
@@ -155,13 +157,13 @@ def _start_controllers(beginning: InitialMetadata, first: FirstController) -> It
         )
 
 
-def _missing_brokers(beginning: InitialMetadata, reach: Sequence[str]) -> Iterator[Step]:
-    for broker_id in beginning.image.absent_brokers:
-        give_up = _command("brokers unregister", "--id", broker_id, *reach)
+def _missing_brokers(initial_metadata: InitialMetadata, connect_options: Sequence[str]) -> Iterator[Step]:
+    for broker_id in initial_metadata.image.absent_brokers:
+        give_up = _command("brokers unregister", "--id", broker_id, *connect_options)
         yield Step(
             f"Bring broker {broker_id} back. To go on without it, make sure that it has stopped, and run `{give_up}`."
         )
-    state = beginning.image.recovery_state
+    state = initial_metadata.image.recovery_state
     for lost in () if state is None else state.lost_brokers:
         yield Step(
             f"Start broker {lost.broker_id} on new disks, or move its replicas with `quorate brokers drain`."

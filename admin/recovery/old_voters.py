@@ -30,7 +30,7 @@ def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
     Raises:
         Refused: a voter of this cluster responds: there may be a quorum.
     """
-    shown = choice.shown
+    sources = choice.shown
     cluster_id = choice.info.meta.cluster_id
     addresses = voter_addresses(choice)
     request_options = RequestOptions(timeout_ms=_PROBE_TIMEOUT_MS, security=security)
@@ -49,7 +49,7 @@ def check_no_voter_responds(choice: Choice, security: ClientSecurity) -> None:
     if not alive:
         return
     leaders = {response.controller_id for response in alive.values()} - {-1}
-    role = "member" if longest(shown).is_member else "controller"
+    role = "member" if longest(sources).is_member else "controller"
     replace = "by emptying them" if role == "member" else "with `quorate quorum replace-controller`"
     reasons = [f"{role} {node_id} at {addresses[node_id]} responds" for node_id in alive]
     reasons += [f"{role} {leader} is the leader: the quorum is working" for leader in sorted(leaders)]
@@ -107,11 +107,11 @@ def voter_addresses(choice: Choice) -> dict[NodeId, Address]:
     }
 
 
-def voters_of(shown: Sequence[Source]) -> VoterSet:
+def voters_of(sources: Sequence[Source]) -> VoterSet:
     """All voters of any of these logs."""
     voters: dict[NodeId, Voter] = {}
     for source in sorted(
-        (source for source in shown if source.may_be_chosen), key=lambda source: source.rank
+        (source for source in sources if source.may_be_chosen), key=lambda source: source.rank
     ):
         if source.info is not None:
             voters |= source.info.voters.voters

@@ -77,31 +77,31 @@ def beginning_of(
     Raises:
         Refused: an inventory is outdated; and as `beginning.begin`.
     """
-    given = {source.directory.resolve() for source in choice.shown}
+    source_paths = {source.directory.resolve() for source in choice.shown}
     unnamed = [
         source
         for source in set_aside
-        if source.directory.resolve() not in given and _is_of_cluster(source, choice)
+        if source.directory.resolve() not in source_paths and _is_of_cluster(source, choice)
     ]
     if isinstance(disks, Disks):
         outdated.check_inventories(disks.inventories, [*choice.shown, *unnamed])
-    reached, earlier = _earlier_attempts(choice, () if is_one_of_several else unnamed)
+    counters, earlier = _earlier_attempts(choice, () if is_one_of_several else unnamed)
     voter_count = len(choice.info.voters) or len(choice.static_voters)
-    beginning = begin(
+    initial_metadata = begin(
         choice.image,
         choice.chosen.known_to,
         disks=disks or without_inventories(choice),
         former_voters=max([voter_count, *(attempt.former_voters for attempt in earlier)]),
         known_epochs=[choice.epoch - EPOCHS_SKIPPED],
-        reached=reached,
+        reached=counters,
         now_ms=now_ms,
     )
-    state = beginning.image.recovery_state
+    state = initial_metadata.image.recovery_state
     if (
-        state is None or state.first_offset != beginning.snapshot_id.offset
+        state is None or state.first_offset != initial_metadata.snapshot_id.offset
     ):  # it raises no counter, and awaits nobody
-        return beginning
-    remarks = [*dict.fromkeys(_remarks(choice, beginning, servers)), *_unnamed_logs(choice, unnamed)]
+        return initial_metadata
+    remarks = [*dict.fromkeys(_remarks(choice, initial_metadata, servers)), *_unnamed_logs(choice, unnamed)]
     addresses = {
         f"{node_id}@{address}"
         for node_id, address in voter_addresses(choice).items()
@@ -110,10 +110,12 @@ def beginning_of(
     addresses.update(
         *(attempt.former_addresses for attempt in earlier if attempt.former_voters > voter_count)
     )
-    risks = _risks(choice, beginning, remarks, accepts_loss=disks is Uncompared.LOSS_ACCEPTED)
+    risks = _risks(choice, initial_metadata, remarks, accepts_loss=disks is Uncompared.LOSS_ACCEPTED)
     state = attrs.evolve(state, former_addresses=tuple(sorted(addresses)), accepted_risks=risks)
     return attrs.evolve(
-        beginning, image=attrs.evolve(beginning.image, recovery_state=state), remarks=tuple(remarks)
+        initial_metadata,
+        image=attrs.evolve(initial_metadata.image, recovery_state=state),
+        remarks=tuple(remarks),
     )
 
 
@@ -134,47 +136,51 @@ def _earlier_attempts(
 ) -> tuple[HighestCounters, list[RecoveryStateRecord]]:
     """Returns the counters of all recent histories, and the states of their recoveries. Kafka's logs lack those."""
     chosen = choice.chosen
-    reached, states = [HighestCounters.of(choice.image, chosen.end)], [choice.image.recovery_state]
+    counters, states = [HighestCounters.of(choice.image, chosen.end)], [choice.image.recovery_state]
     for source in (*choice.shown, *unnamed):
         is_recent_attempt = source.is_recovered and source.end.epoch + EPOCHS_SKIPPED > chosen.known_to.epoch
         if source is not chosen and (is_recent_attempt or is_later(source.end, chosen.known_to)):
             image = source.readable_image()
-            reached.append(HighestCounters.of(image, source.end))
+            counters.append(HighestCounters.of(image, source.end))
             states.append(image.recovery_state)
-    return HighestCounters.highest(reached), [attempt for attempt in states if attempt is not None]
+    return HighestCounters.highest(counters), [attempt for attempt in states if attempt is not None]
 
 
-def _remarks(choice: Choice, beginning: InitialMetadata, servers: Sequence[str]) -> Iterator[RecoveryRisk]:
-    is_current = _is_current(choice, beginning)
+def _remarks(
+    choice: Choice, initial_metadata: InitialMetadata, servers: Sequence[str]
+) -> Iterator[RecoveryRisk]:
+    is_current = _is_current(choice, initial_metadata)
     keeps_configs = is_current and all(
-        remark.kind is not Kind.REJECTED_CONFIGS for remark in beginning.remarks
+        remark.kind is not Kind.REJECTED_CONFIGS for remark in initial_metadata.remarks
     )
     # With the configs that the brokers had, compaction only goes on as before.
     yield from (
-        remark for remark in beginning.remarks if remark.kind is not Kind.COMPACTION or not keeps_configs
+        remark
+        for remark in initial_metadata.remarks
+        if remark.kind is not Kind.COMPACTION or not keeps_configs
     )
-    if beginning.disks is None:
+    if initial_metadata.disks is None:
         yield from _unseen_files(choice, servers)
-        if beginning.running is not None:
+        if initial_metadata.running is not None:
             yield from _changed_addresses(choice, servers)
     else:
-        yield from incomplete_partitions(choice.image, beginning.disks, is_current=is_current)
-        yield from file_remarks(beginning.disks.inventories, servers)
+        yield from incomplete_partitions(choice.image, initial_metadata.disks, is_current=is_current)
+        yield from file_remarks(initial_metadata.disks.inventories, servers)
     for comparison in choice.comparisons:
         if comparison.problem is None and (
             comparison.lost_after is not None or _may_have_corrections(comparison.other, choice)
         ):
-            yield from _other_configs(beginning.image, comparison.other)
-    if beginning.has_kafka_brokers:
-        yield from throttle_remarks(beginning.image)
+            yield from _other_configs(initial_metadata.image, comparison.other)
+    if initial_metadata.has_kafka_brokers:
+        yield from throttle_remarks(initial_metadata.image)
     for risk in _earlier_risks(choice):
         yield RecoveryRisk(Kind.EARLIER_RISK, "accepted" if is_accepted(risk) else "warning", risk)
 
 
-def _is_current(choice: Choice, beginning: InitialMetadata) -> bool:
+def _is_current(choice: Choice, initial_metadata: InitialMetadata) -> bool:
     """Tells whether the inventories prove that no broker has known later metadata than the chosen copy."""
-    disks = beginning.disks
-    if disks is None or any(remark.kind is Kind.NEWER_LOG for remark in beginning.remarks):
+    disks = initial_metadata.disks
+    if disks is None or any(remark.kind is Kind.NEWER_LOG for remark in initial_metadata.remarks):
         return False
     if disks.lost_brokers or any(comparison.lost_after is not None for comparison in choice.comparisons):
         return False
@@ -187,16 +193,16 @@ def _is_current(choice: Choice, beginning: InitialMetadata) -> bool:
 def _unseen_files(choice: Choice, servers: Sequence[str]) -> Iterator[RecoveryRisk]:
     """Infers the brokers' configuration changes from the old quorum, when there are no inventories."""
     brokers, old = kafka_brokers(choice.image), voter_addresses(choice)
-    wanted = f"controller.quorum.bootstrap.servers={','.join(servers) or 'NEW_CONTROLLERS'}"
+    setting = f"controller.quorum.bootstrap.servers={','.join(servers) or 'NEW_CONTROLLERS'}"
     new = ", ".join(unknown_addresses(servers, map(str, old.values())))
     for broker_id in sorted(brokers):
         if broker_id in old:
-            text = f"it was combined. Set process.roles=broker and {wanted}, and remove its controller's listener"
+            text = f"it was combined. Set process.roles=broker and {setting}, and remove its controller's listener"
         elif choice.static_voters:
-            text = f"the old quorum was static. Replace controller.quorum.voters by {wanted}"
+            text = f"the old quorum was static. Replace controller.quorum.voters by {setting}"
         elif old and new:
             text = (
-                f"no old voter had the address {new}. Unless a configured name resolves to it, set {wanted}"
+                f"no old voter had the address {new}. Unless a configured name resolves to it, set {setting}"
             )
         else:
             continue
@@ -266,12 +272,16 @@ def _earlier_risks(choice: Choice) -> tuple[str, ...]:
 
 
 def _risks(
-    choice: Choice, beginning: InitialMetadata, remarks: Sequence[RecoveryRisk], *, accepts_loss: bool
+    choice: Choice, initial_metadata: InitialMetadata, remarks: Sequence[RecoveryRisk], *, accepts_loss: bool
 ) -> tuple[str, ...]:
     risks = [*accepted_risks(remarks), *_earlier_risks(choice)]
     if choice.is_from_backup or any(comparison.lost_after is not None for comparison in choice.comparisons):
         risks.append(f"Changes of configs, credentials and ACLs after {choice.chosen.known_to} are lost.")
-    is_uncompared = beginning.disks is None and beginning.running is None
-    if is_uncompared and beginning.has_kafka_brokers and not holds_kafka_brokers(beginning.image):
+    is_uncompared = initial_metadata.disks is None and initial_metadata.running is None
+    if (
+        is_uncompared
+        and initial_metadata.has_kafka_brokers
+        and not holds_kafka_brokers(initial_metadata.image)
+    ):
         risks.append(ACCEPTED_MESSAGE_LOSS if accepts_loss else UNCOMPARED_DISKS)
     return tuple(dict.fromkeys(risks))[:_MAX_RISKS]

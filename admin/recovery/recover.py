@@ -131,32 +131,32 @@ class Choice:
         ]
 
 
-def choose(shown: tuple[Source, ...], wanted: pathlib.Path | None, epoch_above: int) -> Choice:
+def choose(sources: tuple[Source, ...], requested_dir: pathlib.Path | None, epoch_above: int) -> Choice:
     """Chooses the requested directory, or else the one with the longest log, and replays its records.
 
     Raises:
         WrongUsage: the requested one was not given. Refused: it is unusable.
     """
-    chosen = longest(shown) if wanted is None else _named(shown, wanted.absolute())
+    chosen = longest(sources) if requested_dir is None else _named(sources, requested_dir.absolute())
     if not chosen.may_be_chosen:
         raise Refused(
             "This directory cannot be chosen.",
             where=str(chosen.directory),
             why="its log is empty" if chosen.problem is None else chosen.problem.why,
-            remedy=f"choose a readable directory, such as {longest(shown).directory}",
+            remedy=f"choose a readable directory, such as {longest(sources).directory}",
         )
     if chosen.salvage is None:
-        return _choice_of(chosen, chosen.image(), shown, epoch_above)
+        return _choice_of(chosen, chosen.image(), sources, epoch_above)
     salvaged = _with_contradictions(chosen.salvage, chosen.source)
     chosen = attrs.evolve(chosen, salvage=salvaged)
-    shown = tuple(chosen if source.directory == chosen.directory else source for source in shown)
-    if wanted is None and not any(source.is_complete and source.may_be_chosen for source in shown):
+    sources = tuple(chosen if source.directory == chosen.directory else source for source in sources)
+    if requested_dir is None and not any(source.is_complete and source.may_be_chosen for source in sources):
         salvaged.check_complete()  # a backup may be newer than what is left, so the operator decides
     if chosen.is_member:
-        return _choose_member(chosen, salvaged, shown, epoch_above)
+        return _choose_member(chosen, salvaged, sources, epoch_above)
     image = salvaged.built().image()
     _check_has_metadata(chosen.directory, image)
-    return _choice_of(chosen, image, shown, epoch_above)
+    return _choice_of(chosen, image, sources, epoch_above)
 
 
 def choice_of_backup(path: pathlib.Path, backup: Backup, epoch_above: int = 0) -> Choice:
@@ -165,7 +165,7 @@ def choice_of_backup(path: pathlib.Path, backup: Backup, epoch_above: int = 0) -
     return _choice_of(only, backup.image, (only,), epoch_above)
 
 
-def _choice_of(chosen: Source, image: MetadataImage, shown: tuple[Source, ...], epoch_above: int) -> Choice:
+def _choice_of(chosen: Source, image: MetadataImage, sources: tuple[Source, ...], epoch_above: int) -> Choice:
     """Compares a readable copy of the metadata with the others."""
     info = chosen.info
     assert info is not None
@@ -173,15 +173,15 @@ def _choice_of(chosen: Source, image: MetadataImage, shown: tuple[Source, ...], 
     return Choice(
         chosen=chosen,
         info=info,
-        shown=shown,
+        shown=sources,
         comparisons=tuple(
             _compare(chosen, info, image, source, source.info)
-            for source in shown
+            for source in sources
             if source is not chosen and source.info is not None
         ),
         image=image,
         digest=digest(image) if chosen.backup is None else bytes.fromhex(chosen.backup.image_digest),
-        epoch=first_epoch([epoch_above, *_known_epochs(shown)]),
+        epoch=first_epoch([epoch_above, *_known_epochs(sources)]),
     )
 
 
@@ -206,7 +206,9 @@ def _with_contradictions(salvaged: Salvage, directory: pathlib.Path) -> Salvage:
     return salvaged
 
 
-def _choose_member(chosen: Source, salvaged: Salvage, shown: tuple[Source, ...], epoch_above: int) -> Choice:
+def _choose_member(
+    chosen: Source, salvaged: Salvage, sources: tuple[Source, ...], epoch_above: int
+) -> Choice:
     info = salvaged.info
     if info.meta.node_id == UNKNOWN_NODE:
         raise Refused(
@@ -216,16 +218,16 @@ def _choose_member(chosen: Source, salvaged: Salvage, shown: tuple[Source, ...],
             remedy="write the member's id into a file myid in this directory, and run the command again",
         )
     tree, no_topics = salvaged_tree(salvaged), TopicChanges(lost={}, back={})
-    zxid = first_zxid([epoch_above, tree.state.last_zxid >> 32, *_known_epochs(shown)], wall_ms())
+    zxid = first_zxid([epoch_above, tree.state.last_zxid >> 32, *_known_epochs(sources)], wall_ms())
     divergences = [
         (source, compare_logs(chosen.source, info.log, source.source, source.info.log))
-        for source in shown
+        for source in sources
         if source is not chosen and source.info is not None
     ]
     return Choice(
         chosen=chosen,
         info=info,
-        shown=shown,
+        shown=sources,
         comparisons=tuple(
             Comparison(other=source, divergence=at, topics=no_topics) for source, at in divergences
         ),
@@ -235,18 +237,18 @@ def _choose_member(chosen: Source, salvaged: Salvage, shown: tuple[Source, ...],
     )
 
 
-def _known_epochs(shown: Sequence[Source]) -> list[int]:
-    return [source.known_epoch for source in shown]
+def _known_epochs(sources: Sequence[Source]) -> list[int]:
+    return [source.known_epoch for source in sources]
 
 
-def _named(shown: Sequence[Source], wanted: pathlib.Path) -> Source:
-    for source in shown:
-        if source.directory == wanted:
+def _named(sources: Sequence[Source], requested_dir: pathlib.Path) -> Source:
+    for source in sources:
+        if source.directory == requested_dir:
             return source
     raise WrongUsage(
         "--from names a directory that is not an argument.",
-        where=str(wanted),
-        remedy="add it as an argument: " + ", ".join(str(source.directory) for source in shown),
+        where=str(requested_dir),
+        remedy="add it as an argument: " + ", ".join(str(source.directory) for source in sources),
     )
 
 

@@ -104,7 +104,9 @@ def _logged_endpoints(choice: Choice, node_id: NodeId) -> tuple[Endpoint, ...]:
     return tuple(Endpoint(listener.name, listener.host, listener.port) for listener in listeners)
 
 
-def checked_voter(voter: NewVoter | None, beginning: InitialMetadata, into: pathlib.Path | None) -> NewVoter:
+def checked_voter(
+    voter: NewVoter | None, initial_metadata: InitialMetadata, into: pathlib.Path | None
+) -> NewVoter:
     """Refuses what would fail later, before the operator is asked to confirm."""
     if voter is None or not voter.endpoints:
         raise WrongUsage(
@@ -113,7 +115,7 @@ def checked_voter(voter: NewVoter | None, beginning: InitialMetadata, into: path
             remedy="name its configuration with --config. The command creates the metadata.log.dir of that file",
         )
     if not (voter.has_old_directory and voter.was_voter):
-        beginning.check_is_no_broker(voter.node_id)
+        initial_metadata.check_is_no_broker(voter.node_id)
     if into is None and voter.has_old_directory:
         if voter.directory.resolve().is_mount():
             raise Refused(
@@ -136,14 +138,18 @@ def checked_voter(voter: NewVoter | None, beginning: InitialMetadata, into: path
 
 
 def recover(
-    choice: Choice, beginning: InitialMetadata, voter: NewVoter, into: pathlib.Path | None, rng: random.Random
+    choice: Choice,
+    initial_metadata: InitialMetadata,
+    voter: NewVoter,
+    into: pathlib.Path | None,
+    rng: random.Random,
 ) -> Recovered:
     """Creates the recovered controller's directory. An old directory that it replaces is renamed and kept.
 
     Raises:
         StorageRefused, StorageFailed: see `new_quorum`; an old directory has its old or its new name.
     """
-    record = _record(choice, beginning, random_uuid(rng))
+    record = _record(choice, initial_metadata, random_uuid(rng))
     name = uuid_to_text(record.recovery_id)
     # Renaming a link would move the log to the link's file system.
     home = voter.directory.resolve() if voter.directory.is_symlink() else voter.directory
@@ -156,7 +162,7 @@ def recover(
             with failing_storage("Creating the directory", target):
                 RealFiles().make_directory(target)
             copy_access(home, target)
-        restore_directory(_restoration(choice, beginning, voter, record, target, random_uuid(rng)))
+        restore_directory(_restoration(choice, initial_metadata, voter, record, target, random_uuid(rng)))
         if copies_access:
             copy_access_of_files(home, target)
     if not replaces:
@@ -185,8 +191,8 @@ def _unchanged(source: Source) -> Iterator[None]:
     if source.backup is not None:
         yield
         return
-    is_our_controller = source.is_controller and not source.is_kafka
-    with _locked(source.directory) if is_our_controller else contextlib.nullcontext():
+    is_quorate_controller = source.is_controller and not source.is_kafka
+    with _locked(source.directory) if is_quorate_controller else contextlib.nullcontext():
         end = salvage(source.directory).info.log.end
         if source.info is not None and end != source.info.log.end:
             raise SourceChanged.of(source.directory, end, source.info.log.end)
@@ -195,7 +201,7 @@ def _unchanged(source: Source) -> Iterator[None]:
 
 def _restoration(
     choice: Choice,
-    beginning: InitialMetadata,
+    initial_metadata: InitialMetadata,
     voter: NewVoter,
     record: QuorumRecoveryRecord,
     target: pathlib.Path,
@@ -218,24 +224,26 @@ def _restoration(
             directory_id=directory_id,
             recovery_id=record.recovery_id,
         ),
-        snapshot_id=beginning.snapshot_id,
+        snapshot_id=initial_metadata.snapshot_id,
         voters=VotersRecord(voters=(only,)),
-        image=with_recovery(beginning.image, record),
+        image=with_recovery(initial_metadata.image, record),
     )
 
 
-def owner_warnings(voter: NewVoter, done: Recovered) -> list[str]:
+def owner_warnings(voter: NewVoter, recovered: Recovered) -> list[str]:
     """Warns if the new directory has another owner than the old one, since only root can give files away."""
     if not voter.has_old_directory:
         return []
-    before, now = (done.aside or voter.directory).stat().st_uid, done.directory.stat().st_uid
-    if now == before:
+    old_uid, new_uid = (recovered.aside or voter.directory).stat().st_uid, recovered.directory.stat().st_uid
+    if new_uid == old_uid:
         return []
-    chown = shlex.join(["chown", "-R", str(before), str(done.directory)])
-    return [f"the new directory belongs to user {now}. If the node runs as user {before}, run: {chown}"]
+    chown = shlex.join(["chown", "-R", str(old_uid), str(recovered.directory)])
+    return [f"the new directory belongs to user {new_uid}. If the node runs as user {old_uid}, run: {chown}"]
 
 
-def _record(choice: Choice, beginning: InitialMetadata, recovery_id: uuid.UUID) -> QuorumRecoveryRecord:
+def _record(
+    choice: Choice, initial_metadata: InitialMetadata, recovery_id: uuid.UUID
+) -> QuorumRecoveryRecord:
     info = choice.info
     return QuorumRecoveryRecord(
         recovery_id=recovery_id,
@@ -247,7 +255,7 @@ def _record(choice: Choice, beginning: InitialMetadata, recovery_id: uuid.UUID) 
         source_directory_id=info.meta.directory_id,
         source_end_offset=choice.chosen.known_to.offset,
         source_epoch=choice.chosen.known_to.epoch,
-        epoch=beginning.snapshot_id.epoch,
+        epoch=initial_metadata.snapshot_id.epoch,
         digest=choice.digest,
         shown=tuple(source.text() for source in choice.shown),
     )

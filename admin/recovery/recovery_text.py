@@ -76,8 +76,10 @@ def choice_lines(choice: Choice) -> list[str | Table]:
             lines.append(
                 f"Note on {source.directory}: this attempt never served, so it ranks as its source: {source.known_to}"
             )
-    held = log_range_text(choice.info) if choice.chosen.backup is None else f"snapshot {choice.chosen.end}"
-    lines += ["", f"Chosen: {choice.chosen.directory}: {held}.", f"Reason: {_reason(choice)}."]
+    contents = (
+        log_range_text(choice.info) if choice.chosen.backup is None else f"snapshot {choice.chosen.end}"
+    )
+    lines += ["", f"Chosen: {choice.chosen.directory}: {contents}.", f"Reason: {_reason(choice)}."]
     if choice.tree is not None:
         lines.append(f"Its tree has {TreeSummary.of(choice.tree).text()}, which a recovery ends.")
     lines += [text for compared in choice.comparisons for text in _comparison_lines(compared)]
@@ -86,18 +88,18 @@ def choice_lines(choice: Choice) -> list[str | Table]:
 
 
 def _reason(choice: Choice) -> str:
-    own = choice.chosen.known_to
+    chosen_end = choice.chosen.known_to
     others = [source for source in choice.shown if source is not choice.chosen and source.may_be_chosen]
     if not others:
         return "it is the only usable source"
     best = longest(others)
-    if is_later(best.known_to, own):
+    if is_later(best.known_to, chosen_end):
         return f"--from names it, although {best.directory} is newer"
-    if best.known_to.epoch < own.epoch:
-        return f"it has the highest last epoch, {own.epoch}"
-    if best.known_to.offset < own.offset:
-        return f"it goes furthest in the last epoch, to offset {own.offset}"
-    return f"no source is newer. It ends at {own}, like {best.directory}"
+    if best.known_to.epoch < chosen_end.epoch:
+        return f"it has the highest last epoch, {chosen_end.epoch}"
+    if best.known_to.offset < chosen_end.offset:
+        return f"it goes furthest in the last epoch, to offset {chosen_end.offset}"
+    return f"no source is newer. It ends at {chosen_end}, like {best.directory}"
 
 
 def _comparison_lines(compared: Comparison) -> list[str]:
@@ -184,16 +186,16 @@ def _unknown_loss(choice: Choice) -> list[str]:
     return [f"Not given: the logs of voters {names}. {whole}"]
 
 
-def controller_report(choice: Choice, beginning: InitialMetadata, now_ms: int) -> list[str | Table]:
+def controller_report(choice: Choice, initial_metadata: InitialMetadata, now_ms: int) -> list[str | Table]:
     """Adds what the recovery means for the brokers' disks."""
     lines = choice_lines(choice)
     if choice.is_from_backup:
         lines += LOST_SINCE
     else:
-        lines += _age_lines(beginning.image.provenance.append_time_ms, now_ms)
-    if strays := _strays(choice, beginning):
+        lines += _age_lines(initial_metadata.image.provenance.append_time_ms, now_ms)
+    if strays := _strays(choice, initial_metadata):
         lines.append(f"Topics whose data would be orphaned on the brokers: {_named(strays.values())}.")
-    return [*lines, *beginning.lines(now_ms)]
+    return [*lines, *initial_metadata.lines(now_ms)]
 
 
 def _age_lines(written_ms: int, now_ms: int) -> list[str]:
@@ -207,20 +209,20 @@ def _age_lines(written_ms: int, now_ms: int) -> list[str]:
 
 
 def controller_document(
-    choice: Choice, beginning: InitialMetadata, voter: NewVoter | None, done: Recovered | None
+    choice: Choice, initial_metadata: InitialMetadata, voter: NewVoter | None, recovered: Recovered | None
 ) -> dict[str, Any]:
     return {
-        **choice_document(choice, dry_run=done is None, done=done),
-        "would_be_stray": _strays(choice, beginning),
-        "epoch": beginning.snapshot_id.epoch,
+        **choice_document(choice, dry_run=recovered is None, done=recovered),
+        "would_be_stray": _strays(choice, initial_metadata),
+        "epoch": initial_metadata.snapshot_id.epoch,
         "voter": None if voter is None else voter.node_id,
-        **beginning.document(),
+        **initial_metadata.document(),
     }
 
 
-def _strays(choice: Choice, beginning: InitialMetadata) -> dict[str, str]:
+def _strays(choice: Choice, initial_metadata: InitialMetadata) -> dict[str, str]:
     """Returns the topics whose data would be orphaned. With inventories there are none, because all are restored."""
-    return choice.stray if beginning.disks is None else {}
+    return choice.stray if initial_metadata.disks is None else {}
 
 
 def _named(names: Iterable[str]) -> str:
@@ -229,13 +231,13 @@ def _named(names: Iterable[str]) -> str:
     return ", ".join(ordered[:_TOPICS_NAMED]) + more
 
 
-def done_lines(choice: Choice, voter: NewVoter, done: Recovered) -> list[str]:
+def done_lines(choice: Choice, voter: NewVoter, recovered: Recovered) -> list[str]:
     """Returns the lines that describe the created quorum."""
     return [
         "",
-        f"Created a single-voter quorum: controller {voter.node_id}, epoch {done.record.epoch}, in {done.directory}.",
-        f"Recovery id {uuid_to_text(done.record.recovery_id)}, image digest {choice.digest.hex()}.",
+        f"Created a single-voter quorum: controller {voter.node_id}, epoch {recovered.record.epoch}, in {recovered.directory}.",
+        f"Recovery id {uuid_to_text(recovered.record.recovery_id)}, image digest {choice.digest.hex()}.",
         "No given directory was changed."
-        if done.aside is None
-        else f"The old directory is kept as {done.aside}.",
+        if recovered.aside is None
+        else f"The old directory is kept as {recovered.aside}.",
     ]
