@@ -1,4 +1,4 @@
-"""Prepares a further controller for a recovered quorum: `quorate storage join`.
+"""Prepares an additional controller to join a recovered quorum: `quorate storage join`.
 
 The new directory has that quorum's recovery id from its first moment, so it cannot join old voters that have returned.
 """

@@ -1,4 +1,4 @@
-"""The backups of an ensemble, and new ensembles from a backup or from one member's directory."""
+"""Writes and reads an ensemble's backups, and creates a new ensemble from a backup or a member's directory."""
 
 import contextlib
 import pathlib
@@ -102,7 +102,7 @@ class TreeBackup(BackupFile):
 def write_tree_backup(
     path: pathlib.Path, cluster_id: str, tree: TreeBuilder, leader_confirmed: bool | None = None
 ) -> TreeBackup:
-    """Writes the backup, reads it again, and compares. It empties `tree`, so that only one is in memory.
+    """Writes a backup, then reads it back and verifies it. It empties `tree`, so that only one tree is in memory.
 
     Raises:
         Refused: the file exists, or the written file differs from the tree.
@@ -148,7 +148,7 @@ class NewEnsemble:
     zxid: int
     """The zxid above which the new ensemble continues."""
     aside: pathlib.Path | None = None
-    """Where the old log is kept; None: it was not moved."""
+    """The folder to which the old log was moved, or None if it was not moved."""
 
     def document(self) -> dict[str, Any]:
         return {

@@ -103,7 +103,7 @@ class Choice:
 
     @property
     def stray(self) -> dict[str, str]:
-        """Topic id -> name: lost topics whose data brokers may still have."""
+        """The names of the lost topics whose data the brokers may still have, by topic id."""
         return {
             topic_id: name for compared in self.comparisons for topic_id, name in compared.topics.lost.items()
         }

@@ -1,4 +1,4 @@
-"""The second half of `quorate storage recover`: it makes the chosen log the directory of a quorum's only voter."""
+"""The second half of `quorate storage recover`: creates the directory of a single-voter quorum from the chosen log."""
 
 import contextlib
 import getpass
@@ -63,7 +63,11 @@ class Recovered:
 
 
 def new_voter(choice: Choice, config: ControllerConfig | None) -> NewVoter | None:
-    """Returns the configured controller, or else the given one with the newest log. None: there is neither."""
+    """Selects the new quorum's voter: the controller of `config`, or else the source controller with the newest
+    log.
+
+    The chosen source has priority. Returns None if there is no such controller.
+    """
     controllers = [
         source
         for source in choice.shown
@@ -107,7 +111,7 @@ def _logged_endpoints(choice: Choice, node_id: NodeId) -> tuple[Endpoint, ...]:
 def checked_voter(
     voter: NewVoter | None, initial_metadata: InitialMetadata, into: pathlib.Path | None
 ) -> NewVoter:
-    """Refuses what would fail later, before the operator is asked to confirm."""
+    """Validates the new voter and its target directory, before the operator is asked to confirm."""
     if voter is None or not voter.endpoints:
         raise WrongUsage(
             "It is unknown which controller shall continue with this log.",

@@ -187,7 +187,7 @@ def _unknown_loss(choice: Choice) -> list[str]:
 
 
 def controller_report(choice: Choice, initial_metadata: InitialMetadata, now_ms: int) -> list[str | Table]:
-    """Adds what the recovery means for the brokers' disks."""
+    """Returns the report of a controller's recovery: the choice of source, and its effects on the brokers' disks."""
     lines = choice_lines(choice)
     if choice.is_from_backup:
         lines += LOST_SINCE
