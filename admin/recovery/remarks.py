@@ -22,9 +22,7 @@ class Kind(enum.Enum):
         "These have a newer metadata log. Name it to `quorate storage recover`, unless you mean to go back:"
     )
     CONTROLLER_ADDRESS = "The brokers may not know these controller addresses, because no old voter had them:"
-    BROKER_FILE = (
-        "The files of these brokers do not lead to every new controller. CHANGE them before their next start:"
-    )
+    BROKER_FILE = "The configurations of these brokers do not list every new controller. CHANGE them before their next start:"
     NO_COMPLETE_REPLICA = (
         "These partitions have no complete replica, so their newest messages may be LOST. If the missing disk can be "
         "saved, mount it and inspect its broker again, or name that broker with --absent-broker:"
@@ -35,8 +33,8 @@ class Kind(enum.Enum):
     EARLIER_RISK = "This copy is the result of an earlier attempt, whose risks remain:"
     NEWER_CONFIG = "These configs were different in a newer log. Set those again that you want to keep:"
     REJECTED_CONFIGS = (
-        "These brokers will REJECT all their dynamic configs, and apply the retention of their files. Before you "
-        "start them, make each dynamic value and the file agree:"
+        "These brokers will REJECT all their dynamic configs, and apply their static retention. Before you "
+        "start them, make the dynamic and static values agree:"
     )
     RETENTION = (
         "Retention will DELETE messages within a day. If it was raised after this copy was made, "
@@ -48,7 +46,7 @@ class Kind(enum.Enum):
     )
     ON_NO_DISK = "These are on no disk, and start EMPTY. Delete the topics that had been deleted:"
     SET_ASIDE = "These directories are not served. Kafka keeps a stray's files:"
-    TRUNCATED = "These replicas have messages of an older epoch that their leader lacks, and will be CUT. Keep a copy:"
+    TRUNCATED = "These replicas have messages of an older epoch that their leader lacks, and will be TRUNCATED. Keep a copy:"
     LOST_BROKER = "Lost brokers leave their ISRs. Messages that only they had are lost:"
     FORMER_ISR = (
         "These had a lost leader, so their former ISR is TRUSTED. If its last change is in no log, the messages "
@@ -69,7 +67,7 @@ class Kind(enum.Enum):
         "Avoid that before you start the new controller (docs/recovery.md#a-silent-host):"
     )
     THROTTLE = "Replication is throttled, which also slows followers that rejoin an ISR. Raise these rates if they lag:"
-    TAKEN_BACK = "These exist only on the disks, and are taken back. Configs of whole topics are GUESSED:"
+    TAKEN_BACK = "These exist only on the disks, and are restored. Configs of whole topics are GUESSED:"
     MOVED = "These partitions are assigned to the brokers that hold them:"
 
 

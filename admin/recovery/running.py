@@ -55,13 +55,13 @@ class Running:
                 why="it was serving, and may have acted on records that the given logs lack",
                 remedy="copy its meta.properties and __cluster_metadata-0 into an empty directory, and name that too.\n"
                 f"If you cannot reach it, add --absent-broker {missing[0]}.\n"
-                f"If it has stopped and its disks are gone for good, add --lost-broker {missing[0]}",
+                f"If it has stopped and its disks are permanently lost, add --lost-broker {missing[0]}",
             )
         if not running:
             raise Refused(
-                "None of Kafka's brokers is left running.",
+                "No Kafka broker is left running.",
                 why="the log shows none as serving, apart from those that you have named as absent or lost",
-                remedy="leave out --brokers-running, and add an --inventory for each of Kafka's brokers",
+                remedy="leave out --brokers-running, and add an --inventory for each Kafka broker",
             )
         for broker_id in running:
             self._check_can_follow(broker_id, copy, end)

@@ -394,9 +394,9 @@ def _kafkas_without_log(directory: pathlib.Path) -> StorageRefused | None:
     if kraft_log.is_quorate_directory(directory):
         return None
     return StorageRefused(
-        "This directory of Kafka has no metadata log",
+        "This Kafka directory has no metadata log",
         where=directory,
-        why=f"it lacks {kraft_log.PARTITION}. If you have moved it, name its new place",
+        why=f"it lacks {kraft_log.PARTITION}. If you have moved it, name its new path",
         remedy="name the broker's metadata.log.dir, which is by default the first of its log.dirs",
     )
 

@@ -48,7 +48,7 @@ _REPLACE: Final = (
 )
 _BESIDE_A_QUORUM: Final = (
     "Stop it before you start this controller: otherwise there are two quorums. If it has a majority, replace the "
-    "lost voter instead (docs/recovery.md): at a voter's address, this controller STOPS Quorate's other voters"
+    "lost voter instead (docs/recovery.md): at a voter's address, this controller STOPS the other Quorate voters"
 )
 
 
