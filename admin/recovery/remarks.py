@@ -118,8 +118,8 @@ def remark_lines(remarks: Sequence[RecoveryRisk]) -> list[str]:
     """Lists every remark, because the operator confirms them all."""
     lines: list[str] = []
     for kind in Kind:
-        if own := [f"  {remark.subject}: {remark.text}" for remark in remarks if remark.kind is kind]:
-            lines += ["", kind.value, *own]
+        if entries := [f"  {remark.subject}: {remark.text}" for remark in remarks if remark.kind is kind]:
+            lines += ["", kind.value, *entries]
     return lines
 
 
@@ -134,9 +134,9 @@ def accepted_risks(remarks: Sequence[RecoveryRisk]) -> list[str]:
 
 def partitions_text(indexes: Sequence[int]) -> str:
     """Names ascending numbers in ranges, such as "partitions 0-2, 5"."""
-    known = set(indexes)
-    firsts = [index for index in indexes if index - 1 not in known]
-    lasts = [index for index in indexes if index + 1 not in known]
+    index_set = set(indexes)
+    firsts = [index for index in indexes if index - 1 not in index_set]
+    lasts = [index for index in indexes if index + 1 not in index_set]
     ranges = [
         str(first) if first == last else f"{first}-{last}" for first, last in zip(firsts, lasts, strict=True)
     ]

@@ -54,7 +54,7 @@ class Restored:
 
 def restore(
     backup: Backup,
-    beginning: InitialMetadata,
+    initial_metadata: InitialMetadata,
     *,
     directory: pathlib.Path,
     node_id: NodeId,
@@ -85,15 +85,15 @@ def restore(
     directory_id, voters = first_voters(plan, rng)
     if voters is None:
         raise Refused("The new quorum would have no voters.", where=str(directory))
-    snapshot_id = beginning.snapshot_id
-    record = _record(backup, plan.cluster_id, voters, beginning)
+    snapshot_id = initial_metadata.snapshot_id
+    record = _record(backup, plan.cluster_id, voters, initial_metadata)
     meta = MetaProperties(
         cluster_id=plan.cluster_id,
         node_id=node_id,
         directory_id=directory_id,
         recovery_id=record.recovery_id,
     )
-    image = with_recovery(beginning.image, record)
+    image = with_recovery(initial_metadata.image, record)
     restoration = Restoration(
         target=directory, meta=meta, snapshot_id=snapshot_id, voters=voters, image=image
     )
@@ -111,17 +111,17 @@ def restore(
 
 
 def _record(
-    backup: Backup, cluster_id: str, voters: VotersRecord, beginning: InitialMetadata
+    backup: Backup, cluster_id: str, voters: VotersRecord, initial_metadata: InitialMetadata
 ) -> QuorumRecoveryRecord:
     """Builds the restore's audit record. It depends on neither time nor machine, so every voter gets the same one.
 
     The history id tells two restores apart. A restore by a release without history ids has another recovery id.
     """
-    before, epoch = backup.image.recoveries, beginning.snapshot_id.epoch
+    before, epoch = backup.image.recoveries, initial_metadata.snapshot_id.epoch
     origin = f"{backup.sha256} {cluster_id} {epoch} {voters} with history id"
-    if beginning.image.recovery_state is not None:
+    if initial_metadata.image.recovery_state is not None:
         # Voters that were restored with different inventories or options must not form one quorum.
-        origin += f" {digest(beginning.image).hex()}"
+        origin += f" {digest(initial_metadata.image).hex()}"
     return QuorumRecoveryRecord(
         recovery_id=_derived_id(origin),
         previous_recovery_id=before[-1].recovery_id if before else ZERO_UUID,
@@ -162,11 +162,11 @@ def document(restored: Restored) -> dict[str, Any]:
     }
 
 
-def report(backup: Backup, beginning: InitialMetadata, now_ms: int) -> list[str | Table]:
+def report(backup: Backup, initial_metadata: InitialMetadata, now_ms: int) -> list[str | Table]:
     """Returns what the operator reads before anything is written."""
-    if beginning.is_for_new_brokers:
+    if initial_metadata.is_for_new_brokers:
         return [*backup.lines()]
-    return [*backup.lines(), *beginning.lines(now_ms), "", *LOST_SINCE]
+    return [*backup.lines(), *initial_metadata.lines(now_ms), "", *LOST_SINCE]
 
 
 def lines(restored: Restored) -> list[str]:

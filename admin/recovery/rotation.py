@@ -96,10 +96,10 @@ class Rotation:
         removed, spared = [], []
         for path in self.beyond(keep):
             try:
-                may_go = supersedes(new, read_backup_header(path)) and not _has_shrunk(self.path, path)
+                is_removable = supersedes(new, read_backup_header(path)) and not _has_shrunk(self.path, path)
             except (Refused, OSError):
-                may_go = False
-            if may_go:
+                is_removable = False
+            if is_removable:
                 path.unlink(missing_ok=True)
                 removed.append(path)
             else:
@@ -133,7 +133,7 @@ class Rotation:
         pattern = re.compile(f"({re.escape(self._name)}-{_TIME}){suffix_pattern}")
         matches = []
         for path in self._folder.iterdir():
-            named = pattern.fullmatch(path.name)
-            if named and named[1] <= self.path.stem and path.is_file() and not path.is_symlink():
+            name_match = pattern.fullmatch(path.name)
+            if name_match and name_match[1] <= self.path.stem and path.is_file() and not path.is_symlink():
                 matches.append(path)
         return sorted(matches, reverse=True)

@@ -68,14 +68,14 @@ class Running:
         return tuple(running)
 
     def _check_can_follow(self, broker_id: int, copy: MetadataImage, end: OffsetAndEpoch) -> None:
-        own = self.log_ends[broker_id]
-        if is_later(own, end):
+        broker_end = self.log_ends[broker_id]
+        if is_later(broker_end, end):
             raise Refused(
                 f"Broker {broker_id} is ahead of the chosen log.",
-                why=f"its metadata log ends at {own}, and the chosen one at {end}",
+                why=f"its metadata log ends at {broker_end}, and the chosen one at {end}",
                 remedy=f"recover from its log. To go back to older metadata, {_WITH_A_STOP}",
             )
-        if left_behind_at(copy, own) is not None or self._ends_in_gap(own, end):
+        if left_behind_at(copy, broker_end) is not None or self._ends_in_gap(broker_end, end):
             raise Refused(
                 f"Broker {broker_id} has records that an earlier recovery has left behind.",
                 why="other brokers have followed that recovery, so no log has all that the brokers have acted on",
@@ -87,13 +87,16 @@ class Running:
                 remedy=f"choose a broker's log with --from, or add --absent-broker {broker_id} and restart it",
             )
 
-    def _ends_in_gap(self, own: OffsetAndEpoch, end: OffsetAndEpoch) -> bool:
+    def _ends_in_gap(self, broker_end: OffsetAndEpoch, end: OffsetAndEpoch) -> bool:
         """Detects a log that ends in the offsets that an earlier recovery skipped.
 
         A log in Kafka's record format has no record of that recovery.
         """
         source_end = self.chosen_start - OFFSETS_SKIPPED
-        return end.epoch - own.epoch >= EPOCHS_SKIPPED and 0 < source_end < own.offset < self.chosen_start
+        return (
+            end.epoch - broker_end.epoch >= EPOCHS_SKIPPED
+            and 0 < source_end < broker_end.offset < self.chosen_start
+        )
 
 
 def _check_may_be_served(copy: MetadataImage) -> None:

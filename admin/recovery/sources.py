@@ -202,7 +202,7 @@ class Source:
 
 def _as_directory(backup: Backup) -> DirectoryInfo:
     """Describes a backup as a directory with no node identity, one snapshot and an empty log."""
-    named = [record for record in backup.batches[0].records() if isinstance(record, VotersRecord)]
+    voters_records = [record for record in backup.batches[0].records() if isinstance(record, VotersRecord)]
     end = backup.snapshot_id
     return DirectoryInfo(
         meta=MetaProperties(cluster_id=backup.cluster_id, node_id=UNKNOWN_NODE, directory_id=ZERO_UUID),
@@ -218,8 +218,8 @@ def _as_directory(backup: Backup) -> DirectoryInfo:
             dropped=None,
             removed_parts=(),
         ),
-        kraft_version=1 if named else 0,
-        voters=VoterSet.of(voter for record in named for voter in record.voters),
+        kraft_version=1 if voters_records else 0,
+        voters=VoterSet.of(voter for record in voters_records for voter in record.voters),
         process=None,
     )
 
@@ -292,23 +292,23 @@ def read_sources(
     return tuple(_identified(source, min(clusters, default=UNKNOWN_CLUSTER)) for source in sources)
 
 
-def _with_logs_set_aside(given: Sequence[Source]) -> tuple[Source, ...]:
+def _with_logs_set_aside(named_sources: Sequence[Source]) -> tuple[Source, ...]:
     """Adds logs that a premature, interrupted or repeated step has moved out of the given directories."""
-    sources = {source.directory: source for source in given}
-    for source in given:
-        for kept in _replacement_logs(source):
-            sources.setdefault(kept.directory, kept)
+    sources = {source.directory: source for source in named_sources}
+    for source in named_sources:
+        for replacement in _replacement_logs(source):
+            sources.setdefault(replacement.directory, replacement)
     return tuple(sources.values())
 
 
-def _replacement_logs(given: Source) -> list[Source]:
-    if given.attempt is not None:
-        kept = logs_set_aside([given.directory])
-        return [source for source in kept if source.end == given.known_to]
-    if given.may_be_chosen or given.is_member:
+def _replacement_logs(named_source: Source) -> list[Source]:
+    if named_source.attempt is not None:
+        old_logs = logs_set_aside([named_source.directory])
+        return [source for source in old_logs if source.end == named_source.known_to]
+    if named_source.may_be_chosen or named_source.is_member:
         return []
-    kept = logs_set_aside([given.directory])
-    return [longest(kept)] if kept else []
+    old_logs = logs_set_aside([named_source.directory])
+    return [longest(old_logs)] if old_logs else []
 
 
 def logs_set_aside(directories: Iterable[pathlib.Path]) -> list[Source]:
@@ -318,7 +318,7 @@ def logs_set_aside(directories: Iterable[pathlib.Path]) -> list[Source]:
         home = directory.resolve()
         renamed = sorted(home.parent.glob(f"{glob.escape(home.name)}.before-{'?' * _ID_LENGTH}"))
         paths += renamed
-        paths += [kept for parent in (*renamed, directory) for kept in set_aside.kept_folders(parent)]
+        paths += [folder for parent in (*renamed, directory) for folder in set_aside.kept_folders(parent)]
     sources = (attrs.evolve(_read(path), is_set_aside=True) for path in dict.fromkeys(paths))
     return [source for source in sources if source.may_be_chosen and not source.is_member]
 
@@ -370,21 +370,23 @@ def _read_backup(path: pathlib.Path) -> Source:
 
 
 def _read_directory(directory: pathlib.Path) -> Source:
-    given = Source(directory=directory, is_controller=(directory / BOOTSTRAP).exists())
+    candidate = Source(directory=directory, is_controller=(directory / BOOTSTRAP).exists())
     try:
-        read_meta(RealFiles(), given.source, ENSEMBLE_FORMAT)
-        given = attrs.evolve(given, is_controller=True, is_member=True)
+        read_meta(RealFiles(), candidate.source, ENSEMBLE_FORMAT)
+        candidate = attrs.evolve(candidate, is_controller=True, is_member=True)
     except StorageRefused:
         pass
     try:
-        salvaged = salvage(given.source)
+        salvaged = salvage(candidate.source)
     except StorageRefused as problem:
-        return attrs.evolve(given, problem=_kafkas_without_log(directory) or problem)
+        return attrs.evolve(candidate, problem=_kafkas_without_log(directory) or problem)
     if salvaged.is_member:
-        given = attrs.evolve(given, is_controller=True, is_member=True)
+        candidate = attrs.evolve(candidate, is_controller=True, is_member=True)
     elif salvaged.files.is_kafka:  # Kafka formats its brokers with a bootstrap file too
-        given = attrs.evolve(given, is_controller=salvaged.info.meta.node_id in salvaged.info.voters.ids)
-    return attrs.evolve(given, salvage=salvaged, process=running_on(directory))
+        candidate = attrs.evolve(
+            candidate, is_controller=salvaged.info.meta.node_id in salvaged.info.voters.ids
+        )
+    return attrs.evolve(candidate, salvage=salvaged, process=running_on(directory))
 
 
 def _kafkas_without_log(directory: pathlib.Path) -> StorageRefused | None:
@@ -401,15 +403,17 @@ def _kafkas_without_log(directory: pathlib.Path) -> StorageRefused | None:
     )
 
 
-def _identified(given: Source, cluster_id: str) -> Source:
+def _identified(candidate: Source, cluster_id: str) -> Source:
     """Completes the identity of a directory that has lost meta.properties."""
-    salvaged = given.salvage
+    salvaged = candidate.salvage
     if salvaged is None or salvaged.has_identity:
-        return given
+        return candidate
     meta = attrs.evolve(salvaged.info.meta, cluster_id=cluster_id)
-    if given.is_member:  # the copy that an interrupted recovery has left has no myid
-        meta = attrs.evolve(meta, node_id=read_myid(given.directory, otherwise=meta.node_id))
-    return attrs.evolve(given, salvage=attrs.evolve(salvaged, info=attrs.evolve(salvaged.info, meta=meta)))
+    if candidate.is_member:  # the copy that an interrupted recovery has left has no myid
+        meta = attrs.evolve(meta, node_id=read_myid(candidate.directory, otherwise=meta.node_id))
+    return attrs.evolve(
+        candidate, salvage=attrs.evolve(salvaged, info=attrs.evolve(salvaged.info, meta=meta))
+    )
 
 
 def longest(sources: Sequence[Source]) -> Source:

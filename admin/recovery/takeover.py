@@ -168,12 +168,12 @@ async def check_member_takeover(config: MemberConfig, cluster_id: str, answers: 
     for peer, response in responses(answers).items():
         if not are_related(response.cluster_id, cluster_id):
             continue
-        own, servers = config.address(config.member_id), servers_of(response)
+        own_address, servers = config.address(config.member_id), servers_of(response)
         if config.has_wildcard_host:
-            is_listed = config.member_id in servers and servers[config.member_id].port == own.port
+            is_listed = config.member_id in servers and servers[config.member_id].port == own_address.port
         else:
             is_listed = await _overlap(
-                [Address(server.host, server.port) for server in servers.values()], [own]
+                [Address(server.host, server.port) for server in servers.values()], [own_address]
             )
         if is_listed:
             reasons.append(f"member {peer} at {config.address(peer)} responds")
