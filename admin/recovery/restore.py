@@ -1,4 +1,4 @@
-"""`quorate storage restore`: a controller's directory in a new quorum, from a backup of the cluster's metadata."""
+"""`quorate storage restore`: creates a controller's directory for a new quorum from a metadata backup."""
 
 import hashlib
 import pathlib

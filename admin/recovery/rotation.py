@@ -75,7 +75,7 @@ class Rotation:
 
     @contextlib.contextmanager
     def storing(self) -> Iterator[pathlib.Path]:
-        """Gives the path at which the block writes and verifies. Only then does the file get a backup's name."""
+        """Yields a temporary path for the block to write and verify, and then renames the file to its final name."""
         check_is_new(self.path)
         unverified = self.path.with_suffix(".part")
         self._remove_unfinished()

@@ -49,7 +49,7 @@ class ReadState:
     damage: tuple[str, ...] = ()
 
     def write(self, path: pathlib.Path) -> Backup | TreeBackup:
-        """Writes a new file, reads it again, and compares."""
+        """Writes a new backup file, then reads it back and verifies it."""
         if isinstance(self.builder, TreeBuilder):
             return write_tree_backup(path, self.cluster_id, self.builder, self.leader_confirmed)
         voters = self.voters.record() if len(self.voters) else None

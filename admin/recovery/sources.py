@@ -95,7 +95,10 @@ class Source:
         return self.info is not None and self.info.meta.recovery_id is not None and not self.is_member
 
     def image(self) -> MetadataImage:
-        """Replays a log anew for each call, so that many fit into memory. Raises: StorageRefused."""
+        """Returns the source's image. Raises `StorageRefused` if its log cannot be replayed.
+
+        The image of a log is not cached, so that many sources fit into memory.
+        """
         if self.backup is not None:
             return self.backup.image
         if self.salvage is None:
