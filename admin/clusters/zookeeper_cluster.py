@@ -66,8 +66,8 @@ def lay_out(
 ) -> ZooKeeperFiles:
     """Loads the cluster in a directory, or creates one there, and reserves all its ports.
 
-    `brokers`: their number; None: as before, or three for a new cluster.
-    `members`: of ZooKeeper; None: as before, or one. `settings`: additional ones for new brokers.
+    `brokers` and `members` are the numbers of brokers and ZooKeeper members. None keeps the existing number, or
+    means three brokers and one member for a new cluster. New brokers also get `settings`.
 
     Raises:
         Refused: the directory belongs to a cluster with a quorum or with other members, or a port is in use.

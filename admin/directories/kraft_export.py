@@ -1,7 +1,7 @@
 """`quorate storage export-kraft`: creates a Kafka controller's directory from a Quorate controller's.
 
 dynamic   the newest snapshot and the log after it, with the batches that brokers have; then a new epoch without a
-          leader, with Kafka's controllers as voters, and a NoOp. Brokers continue at their offset.
+          leader, with Kafka controllers as voters, and a NoOp. Brokers continue at their offset.
 static    one snapshot of the image at the log's end, without voters: kraft.version 0, as controller.quorum.voters
           requires. The brokers' logs have kraft.version 1, which cannot be downgraded: they must delete their logs.
 

@@ -1,6 +1,6 @@
 """Moves a stopped node's log into a hidden folder of its directory: `quorate storage set-aside`. Nothing is deleted.
 
-The folder is inside, because the directory is often a mount point. Kafka's broker accepts no unknown folder in a log
+The folder is inside, because the directory is often a mount point. A Kafka broker accepts no unknown folder in a log
 directory, so its folder is inside __cluster_metadata-0. Each folder has the layout of a node's directory.
 
     1. `SETTING_ASIDE` is created       from here on the node does not start, and a second run continues

@@ -57,7 +57,8 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
         )
     if offline_partitions := [f"{name}-{index}" for name, index in sorted(former_isr.held_partitions(image))]:
         yield (
-            f"The controller keeps {listed(offline_partitions)} offline, because the last leader was unregistered or may have lost "
+            f"The controller keeps {listed(offline_partitions)} offline, "
+            "because the last leader was unregistered or may have lost "
             "messages. The logs of the former ISR must be compared: a plain unclean election can choose the shortest."
         )
     yield from _lagging_replicas(image)
@@ -66,7 +67,8 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
         broker_id for broker_id in image.topics.brokers_with_replicas() if broker_id not in expected_brokers
     ]:
         yield (
-            f"Broker {listed(removed_brokers)} is gone, so its partitions have fewer copies than before. Start it, on new disks "
+            f"Broker {listed(removed_brokers)} is gone, so its partitions have fewer copies than before. "
+            "Start it, on new disks "
             "if it was named as lost, or move its replicas with `quorate brokers drain`."
         )
 
@@ -152,7 +154,8 @@ def _missing_voters(view: QuorumView, image: MetadataImage, expected_count: int 
         expected_count = 0 if image.recovery_state is None else image.recovery_state.former_voters
     if len(view.voters) < expected_count:
         yield (
-            f"The quorum has {len(view.voters)} of {expected_count} voters. Add the others with `quorate storage join CONFIG`, "
+            f"The quorum has {len(view.voters)} of {expected_count} voters. "
+            "Add the others with `quorate storage join CONFIG`, "
             "and start them. Or name the intended number with --voters."
         )
 

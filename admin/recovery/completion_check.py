@@ -159,7 +159,8 @@ async def _ask_leaders(
         result = await _ask_any_listener(broker, partitions_by_leader[broker_id], timestamp, options)
         if isinstance(result, str):
             problems.append(
-                f"Broker {broker_id} could not be asked where its partitions end: {result}. If it needs other credentials "
+                f"Broker {broker_id} could not be asked where its partitions end: {result}. "
+                "If it needs other credentials "
                 "than the controllers, add --broker-command-config."
             )
         else:

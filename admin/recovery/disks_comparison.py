@@ -359,7 +359,10 @@ class _Comparison:
             end = follower.replica.end_offset
             kept_to = leader.end_of_epoch(follower.replica.leader_epoch)
             if end > kept_to:
-                text = f"{follower.place} ends at offset {end}, and broker {leader.broker_id} will truncate it at {kept_to}"
+                text = (
+                    f"{follower.place} ends at offset {end}, "
+                    f"and broker {leader.broker_id} will truncate it at {kept_to}"
+                )
                 self._note(Kind.TRUNCATED, follower.replica.name, text)
 
     def _note_strays(self) -> None:

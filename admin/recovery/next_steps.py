@@ -139,7 +139,8 @@ def _start_controllers(initial_metadata: InitialMetadata, first: FirstController
     if former and first.address not in (address for _, address in former):
         yield Step(
             f"Old voters that return do not ask {first.address}. Unless this is only a trial, set "
-            f"quorate.stop.former.voters={uuid_to_text(first.recovery_id)} in the configuration of controller {first.node_id}."
+            f"quorate.stop.former.voters={uuid_to_text(first.recovery_id)} in the configuration of "
+            f"controller {first.node_id}."
         )
     if first.other_voters:
         others = ", ".join(map(str, first.other_voters))
@@ -152,7 +153,8 @@ def _start_controllers(initial_metadata: InitialMetadata, first: FirstController
         voting = {str(voter) for voter in (first.node_id, *first.other_voters)}
         names = ", ".join(f"{node_id} at {address}" for node_id, address in former if node_id not in voting)
         yield Step(
-            f"Add {missing} more of the voters{f' ({names})' if names else ''}, each on its host with its own configuration:",
+            f"Add {missing} more of the voters{f' ({names})' if names else ''}, "
+            "each on its host with its own configuration:",
             ("quorate storage join CONFIG", "quorate controller start CONFIG"),
         )
 

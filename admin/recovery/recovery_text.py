@@ -235,7 +235,10 @@ def done_lines(choice: Choice, voter: NewVoter, recovered: Recovered) -> list[st
     """Returns the lines that describe the created quorum."""
     return [
         "",
-        f"Created a single-voter quorum: controller {voter.node_id}, epoch {recovered.record.epoch}, in {recovered.directory}.",
+        (
+            f"Created a single-voter quorum: controller {voter.node_id}, epoch {recovered.record.epoch}, "
+            f"in {recovered.directory}."
+        ),
         f"Recovery id {uuid_to_text(recovered.record.recovery_id)}, image digest {choice.digest.hex()}.",
         "No given directory was changed."
         if recovered.aside is None

@@ -22,7 +22,10 @@ class Kind(enum.Enum):
         "These have a newer metadata log. Name it to `quorate storage recover`, unless you mean to go back:"
     )
     CONTROLLER_ADDRESS = "The brokers may not know these controller addresses, because no old voter had them:"
-    BROKER_FILE = "The configurations of these brokers do not list every new controller. CHANGE them before their next start:"
+    BROKER_FILE = (
+        "The configurations of these brokers do not list every new controller. "
+        "CHANGE them before their next start:"
+    )
     NO_COMPLETE_REPLICA = (
         "These partitions have no complete replica, so their newest messages may be LOST. If the missing disk can be "
         "saved, mount it and inspect its broker again, or name that broker with --absent-broker:"
@@ -46,7 +49,10 @@ class Kind(enum.Enum):
     )
     ON_NO_DISK = "These are on no disk, and start EMPTY. Delete the topics that had been deleted:"
     SET_ASIDE = "These directories are not served. Kafka keeps a stray's files:"
-    TRUNCATED = "These replicas have messages of an older epoch that their leader lacks, and will be TRUNCATED. Keep a copy:"
+    TRUNCATED = (
+        "These replicas have messages of an older epoch that their leader lacks, and will be TRUNCATED. "
+        "Keep a copy:"
+    )
     LOST_BROKER = "Lost brokers leave their ISRs. Messages that only they had are lost:"
     FORMER_ISR = (
         "These had a lost leader, so their former ISR is TRUSTED. If its last change is in no log, the messages "

@@ -186,7 +186,7 @@ async def with_min_isr(session: Session, reading: Reading, topics: Collection[st
 async def read_outage_warnings(session: Session, reading: Reading, moves: Iterable[Move]) -> list[str]:
     """Warns of the partitions that accept writes now, and reject them while they are being copied.
 
-    Kafka's broker caps min.insync.replicas at the number of replicas, and counts those that are being added.
+    A Kafka broker caps min.insync.replicas at the number of replicas, and counts those that are being added.
     """
     small = [move for move in moves if move.receivers and len(move.before) < _USUAL_FACTOR]
     min_isr: dict[str, int] = {}
