@@ -63,7 +63,7 @@ def test_a_failing_block_raises_its_own_error_and_removes_the_cluster() -> None:
     assert not running.directory.exists()
     assert "quorate-cluster" not in [thread.name for thread in threading.enumerate()]
     assert gc.get_freeze_count() == 0
-    with pytest.raises(ClusterError, match="has ended"):
+    with pytest.raises(ClusterError, match="has shut down"):
         running.leader()
 
 

@@ -37,7 +37,7 @@ def test_each_fault_of_the_leader_elects_another_and_keeps_the_data(tmp_path):
         running.kill_leader()
         with pytest.raises(ClusterError, match="no majority"):
             running.leader()
-    with pytest.raises(ClusterError, match="has ended"):
+    with pytest.raises(ClusterError, match="has shut down"):
         running.leader()
 
 
