@@ -54,7 +54,7 @@ def console(
 ) -> None:
     """Show a cluster and its history in the browser.
 
-    Reads the metadata log of Quorate's or Kafka's controllers, running or stopped.
+    Reads the metadata log of Quorate or Kafka controllers, running or stopped.
     """
     if more and not directory and not more[0].exists():
         raise WrongUsage(f"{more[0]} is not a directory.", remedy="for a cluster, use --bootstrap HOST:PORT")

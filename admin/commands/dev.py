@@ -41,7 +41,7 @@ SecureOption = Annotated[
     bool,
     typer.Option(
         "--secure",
-        help="Create the cluster with TLS, SASL logins and ACLs. Client files are written to DIR/security.",
+        help="Create the cluster with TLS, SASL and ACLs. Client files are written to DIR/security.",
     ),
 ]
 MembersOption = Annotated[
@@ -50,7 +50,7 @@ MembersOption = Annotated[
         metavar="N",
         min=1,
         max=MAX_MEMBERS,
-        help="With --zookeeper: number of ZooKeeper's members in a new cluster. Default: 1.",
+        help="With --zookeeper: size of the ZooKeeper ensemble of a new cluster. Default: 1.",
     ),
 ]
 

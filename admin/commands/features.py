@@ -269,7 +269,7 @@ def _min_isr_warnings(response: UpdateFeaturesResponse, min_isr: Mapping[int, in
     warning = (
         f"With eligible leader replicas, the brokers' own values of {_MIN_ISR} no longer count"
         f"{of_highest}. Topics that do not set it get the cluster's value, "
-        "or else the one in the controller's file. Check it with `quorate configs describe --broker-defaults`."
+        "or else the one in the controller's configuration. Check it with `quorate configs describe --broker-defaults`."
     )
     return [warning]
 

@@ -38,14 +38,14 @@ async def demote_brokers(
     state_file: Annotated[
         pathlib.Path,
         typer.Option(
-            "--state-file", metavar="FILE", help="Keeps the original replica order. Use one file per cluster."
+            "--state-file", metavar="FILE", help="Saves the original replica order. Use one file per cluster."
         ),
     ] = pathlib.Path("demoted-brokers.json"),
     dry_run: PlanOnly = False,
 ) -> None:
     """Moves leadership off brokers, without copying data.
 
-    The brokers become the last replica of their partitions. The exit code is 1 if a partition is left out, for example
+    The brokers become the last replica of their partitions. The exit code is 1 if a partition is skipped, for example
     because no other replica can lead it. It is safe to repeat the command.
     """
     brokers = sorted(set(parsing.broker_ids("--id", id)))

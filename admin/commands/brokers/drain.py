@@ -180,6 +180,6 @@ def _refuse_hidden(hidden: Sequence[TopicPartition]) -> None:
         raise Refused(
             f"The drain cannot move {plural(len(hidden), 'replica')} that the broker holds.",
             where=partition_names(hidden),
-            why="this login may not describe the topic, or the topic has been deleted",
-            remedy=f"{_KEEP_RUNNING} with a login that has DESCRIBE on all topics",
+            why="this principal may not describe the topic, or the topic has been deleted",
+            remedy=f"{_KEEP_RUNNING} as a principal that has DESCRIBE on all topics",
         )

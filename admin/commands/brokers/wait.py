@@ -23,16 +23,18 @@ async def wait_for_broker(
     id: Annotated[int, typer.Option("--id", "-i", metavar="ID", min=0, help="The restarted broker's id.")],
     stable: Annotated[
         int,
-        typer.Option("--stable", metavar="SECONDS", min=0, max=3600, help="How long all must stay in sync."),
+        typer.Option(
+            "--stable", metavar="SECONDS", min=0, max=3600, help="How long all replicas must stay in sync."
+        ),
     ] = 5,
     elect: Annotated[
         bool, typer.Option("--elect", help="Then elect the broker wherever it is the preferred replica.")
     ] = False,
 ) -> None:
-    """Waits for a restarted broker. The next one may then stop.
+    """Waits until a restarted broker is back in sync.
 
-    The brokers must respond, and all replicas of the cluster must be in sync. It gives up after --timeout, or else
-    after an hour, with exit code 3.
+    The brokers must respond, and all replicas of the cluster must be in sync. The next broker can then be stopped.
+    Gives up with exit code 3 after --timeout, which is one hour by default.
     """
     wait_s = session.given_timeout_s or broker_wait.DEFAULT_WAIT_S
     look = partial(broker_wait.look_at, session, id)
