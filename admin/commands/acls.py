@@ -231,15 +231,15 @@ async def add_acls(session: CommandSession, resources: _Resources, access: _Acce
     response = await session.write(
         CreateAclsRequest(creations=tuple(convert_acl(acl, AclCreation) for acl in acls))
     )
-    documents, lines, errors = [], [], []
+    documents, added, errors = [], [], []
     for acl, result in zip(acls, response.results, strict=True):
         documents.append(_document(acl) | {"error": error_document(result.error_code, result.error_message)})
         if result.error_code is ErrorCode.none:
-            lines.append(acl)
+            added.append(acl)
         else:
             errors.append(ItemError(item=_text(acl), code=result.error_code, message=result.error_message))
     session.printer.show(
-        {"acls": documents}, _table(lines), *([f"Added {plural(len(lines), 'ACL')}."] if lines else [])
+        {"acls": documents}, _table(added), *([f"Added {plural(len(added), 'ACL')}."] if added else [])
     )
     check_items("added", errors, len(acls))
 
@@ -292,12 +292,12 @@ async def remove_acls(
 
     if not yes:
         check_can_confirm()
-    reach = await show_impact(session, read)
+    impact = await show_impact(session, read)
     if not yes:
         named = ", ".join(f"{target.type.name.lower()} {target.name}" for target in targets)
         what = "the given ACLs" if grantees else "ALL ACLs"
         heading = f"This removes {what} of: {named} (pattern type {resources.resource_pattern_type})."
-        matched = [] if reach is None else reach.targets or ["remove no ACL, since none matches"]
+        matched = [] if impact is None else impact.targets or ["remove no ACL, since none matches"]
         confirm([heading, *(f"Would {printable(target)}." for target in matched)], "Remove them?")
     await _remove(session, filters)
 
@@ -463,12 +463,12 @@ def _check_short_forms(kinds: set[Resource], *, producer: bool, consumer: bool) 
         raise WrongUsage("No topic given.", remedy="add --topic NAME to --producer or --consumer")
     if consumer and Resource.GROUP not in kinds:
         raise WrongUsage("No group given.", remedy="add --group NAME to --consumer")
-    useful = {Resource.TOPIC} | ({Resource.TRANSACTIONAL_ID} if producer else set())
-    useful |= {Resource.GROUP} if consumer else set()
-    useless = sorted(kind.name.lower().replace("_", "-") for kind in kinds - useful)
-    if useless:
+    applicable = {Resource.TOPIC} | ({Resource.TRANSACTIONAL_ID} if producer else set())
+    applicable |= {Resource.GROUP} if consumer else set()
+    inapplicable = sorted(kind.name.lower().replace("_", "-") for kind in kinds - applicable)
+    if inapplicable:
         raise WrongUsage(
-            f"Invalid --{useless[0]}.",
+            f"Invalid --{inapplicable[0]}.",
             why="--producer and --consumer do not use this resource",
         )
 

@@ -343,12 +343,12 @@ async def alter_configs(
 async def _show_losses(
     session: CommandSession, entities: Sequence[_Entity], changes: Sequence[IncrementalAlterableConfig]
 ) -> None:
-    for kind, read_reach in (
+    for kind, read_impact in (
         (ResourceType.TOPIC, of_topic_configs),
         (ResourceType.BROKER, of_broker_configs),
     ):
         if names := [entity.name for entity in entities if entity.type is kind]:
-            await show_impact(session, partial(read_reach, session, names, changes))
+            await show_impact(session, partial(read_impact, session, names, changes))
 
 
 async def _altered(session: CommandSession, request: IncrementalAlterConfigsRequest) -> list[Any]:
@@ -362,13 +362,15 @@ async def _altered(session: CommandSession, request: IncrementalAlterConfigsRequ
         if result.error_code is ErrorCode.invalid_request and entity.type is ResourceType.BROKER:
             view = await session.client.describe(session.timeout_ms)
             if address := _address_of(entity, {str(node.id): node.address for node in view.nodes}):
-                own = [
+                broker_resources = [
                     resource
                     for resource in request.resources
                     if (resource.resource_type, resource.resource_name) == (entity.type, entity.name)
                 ]
-                again = attrs.evolve(request, resources=tuple(own))
-                results += (await session.client.call_at(address, again, session.timeout_ms)).responses
+                broker_request = attrs.evolve(request, resources=tuple(broker_resources))
+                results += (
+                    await session.client.call_at(address, broker_request, session.timeout_ms)
+                ).responses
                 continue
         results.append(result)
     return results

@@ -73,8 +73,8 @@ def console(
 
     async def serve_cluster() -> None:
         common = {"bootstrap": bootstrap, "timeout": timeout, "command_config": command_config}
-        given = {name: value for name, value in common.items() if value is not None}
-        actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in given.items()])
+        set_options = {name: value for name, value in common.items() if value is not None}
+        actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in set_options.items()])
         async with command_session(Printer(Form.TABLE), common) as session:
             with trio.move_on_after(3):  # the console also starts before its cluster
                 await session.refuse_ensemble()

@@ -293,8 +293,8 @@ def _remedy(message: str | None) -> str | None:
 def _outcome_line(name: str, before: int, level: int, verb: str, *, dry_run: bool) -> str:
     if before == level:
         return f"{name} is already at {_shown(name, level)}." if level else f"{name} is already disabled."
-    done = f"can be {verb}" if dry_run else f"was {verb}"
-    return f"{name} {done}." if verb == "disabled" else f"{name} {done} to {_shown(name, level)}."
+    outcome = f"can be {verb}" if dry_run else f"was {verb}"
+    return f"{name} {outcome}." if verb == "disabled" else f"{name} {outcome} to {_shown(name, level)}."
 
 
 def _level_name(feature: str, level: int) -> str | None:

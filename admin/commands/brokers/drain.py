@@ -88,8 +88,8 @@ async def drain(
     else:
         if not command.path.exists():  # a resumed drain has a batch to finish and a throttle to remove
             await _require_visible_replicas(command, drained)
-        state, done = await command.move(yes=yes, once_confirmed=offer)
-        await _show_end(command, state, done)
+        state, completed = await command.move(yes=yes, once_confirmed=offer)
+        await _show_end(command, state, completed)
 
 
 async def _require_visible_replicas(command: MoveCommand, drained: Sequence[int]) -> None:
@@ -114,7 +114,7 @@ async def _read_cordons(
     return {id: report.is_cordoned for id, report in broker_disks.items() if report.is_cordoned is not None}
 
 
-async def _require_cordons(session: CommandSession, unable: Sequence[int]) -> None:
+async def _require_cordons(session: CommandSession, unsupported: Sequence[int]) -> None:
     if not await disks.has_cordons(session):
         raise Refused(
             "This cluster has no cordons.",
@@ -122,7 +122,7 @@ async def _require_cordons(session: CommandSession, unable: Sequence[int]) -> No
             remedy="leave out --cordon, and stop the broker soon after the drain",
         )
     session.printer.warn(
-        f"broker {id} cannot be cordoned: it is lightweight, or does not respond" for id in unable
+        f"broker {id} cannot be cordoned: it is lightweight, or does not respond" for id in unsupported
     )
 
 
@@ -149,7 +149,7 @@ def _lifting(broker: int) -> str:
     return f"To lift that, run `quorate configs alter --broker {broker} --delete-config {disks.CORDON}`."
 
 
-async def _show_end(command: MoveCommand, state: MoveState, done: Plan) -> None:
+async def _show_end(command: MoveCommand, state: MoveState, completed: Plan) -> None:
     """Prints the result of a drain. The brokers are reported as empty only if they confirm it themselves."""
     brokers = f"broker {listed_ids(state.brokers)}"
     remains = await wait_until_empty(command.session, state.brokers)
@@ -159,7 +159,7 @@ async def _show_end(command: MoveCommand, state: MoveState, done: Plan) -> None:
     )
     if remains.held:
         verdict = f"{plural(len(remains.held), 'replica is', 'replicas are')} still on {brokers}."
-        command.show_moved("incomplete", state, done, verdict, left=partition_documents(remains.held))
+        command.show_moved("incomplete", state, completed, verdict, left=partition_documents(remains.held))
         _refuse_hidden(remains.hidden)
         raise Refused(
             "The broker is not empty.",
@@ -169,10 +169,10 @@ async def _show_end(command: MoveCommand, state: MoveState, done: Plan) -> None:
         )
     if remains.unconfirmed:
         command.show_moved(
-            "drained", state, done, f"No topic that you may describe has a replica on {brokers}."
+            "drained", state, completed, f"No topic that you may describe has a replica on {brokers}."
         )
     else:
-        command.show_moved("drained", state, done, f"No replica is left on {brokers}.", confirmed=True)
+        command.show_moved("drained", state, completed, f"No replica is left on {brokers}.", confirmed=True)
 
 
 def _refuse_hidden(hidden: Sequence[TopicPartition]) -> None:

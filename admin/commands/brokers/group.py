@@ -156,8 +156,8 @@ async def _registered(session: CommandSession) -> BrokerList:
 
 async def _cordoned(session: CommandSession, brokers: BrokerList) -> set[int]:
     """The brokers that say in time that they are cordoned."""
-    impatient = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
-    disks = await read_disks(impatient, brokers.running_with_data, with_replicas=False)
+    probe_session = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
+    disks = await read_disks(probe_session, brokers.running_with_data, with_replicas=False)
     return {id for id, report in disks.items() if report.is_cordoned}
 
 

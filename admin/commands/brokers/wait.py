@@ -37,28 +37,33 @@ async def wait_for_broker(
     Gives up with exit code 3 after --timeout, which is one hour by default.
     """
     wait_s = session.given_timeout_s or broker_wait.DEFAULT_WAIT_S
-    look = partial(broker_wait.look_at, session, id)
-    seen = await broker_wait.wait_until_stable(look, announce, wait_s=wait_s, stable_s=stable)
-    warnings = await broker_wait.lasting_risks(session, seen)
+    observe = partial(broker_wait.look_at, session, id)
+    observation = await broker_wait.wait_until_stable(observe, announce, wait_s=wait_s, stable_s=stable)
+    warnings = await broker_wait.lasting_risks(session, observation)
     session.printer.warn(warnings)
-    document = {"id": id, "ready": not seen.obstacles, "obstacles": [*seen.obstacles], "warnings": warnings}
+    document = {
+        "id": id,
+        "ready": not observation.obstacles,
+        "obstacles": [*observation.obstacles],
+        "warnings": warnings,
+    }
     if elect:
         document["elected"] = []
-    if seen.obstacles:
+    if observation.obstacles:
         session.printer.show(document)
         raise TimedOut(
             f"After {wait_s:g} s, the next broker must not stop yet.",
-            why="\n".join(seen.obstacles),
+            why="\n".join(observation.obstacles),
             remedy="start or drain the brokers that are down, and repeat the command. "
             "If a running broker does not respond, use --bootstrap and --command-config of a broker's listener",
         )
-    in_sync = sum(id in partition.isr_nodes for partition in seen.partitions.values())
+    in_sync = sum(id in partition.isr_nodes for partition in observation.partitions.values())
     lines = [f"Broker {id} has {plural(in_sync, 'replica')} in sync. The next broker may stop."]
     if not elect:
         session.printer.show(document, *lines)
         return
-    elected, errors = await return_leaderships(session, id, seen)
-    if in_sync and all(partition.replica_nodes[0] != id for partition in seen.partitions.values()):
+    elected, errors = await return_leaderships(session, id, observation)
+    if in_sync and all(partition.replica_nodes[0] != id for partition in observation.partitions.values()):
         lines.insert(0, "It is not the preferred replica of any partition. If it is demoted, undo that.")
     if errors:
         lines = []
