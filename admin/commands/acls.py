@@ -171,7 +171,7 @@ async def list_acls(
 
 
 async def _found(session: CommandSession, requests: Iterable[DescribeAclsRequest]) -> list[Acl]:
-    """The ACLs that any node returns for these requests: each once, sorted."""
+    """Sends the DescribeAcls requests, and returns the distinct ACLs in sorted order."""
     acls: dict[Acl, None] = {}
     for request in requests:
         response = await session.read(request)

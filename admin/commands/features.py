@@ -275,7 +275,7 @@ def _min_isr_warnings(response: UpdateFeaturesResponse, min_isr: Mapping[int, in
 
 
 def _remedy(message: str | None) -> str | None:
-    """What to do about a node that blocks a level. The response names it only in its message, in Kafka's words."""
+    """Returns the remedy for a node that blocks a feature level. Only the error message names that node."""
     match = re.search(
         r"(Broker|Controller) (\d+) (only supports|does not support|has not registered)", message or ""
     )

@@ -155,7 +155,7 @@ async def _registered(session: CommandSession) -> BrokerList:
 
 
 async def _cordoned(session: CommandSession, brokers: BrokerList) -> set[int]:
-    """The brokers that say in time that they are cordoned."""
+    """Returns the brokers that report being cordoned within the probe timeout."""
     probe_session = attrs.evolve(session, timeout_ms=min(session.timeout_ms, _PROBE_TIMEOUT_MS))
     disks = await read_disks(probe_session, brokers.running_with_data, with_replicas=False)
     return {id for id, report in disks.items() if report.is_cordoned}
@@ -186,7 +186,7 @@ async def _observed(session: CommandSession) -> dict[str, dict[int, str]]:
 
 
 def _problems(observed: dict[str, dict[int, str]]) -> dict[int, list[str]]:
-    """Returns the reports of ids that two processes use, by id."""
+    """Returns the active controller's reports of duplicate ids and rejected brokers, by node id."""
     problems: dict[int, list[str]] = {}
     for key in (OBSERVED_SHARED_IDS, OBSERVED_REFUSED_BROKERS):
         for node_id, text in observed.get(key, {}).items():

@@ -1,4 +1,4 @@
-"""`quorate brokers wait`: waits in a rolling restart until the next broker may stop."""
+"""`quorate brokers wait`: waits during a rolling restart until the next broker can be stopped."""
 
 from functools import partial
 from typing import Annotated
