@@ -37,7 +37,7 @@ from quorate.metadata.protocol.cluster import ApiVersionsResponse, DescribeClust
 from quorate.metadata.records.features import GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION, SUPPORTED
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 
-app = command_group("Run Apache Kafka's own brokers on this quorum.")
+app = command_group("Run Apache Kafka brokers on this quorum.")
 
 FIRST_KAFKA_BROKER_ID: Final = 201
 """Distinguishes Kafka brokers from those of `quorate dev`, which are numbered from 101."""
@@ -55,7 +55,7 @@ _GROUPS: Final = {
 
 @app.callback()
 def kafka() -> None:
-    """Run Apache Kafka's own brokers on this quorum."""
+    """Run Apache Kafka brokers on this quorum."""
 
 
 @app.command("up")

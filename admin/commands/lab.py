@@ -31,14 +31,14 @@ def lab(
     text: Annotated[
         str | None,
         typer.Option(
-            "--open", metavar="TEXT", help="A lesson's name, or a text from the page's Share button."
+            "--open", metavar="TEXT", help="A lesson's name, or the text from the page's Share button."
         ),
     ] = None,
     scenario: ScenarioOption = None,
     port: PortOption = 0,
     no_browser: NoBrowserOption = False,
 ) -> None:
-    """Opens lessons on consensus in a browser, until Ctrl-C. Crash nodes, cut the network, and step back in time."""
+    """Opens lessons on consensus in a browser, until Ctrl-C. Crash nodes, partition the network, and step back in time."""
     if context.invoked_subcommand is not None:
         context.default_map = {"export": {"scenario": scenario}}
         return

@@ -58,7 +58,7 @@ ChangesOption = Annotated[bool, typer.Option("--changes", help="Hide the no-op r
 ShowDataOption = Annotated[
     bool,
     typer.Option(
-        "--show-data", help="For a ZooKeeper member: show znodes' data, digest ids and session passwords."
+        "--show-data", help="For a ZooKeeper member: show znode data, digest ids and session passwords."
     ),
 ]
 FromOption = Annotated[

@@ -17,7 +17,7 @@ app = lazy_group(
         Entry("rollback", "Rolls the cluster back to ZooKeeper.", "migrate.steps:rollback"),
         Entry(
             "offline",
-            "Moves a stopped Apache Kafka cluster off ZooKeeper.",
+            "Migrates a stopped Apache Kafka cluster off ZooKeeper.",
             "migrate.offline:app",
         ),
         Entry(

@@ -20,7 +20,7 @@ ManifestOption = Annotated[
 ]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Check and show everything; write nothing.")]
 ControllersOfOption = Annotated[
-    ControllersOf, typer.Option("--controllers-of", help="Whose controllers the cluster gets.")
+    ControllersOf, typer.Option("--controllers-of", help="The controller implementation to migrate to.")
 ]
 ControllerSecurityOption = Annotated[
     Protocol | None,
@@ -28,7 +28,7 @@ ControllerSecurityOption = Annotated[
         "--controller-security",
         case_sensitive=False,
         metavar="PROTOCOL",
-        help="Of the controllers' listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Default: as between brokers.",
+        help="Security protocol of the controller listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Default: the inter-broker protocol.",
     ),
 ]
 ControllerSetOption = Annotated[
@@ -36,13 +36,13 @@ ControllerSetOption = Annotated[
     typer.Option(
         "--controller-set",
         metavar="KEY=VALUE",
-        help="A setting of the controllers' files; an empty value leaves the key out. Repeatable.",
+        help="A setting for the controller configurations; an empty value omits the key. Repeatable.",
     ),
 ]
 LostBrokerOption = Annotated[
     list[int] | None,
     typer.Option(
-        "--lost-broker", metavar="ID", min=0, help="A broker whose disks are gone for good. Repeatable."
+        "--lost-broker", metavar="ID", min=0, help="A broker whose disks are permanently lost. Repeatable."
     ),
 ]
 

@@ -20,7 +20,7 @@ app = lazy_group(
         Entry("verify", "Compares the started cluster with the manifest.", "migrate.offline.verify:verify"),
         Entry(
             "undelete",
-            "Brings back segments that retention removed after the start.",
+            "Restores segments deleted by retention after the migration.",
             "migrate.offline.undelete:undelete",
         ),
         Entry(
@@ -30,10 +30,10 @@ app = lazy_group(
         ),
         Entry(
             "revert",
-            "Returns a broker's disks, or the metadata, to ZooKeeper.",
+            "Rolls a broker's disks, or the metadata, back to ZooKeeper.",
             "migrate.offline.revert:revert",
         ),
     ),
-    help="Moves a stopped Apache Kafka cluster off ZooKeeper.",
+    help="Migrates a stopped Apache Kafka cluster off ZooKeeper.",
     add_completion=False,
 )

@@ -61,20 +61,22 @@ from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
 _COMPLETE_FILES: Final = (
-    f"the controllers' files end in {WITHHELD}: follow the remedies above, and run `convert` again"
+    f"the controller configurations end in {WITHHELD}: follow the remedies above, and run `convert` again"
 )
 _FilesOption = Annotated[
     list[pathlib.Path] | None,
     typer.Option(
         "--server-properties",
         metavar="FILE",
-        help="A broker's configuration, for its secrets. Default: that of "
+        help="A broker's configuration, for its secrets. Default: the file of "
         "--zookeeper-config, and those on this host. Repeatable.",
     ),
 ]
 _MetadataDirOption = Annotated[
     str,
-    typer.Option("--metadata-dir", metavar="PATH", help="Controller ID keeps its log in PATH/controller-ID."),
+    typer.Option(
+        "--metadata-dir", metavar="PATH", help="Each controller keeps its log in PATH/controller-ID."
+    ),
 ]
 _InventoriesArgument = Annotated[
     list[pathlib.Path],
@@ -88,7 +90,7 @@ _OutOption = Annotated[
     typer.Option(
         "--out",
         metavar="DIRECTORY",
-        help=f"Where to write {MANIFEST_FILE}, {BACKUP_FILE} and the controllers' files.",
+        help=f"Where to write {MANIFEST_FILE}, {BACKUP_FILE} and the controller configurations.",
     ),
 ]
 
@@ -97,7 +99,7 @@ _OutOption = Annotated[
 def convert(
     printer: Printer,
     inventories: _InventoriesArgument,
-    target: Annotated[Target, typer.Option("--to", help="The release of Kafka that the brokers start with.")],
+    target: Annotated[Target, typer.Option("--to", help="The Kafka release to migrate to.")],
     controllers: _ControllersOption,
     out: _OutOption,
     controllers_of: ControllersOfOption = ControllersOf.QUORATE,
@@ -113,9 +115,9 @@ def convert(
 ) -> None:
     """Converts ZooKeeper's metadata for the new controllers.
 
-    All brokers must be stopped, and ZooKeeper must run. Writes a backup and a configuration for each controller and a
+    All brokers must be stopped, and ZooKeeper must be running. Writes a backup, a configuration for each controller, and a
     manifest for the brokers, and claims /controller, so that the old cluster does not serve again by mistake. The
-    controllers' files contain passwords. Running it again gives the same result. Exit code 10 if there are blockers.
+    configurations contain passwords. Running it again gives the same result. Exit code 10 if there are blockers.
     """
     if not zookeeper:
         raise WrongUsage("No ZooKeeper given.", remedy="add --zookeeper with the brokers' zookeeper.connect")
@@ -277,7 +279,7 @@ def _summary(manifest: Manifest) -> Iterator[str | Table]:
 
 
 def _written(out: pathlib.Path) -> Iterator[str]:
-    yield f"Wrote {out / MANIFEST_FILE}; and {out / BACKUP_FILE} and the controllers' files, which contain passwords."
+    yield f"Wrote {out / MANIFEST_FILE}; and {out / BACKUP_FILE} and the controller configurations, which contain passwords."
     yield "Claimed /controller in ZooKeeper."
     yield ""
     yield "Next:"
@@ -296,7 +298,7 @@ def _next_steps(manifest: Manifest, order: Order, out: pathlib.Path, metadata_di
     else:
         yield f"once, here: quorate storage restore {backup} {quoted(EXPORT_FILE)} {zookeeper}"
         yield (
-            f"for each of Kafka's controllers: quorate storage export-kraft {quoted(EXPORT_DIRECTORY)} "
+            f"for each Kafka controller: quorate storage export-kraft {quoted(EXPORT_DIRECTORY)} "
             f"--into {shlex.quote(os.path.join(metadata_dir, 'controller-ID'))} --node-id ID --dynamic {voters}"
         )
     option = "".join(f" --set {shlex.quote(f'{key}={value}')}" for key, value in choices.settings.items())

@@ -118,7 +118,7 @@ async def _live_image(
         explained = translate(error)
         if isinstance(error, InvalidSettings) or isinstance(explained, Fault):
             raise
-        remedy = "If they need TLS or a login, add --controller-config"
+        remedy = "If they need TLS or authentication, add --controller-config"
         what = f"{_NOT_COMPARED} the running controllers: {explained.what}"
         printer.warn([error_text(what, why=explained.why, remedy=remedy)])
     return None

@@ -58,9 +58,7 @@ def prepare(
     controller_security: ControllerSecurityOption = None,
     settings: Annotated[
         list[str] | None,
-        typer.Option(
-            "--set", metavar="KEY=VALUE", help="A setting of the new configuration. Can be repeated."
-        ),
+        typer.Option("--set", metavar="KEY=VALUE", help="A setting for the new configuration. Repeatable."),
     ] = None,
     backup: _BackupOption = None,
     zookeeper: ZooKeeperOption = None,

@@ -31,7 +31,7 @@ _ExchangeOption = Annotated[
     typer.Option(
         "--exchange",
         metavar="DIRECTORY",
-        help="With brokers on several hosts: a new folder that they share, or that you copy from host to host.",
+        help="With brokers on several hosts: a new directory that they share, or that you copy from host to host.",
     ),
 ]
 _AsideOption = Annotated[
@@ -45,7 +45,7 @@ _AsideOption = Annotated[
 _NewMessagesOption = Annotated[
     bool,
     typer.Option(
-        "--set-aside-new-messages", help="Replace a replica even if clients have written to it since."
+        "--set-aside-new-messages", help="Replace a replica even if clients have written new messages to it."
     ),
 ]
 
@@ -63,7 +63,7 @@ def repair(
 ) -> None:
     """Repairs all brokers after one was started before `prepare`.
 
-    Stop all brokers first. Each replica that lacks messages is replaced by its stray, or by a copy from another broker.
+    Stop all brokers first. Each replica that lacks messages is replaced by its stray directory or another broker's copy.
     Nothing is deleted. With several hosts, run it on each in turn, with --exchange. Exit code 10 until every broker
     is repaired.
     """
@@ -92,7 +92,7 @@ def repair(
     printer.show(document, *lines)
     raise Unhealthy(
         "The repair is not finished: start no broker.",
-        why=f"brokers {', '.join(map(str, done.waits_for))} lack replicas, or have not been looked at",
+        why=f"brokers {', '.join(map(str, done.waits_for))} lack replicas, or have not been checked",
         remedy=next_step,
     )
 
@@ -148,7 +148,7 @@ def _lines(broker_repair: BrokerRepair, order: RepairRequest, dry_run: bool) -> 
     if broker_repair.lacks:
         yield f"It still lacks {plural(len(broker_repair.lacks), 'replica')}, first {broker_repair.lacks[0]}."
     if kept_in := _kept_in(broker_repair, order):
-        yield f"What has left its log directories is in {', '.join(kept_in)}."
+        yield f"The replicas that were moved out of its log directories are in {', '.join(kept_in)}."
     if broker_repair.needs_prepare:
         yield "It is not prepared."
     yield ""

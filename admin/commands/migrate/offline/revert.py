@@ -35,7 +35,7 @@ _FilesOption = Annotated[
     typer.Option(
         "--server-properties",
         metavar="FILE",
-        help="With --backup: the old file of a broker that has its own password.encoder.secret. Repeatable.",
+        help="With --backup: the old configuration of a broker that has its own password.encoder.secret. Repeatable.",
     ),
 ]
 _BackupOption = Annotated[
@@ -43,7 +43,7 @@ _BackupOption = Annotated[
     typer.Option(
         "--backup",
         metavar="FILE",
-        help="With --zookeeper, after the first start: what `quorate snapshot save` wrote with all brokers stopped.",
+        help="With --zookeeper, after the first start: a backup from `quorate snapshot save`, taken with all brokers stopped.",
     ),
 ]
 _ControllerConfigOption = Annotated[
@@ -77,12 +77,12 @@ def revert(
     dry_run: DryRunOption = False,
     timeout: TimeoutOption = None,
 ) -> None:
-    """Returns a broker's disks, or the metadata, to ZooKeeper.
+    """Rolls a broker's disks, or the metadata, back to ZooKeeper.
 
     Run it once with --zookeeper and --manifest, and on each broker host with SERVER_PROPERTIES. Once a broker has
     started in KRaft mode, ZooKeeper is outdated: add --backup. Compares every broker's disks with the metadata, and
-    refuses if messages, group offsets or metadata would be lost. The old cluster serves only after that: the claim
-    waits for the brokers of other hosts. Running it again continues an interrupted run.
+    refuses if messages, group offsets or metadata would be lost. The claim on /controller blocks the old cluster
+    until the brokers on all hosts are compared. Repeat the command to resume an interrupted run.
     """
     with option_value("--release"):
         parsed = None if release is None else parse_release(release)

@@ -14,7 +14,7 @@ from quorate.admin.offline_migration.disk_revert import Reversal, revert_broker
 from quorate.admin.text.wording import plural
 from quorate.metadata.zookeeper.interface import ZooKeeper
 
-_UNREPORTED: Final = "ZooKeeper's claim does not learn of these disks"
+_UNREPORTED: Final = "These disks cannot be reported to the claim in ZooKeeper"
 _T = TypeVar("_T")
 
 ServerPropertiesArgument = Annotated[

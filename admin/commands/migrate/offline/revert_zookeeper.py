@@ -171,7 +171,7 @@ def _lines(rollback: WayBack, waits_for: Sequence[int], dry_run: bool) -> Iterat
             "is as it was before `convert`" if rollback.fence is None else f"equals the backup after {writes}"
         )
         yield f"ZooKeeper {state}. /controller stays claimed until `revert` has compared {others} on their hosts."
-        yield "Run it there also if they were never prepared. If they are gone for good, add --lost-broker ID here."
+        yield "Run it there also if they were never prepared. If they are permanently lost, add --lost-broker ID here."
     elif rollback.fence is None:
         yield "Released /controller. ZooKeeper is as it was before `convert`."
     else:

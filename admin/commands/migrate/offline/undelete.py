@@ -26,11 +26,11 @@ def undelete(
     manifest: ManifestOption,
     dry_run: DryRunOption = False,
 ) -> None:
-    """Brings back segments that retention removed after the start.
+    """Restores segments deleted by retention after the migration.
 
     Run it on each broker's host if `verify` says so, within the hour for which `prepare` delays deletion. The broker
-    must be stopped, and must not have been started again. Each log then begins where it did at the stop. Exit code 10
-    if one cannot.
+    must be stopped, and must not have been started again. Each log gets back its start offset from before
+    the migration. Exit code 10 if a log cannot be fully restored.
     """
     config = pathlib.Path(os.path.abspath(server_properties))
     done = undelete_broker(config, read_manifest(manifest), dry_run=dry_run, progress=printer.progress)

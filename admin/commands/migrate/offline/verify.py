@@ -51,9 +51,9 @@ _MEND: Final = (
 _UNDELETE: Final = """Retention may have removed messages, and they can be brought back:
 1. Stop all brokers now. Removed segments stay for an hour, and a start deletes them: do not restart one.
 2. On each broker host: quorate migrate offline undelete SERVER_PROPERTIES --manifest {manifest}
-3. Correct the retention in the brokers' files, or with `quorate configs alter` at the controllers.
+3. Correct the retention in the broker configurations, or with `quorate configs alter` at the controllers.
 4. Start the brokers, and verify again."""
-_REPAIR: Final = """Stop all brokers now: followers cut their logs to those of the leaders.
+_REPAIR: Final = """Stop all brokers now: followers truncate their logs to those of the leaders.
 If a broker was started before `prepare`: quorate migrate offline repair SERVER_PROPERTIES… --manifest {manifest}
 Otherwise check that the controllers were restored from this attempt's backup."""
 _ControllerConfigOption = Annotated[
@@ -67,7 +67,7 @@ _ControllerConfigOption = Annotated[
 _AcceptOption = Annotated[
     list[str] | None,
     typer.Option(
-        "--accept", metavar="KEY", help="A key of the nodes' files that you changed on purpose. Repeatable."
+        "--accept", metavar="KEY", help="A configuration key that you changed on purpose. Repeatable."
     ),
 ]
 _InventoriesOption = Annotated[
@@ -75,7 +75,7 @@ _InventoriesOption = Annotated[
     typer.Option(
         "--inventory",
         metavar="FILE",
-        help="What `inspect` wrote after the start, for the strays of a broker on another host. Repeatable.",
+        help="An inventory taken after the start, to check the stray directories of a remote broker. Repeatable.",
     ),
 ]
 
@@ -91,7 +91,7 @@ async def verify(
     wait: Annotated[
         int,
         typer.Option(
-            "--wait", metavar="SECONDS", min=0, max=86_400, help="How long brokers may take to lead."
+            "--wait", metavar="SECONDS", min=0, max=86_400, help="How long to wait for partition leaders."
         ),
     ] = 30,
     controller_config: _ControllerConfigOption = None,
@@ -220,6 +220,6 @@ def _lines(
         if holding_brokers:
             yield (
                 f"Brokers {', '.join(map(str, holding_brokers))} delay compaction and the removal of segments. Remove "
-                f"{' and '.join(HOLD)} from the end of their files now; their next restart is soon enough."
+                f"{' and '.join(HOLD)} from the end of their configurations now; their next restart is soon enough."
             )
-        yield "Next: start the clients. Keep ZooKeeper's data and the manifest as long as you may want to go back."
+        yield "Next: start the clients. Keep ZooKeeper's data and the manifest as long as you may want to roll back."
