@@ -53,8 +53,8 @@ def lab(
 
     menu, fragment = lessons(), ""
     if scenario is not None:
-        own = load_scenario(scenario)
-        menu = (own, *(lesson for lesson in menu if lesson.name != own.name))
+        custom_lesson = load_scenario(scenario)
+        menu = (custom_lesson, *(lesson for lesson in menu if lesson.name != custom_lesson.name))
     if text is not None:
         with as_usage_error():
             state = from_text(text)

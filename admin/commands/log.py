@@ -169,10 +169,10 @@ def _dump_batch(printer: Printer, piece: Piece, records: list[tuple[int, AnyReco
 
 
 def _types(texts: list[str] | None) -> frozenset[str]:
-    known = set(type_names())
+    valid_types = set(type_names())
     requested = {text.upper() for text in names(texts or ())}
-    for text in sorted(requested - known):
-        close = difflib.get_close_matches(text, known, n=1, cutoff=0.5)
+    for text in sorted(requested - valid_types):
+        close = difflib.get_close_matches(text, valid_types, n=1, cutoff=0.5)
         raise WrongUsage(
             f"Unknown record type {text}.", remedy=f"did you mean {close[0]}?" if close else None
         )
@@ -246,7 +246,7 @@ def verify(
     Changes nothing. Exit code 1 if a directory is damaged; the others are still read. With --output json, prints one
     directory per line.
     """
-    bad: list[pathlib.Path] = []
+    failed: list[pathlib.Path] = []
     for path in paths:
         try:
             with printer.progress(f"Reading {path}"):
@@ -254,7 +254,7 @@ def verify(
         except ExplainedError as error:
             if len(paths) == 1:
                 raise
-            bad.append(path)
+            failed.append(path)
             verdict = "NOT VERIFIED" if isinstance(error, KeptChanging | MalformedRecord) else "DAMAGED"
             printer.line(
                 {"directory": str(path), "error": error.document()},
@@ -263,10 +263,10 @@ def verify(
             continue
         text = "\n".join(_verified_lines(verified)) + ("\n" if len(paths) > 1 else "")
         printer.line(_verified_document(verified), text)
-    if bad:
+    if failed:
         raise Refused(
-            f"{len(bad)} of {plural(len(paths), 'directory', 'directories')} failed verification.",
-            where=", ".join(map(str, bad)),
+            f"{len(failed)} of {plural(len(paths), 'directory', 'directories')} failed verification.",
+            where=", ".join(map(str, failed)),
         )
 
 

@@ -49,9 +49,9 @@ LostBrokerOption = Annotated[
 
 def controller_choices(security: Protocol | None, pairs: Sequence[str] | None) -> ControllerChoices:
     settings = one_pair_each("--controller-set", pairs or ())
-    if own := [key for key in OWN_KEYS if key in settings]:
+    if per_node_keys := [key for key in OWN_KEYS if key in settings]:
         raise WrongUsage(
-            f"--controller-set cannot change {own[0]}.",
+            f"--controller-set cannot change {per_node_keys[0]}.",
             why="it differs between the controllers",
             remedy="use --controllers and --metadata-dir of `convert`, or edit the files",
         )

@@ -122,13 +122,13 @@ def convert(
     if not zookeeper:
         raise WrongUsage("No ZooKeeper given.", remedy="add --zookeeper with the brokers' zookeeper.connect")
     check_hosts(zookeeper)
-    voters, taken = _controllers(controllers), [read_inventory(path) for path in inventories]
-    files = _files(configs or (), zookeeper_config, taken)
+    voters, broker_inventories = _controllers(controllers), [read_inventory(path) for path in inventories]
+    files = _files(configs or (), zookeeper_config, broker_inventories)
     order = Order(
         target=target,
         controllers_of=controllers_of,
         controllers=voters,
-        inventories=taken,
+        inventories=broker_inventories,
         lost=frozenset(lost or ()),
         zookeeper=zookeeper,
         secrets=_secrets(printer, zookeeper_config, files),
@@ -137,19 +137,25 @@ def convert(
         choices=controller_choices(controller_security, controller_settings),
     )
     settings = load_zookeeper_settings(zookeeper, zookeeper_config, timeout, warn=printer.warn)
-    done = trio.run(_run, printer, settings, order, out, os.path.abspath(metadata_dir), dry_run)
-    document = {"dry_run": dry_run, "can_run": done.manifest is not None, **issues_document(done.issues)}
-    if done.manifest is None:
-        printer.show(document, *issue_lines(done.issues))
-        raise_blockers(done.issues)
+    conversion = trio.run(_run, printer, settings, order, out, os.path.abspath(metadata_dir), dry_run)
+    document = {
+        "dry_run": dry_run,
+        "can_run": conversion.manifest is not None,
+        **issues_document(conversion.issues),
+    }
+    if conversion.manifest is None:
+        printer.show(document, *issue_lines(conversion.issues))
+        raise_blockers(conversion.issues)
         return
-    steps = [] if dry_run else list(_next_steps(done.manifest, order, out, os.path.abspath(metadata_dir)))
-    if done.suffix and not dry_run:
+    steps = (
+        [] if dry_run else list(_next_steps(conversion.manifest, order, out, os.path.abspath(metadata_dir)))
+    )
+    if conversion.suffix and not dry_run:
         steps.insert(0, _COMPLETE_FILES)
     printer.show(
-        document | _document(done.manifest, out, done.suffix) | {"next": steps},
-        *_summary(done.manifest),
-        *issue_lines(done.issues),
+        document | _document(conversion.manifest, out, conversion.suffix) | {"next": steps},
+        *_summary(conversion.manifest),
+        *issue_lines(conversion.issues),
         "",
         *(["Nothing was changed. Next: run it without --dry-run."] if dry_run else _written(out)),
         *(f"  {step}" for step in steps),
@@ -167,18 +173,18 @@ async def _run(
     async with connected(settings) as session:
         tree = await read_with_progress(printer, session)
         with printer.progress("Converting"):
-            done = converted(tree, order, out, metadata_dir)
-        if done.manifest is not None and not dry_run:
+            conversion = converted(tree, order, out, metadata_dir)
+        if conversion.manifest is not None and not dry_run:
             with printer.progress("Writing"):
-                await publish(session, tree, done.manifest, done.backup, out)
-            edited = write_controller_files(done.files, out)
+                await publish(session, tree, conversion.manifest, conversion.backup, out)
+            edited = write_controller_files(conversion.files, out)
             printer.warn(
                 [
                     f"{path} was edited, and stays as it is. Remove it to have it written again"
                     for path in edited
                 ]
             )
-    return done
+    return conversion
 
 
 def _secrets(
@@ -192,9 +198,9 @@ def _secrets(
 
 
 def _files(
-    given: Sequence[pathlib.Path], zookeeper_config: pathlib.Path | None, inventories: Sequence[Inventory]
+    paths: Sequence[pathlib.Path], zookeeper_config: pathlib.Path | None, inventories: Sequence[Inventory]
 ) -> Mapping[pathlib.Path, Mapping[str, str]]:
-    files = {path: log_dirs.read_settings(path) for path in given}
+    files = {path: log_dirs.read_settings(path) for path in paths}
     local = [
         pathlib.Path(inventory.server_properties)
         for inventory in inventories

@@ -43,7 +43,7 @@ def inspect(
     printer.warn(inspection.warnings)
     is_stopped = all(directory.fingerprint for directory in inventory.directories)
     step = ("revert" if is_stopped else "verify") if inventory.after_start else "convert"
-    following = (
+    next_step = (
         f"inspect the other brokers, copy all inventories to one host, and give them to "
         f"`quorate migrate offline {step}`; this one is {shlex.quote(str(out))}"
     )
@@ -63,9 +63,9 @@ def inspect(
         "after_start": inventory.after_start,
         "directories": directories,
         "warnings": list(inspection.warnings),
-        "next": following,
+        "next": next_step,
     }
-    printer.show(document, *_report(inventory), f"Wrote {out}.", f"Next: {following}.")
+    printer.show(document, *_report(inventory), f"Wrote {out}.", f"Next: {next_step}.")
 
 
 def _report(inventory: Inventory) -> tuple[str | Table, ...]:

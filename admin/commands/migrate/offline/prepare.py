@@ -76,27 +76,27 @@ def prepare(
     )
     if fixed := [key for key in FIXED_KEYS if key in choices.settings]:
         raise WrongUsage(f"--set cannot change {fixed[0]}.", why="the prepared directories depend on it")
-    config, decided = pathlib.Path(os.path.abspath(server_properties)), read_manifest(manifest)
+    config, loaded_manifest = pathlib.Path(os.path.abspath(server_properties)), read_manifest(manifest)
     ensemble = BrokersZooKeeper(printer.warn, config, zookeeper, zookeeper_config)
-    unsure = "ZooKeeper cannot tell whether the manifest is of the last attempt"
-    tree = ensemble.ask(unsure, read_claim)
+    failure_message = "ZooKeeper cannot tell whether the manifest is of the last attempt"
+    tree = ensemble.ask(failure_message, read_claim)
     if tree is not None and zookeeper:  # the copy of a file may name the original's ZooKeeper
-        require_claim(tree, decided)
+        require_claim(tree, loaded_manifest)
     if backup is None and (beside := manifest.with_name(BACKUP_FILE)).exists():
         backup = beside
-    passwords = functools.partial(_passwords, config, ensemble, decided, backup)
+    passwords = functools.partial(_passwords, config, ensemble, loaded_manifest, backup)
     preparation = prepare_broker(
-        config, decided, choices, passwords=passwords, dry_run=dry_run, progress=printer.progress
+        config, loaded_manifest, choices, passwords=passwords, dry_run=dry_run, progress=printer.progress
     )
     if tree is not None and not dry_run:
         ensemble.ask(
             "The claim still counts this broker as reverted",
-            lambda session: withdraw_report(session, content_digest(decided), preparation.broker_id),
+            lambda session: withdraw_report(session, content_digest(loaded_manifest), preparation.broker_id),
         )
     next_step = (
         "run this command without --dry-run"
         if dry_run
-        else f"prepare the other brokers and start the controllers. Then start Kafka {decided.target} here with "
+        else f"prepare the other brokers and start the controllers. Then start Kafka {loaded_manifest.target} here with "
         f"`kafka-server-start.sh {shlex.quote(str(preparation.config_path))}`, and run `quorate migrate offline verify`"
     )
     printer.show(

@@ -67,59 +67,59 @@ def repair(
     Nothing is deleted. With several hosts, run it on each in turn, with --exchange. Exit code 10 until every broker
     is repaired.
     """
-    decided = read_manifest(manifest)
-    order = RepairRequest(
+    loaded_manifest = read_manifest(manifest)
+    request = RepairRequest(
         configs=[pathlib.Path(os.path.abspath(config)) for config in configs],
-        manifest=decided,
-        epochs=first_kraft_epochs(decided, manifest.with_name(BACKUP_FILE)),
+        manifest=loaded_manifest,
+        epochs=first_kraft_epochs(loaded_manifest, manifest.with_name(BACKUP_FILE)),
         exchange=None if exchange is None else exchange.absolute(),
         aside=None if aside is None else aside.absolute(),
         lost=lost or (),
         sets_aside_new_messages=sets_aside_new_messages,
     )
-    done = repair_brokers(order, dry_run=dry_run, progress=printer.progress)
-    next_step = "run this command without --dry-run" if dry_run else _following(done, order)
+    result = repair_brokers(request, dry_run=dry_run, progress=printer.progress)
+    next_step = "run this command without --dry-run" if dry_run else _following(result, request)
     document = {
         "dry_run": dry_run,
-        "brokers": [_document(broker, order) for broker in done.brokers],
-        "waits_for": list(done.waits_for),
+        "brokers": [_document(broker, request) for broker in result.brokers],
+        "waits_for": list(result.waits_for),
         "next": next_step,
     }
-    lines = [line for broker in done.brokers for line in _lines(broker, order, dry_run)]
-    if not done.waits_for:
+    lines = [line for broker in result.brokers for line in _lines(broker, request, dry_run)]
+    if not result.waits_for:
         printer.show(document, *lines, f"Next: {next_step}.")
         return
     printer.show(document, *lines)
     raise Unhealthy(
         "The repair is not finished: start no broker.",
-        why=f"brokers {', '.join(map(str, done.waits_for))} lack replicas, or have not been checked",
+        why=f"brokers {', '.join(map(str, result.waits_for))} lack replicas, or have not been checked",
         remedy=next_step,
     )
 
 
-def _following(done: Repair, order: RepairRequest) -> str:
-    if not done.waits_for:
+def _following(result: Repair, request: RepairRequest) -> str:
+    if not result.waits_for:
         return "run `prepare` for each broker that is not prepared. Then start the brokers, and verify"
     from_snapshot = (
         "put its directory from a disk's snapshot in place of one replica, and run this command again"
     )
-    if order.exchange is None:
+    if request.exchange is None:
         return f"for each partition that no broker has whole, {from_snapshot}"
     return (
-        f"bring {order.exchange} to the next broker's host, and run this command there. If a partition is still "
+        f"bring {request.exchange} to the next broker's host, and run this command there. If a partition is still "
         f"lacking after three rounds of all hosts, {from_snapshot}"
     )
 
 
-def _kept_in(broker_repair: BrokerRepair, order: RepairRequest) -> list[str]:
+def _kept_in(broker_repair: BrokerRepair, request: RepairRequest) -> list[str]:
     return [
         path
         for directory in broker_repair.broker.directories
-        if os.path.exists(path := order.aside_of(directory.path))
+        if os.path.exists(path := request.aside_of(directory.path))
     ]
 
 
-def _document(broker_repair: BrokerRepair, order: RepairRequest) -> Document:
+def _document(broker_repair: BrokerRepair, request: RepairRequest) -> Document:
     return {
         "broker": broker_repair.broker.id,
         "replaced": [
@@ -131,12 +131,12 @@ def _document(broker_repair: BrokerRepair, order: RepairRequest) -> Document:
             for replacement in broker_repair.replacements
         ],
         "lacks": list(broker_repair.lacks),
-        "kept_in": _kept_in(broker_repair, order),
+        "kept_in": _kept_in(broker_repair, request),
         "needs_prepare": broker_repair.needs_prepare,
     }
 
 
-def _lines(broker_repair: BrokerRepair, order: RepairRequest, dry_run: bool) -> Iterator[str | Table]:
+def _lines(broker_repair: BrokerRepair, request: RepairRequest, dry_run: bool) -> Iterator[str | Table]:
     count = plural(len(broker_repair.replacements), "replica")
     yield f"Broker {broker_repair.broker.id} {'would get' if dry_run else 'got'} {count} back."
     if broker_repair.replacements:
@@ -147,7 +147,7 @@ def _lines(broker_repair: BrokerRepair, order: RepairRequest, dry_run: bool) -> 
         yield Table(("REPLICA", "FROM", "NEW MESSAGES SET ASIDE"), rows)
     if broker_repair.lacks:
         yield f"It still lacks {plural(len(broker_repair.lacks), 'replica')}, first {broker_repair.lacks[0]}."
-    if kept_in := _kept_in(broker_repair, order):
+    if kept_in := _kept_in(broker_repair, request):
         yield f"The replicas that were moved out of its log directories are in {', '.join(kept_in)}."
     if broker_repair.needs_prepare:
         yield "It is not prepared."

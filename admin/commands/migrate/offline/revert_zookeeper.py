@@ -56,18 +56,18 @@ def revert_zookeeper(
 ) -> None:
     """Plans the rollback, performs it unless this is a dry run, and prints the result."""
     check_hosts(zookeeper)
-    decided = read_manifest(manifest)
-    of_files = [] if backup is None else list(_secrets(decided, configs))
+    loaded_manifest = read_manifest(manifest)
+    broker_secrets = [] if backup is None else list(_secrets(loaded_manifest, configs))
     request = Return(
-        manifest=decided,
-        disks=_disks(printer, decided, inventories, lost),
+        manifest=loaded_manifest,
+        disks=_disks(printer, loaded_manifest, inventories, lost),
         backup=None if backup is None else read_backup(backup),
         release=release,
         secrets=(
             *encoder_secrets(zookeeper_config, warn),
-            *(secret for _, secrets in of_files for secret in secrets),
+            *(secret for _, secrets in broker_secrets for secret in secrets),
         ),
-        own_secrets={id: secrets[0] for id, secrets in of_files if id is not None and secrets},
+        own_secrets={id: secrets[0] for id, secrets in broker_secrets if id is not None and secrets},
         entropy=os.urandom,
     )
     access = QuorumAccess(folder=manifest.parent, client_config=controller_config, timeout_s=timeout)

@@ -33,7 +33,7 @@ def undelete(
     the migration. Exit code 10 if a log cannot be fully restored.
     """
     config = pathlib.Path(os.path.abspath(server_properties))
-    done = undelete_broker(config, read_manifest(manifest), dry_run=dry_run, progress=printer.progress)
+    result = undelete_broker(config, read_manifest(manifest), dry_run=dry_run, progress=printer.progress)
     replicas = [
         {
             "path": replica.path,
@@ -41,27 +41,27 @@ def undelete(
             "start_offset": replica.start_offset,
             "missing": replica.missing,
         }
-        for replica in done.replicas
+        for replica in result.replicas
     ]
     next_step = (
         "run this command without --dry-run"
         if dry_run
         else "do the same on the other brokers, and correct the retention. Then start the brokers, and verify"
     )
-    count = plural(sum(len(replica.bases) for replica in done.replicas), "segment")
+    count = plural(sum(len(replica.bases) for replica in result.replicas), "segment")
     table = Table(
         ("REPLICA", "SEGMENTS", "START OFFSET", "MISSING"), [tuple(replica.values()) for replica in replicas]
     )
     printer.show(
-        {"broker": done.broker_id, "dry_run": dry_run, "replicas": replicas, "next": next_step},
-        f"Broker {done.broker_id} {'would get' if dry_run else 'got'} {count} back.",
+        {"broker": result.broker_id, "dry_run": dry_run, "replicas": replicas, "next": next_step},
+        f"Broker {result.broker_id} {'would get' if dry_run else 'got'} {count} back.",
         *([table] if replicas else []),
         f"Next: {next_step}.",
     )
-    if short := [replica for replica in done.replicas if replica.missing]:
+    if incomplete := [replica for replica in result.replicas if replica.missing]:
         raise Unhealthy(
-            f"Messages stay missing in {plural(len(short), 'replica')}.",
-            where=short[0].path,
+            f"Messages stay missing in {plural(len(incomplete), 'replica')}.",
+            where=incomplete[0].path,
             why="Kafka has deleted the files, or this replica was behind and has skipped them",
             remedy="if another broker has the partition whole, move this directory out of log.dirs, put a copy of that "
             "one in its place, and run this command again. Otherwise the snapshot of the disks has the messages",

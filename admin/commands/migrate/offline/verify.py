@@ -105,11 +105,11 @@ async def verify(
     """
     manifest = read_manifest(manifest_path)
     reported = _reported_strays(manifest, [*(inventories or ()), *(more or ())])
-    ways = _ways_to_controllers(session, controller_config)
+    controller_options = _ways_to_controllers(session, controller_config)
     placement = await _started(session, manifest, wait)
     with session.printer.progress("Reading configs, ACLs, users and quotas"):
         settings = await observe_settings(session, manifest, placement)
-        controllers = await observe_controllers(session, manifest, ways)
+        controllers = await observe_controllers(session, manifest, controller_options)
     strays = {**_local_strays(manifest), **reported}
     checks = findings(manifest, placement, settings, controllers, strays, accepted or ())
     holding_brokers = holding(manifest, settings)
@@ -138,10 +138,10 @@ async def verify(
 
 
 def _ways_to_controllers(session: CommandSession, config: pathlib.Path | None) -> list[RequestOptions]:
-    own = session.request_options
+    options = session.request_options
     if config is not None:
-        return [attrs.evolve(own, security=credentials_from(config))]
-    return [own, attrs.evolve(own, security=None)]
+        return [attrs.evolve(options, security=credentials_from(config))]
+    return [options, attrs.evolve(options, security=None)]
 
 
 async def _started(session: CommandSession, manifest: Manifest, wait_s: int) -> Placement:
