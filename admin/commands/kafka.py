@@ -1,4 +1,4 @@
-"""`quorate kafka`: Apache Kafka's own brokers on a running quorum, on loopback, for development."""
+"""`quorate kafka`: runs Apache Kafka brokers on loopback against a running quorum, for development."""
 
 import pathlib
 import random
