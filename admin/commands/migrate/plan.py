@@ -99,7 +99,7 @@ def plan(
     replace: ReplaceOption = None,
     target: Annotated[
         Target | None,
-        typer.Option("--to", help="Plan `migrate offline` of Apache Kafka's brokers, to this release."),
+        typer.Option("--to", help="Plan an offline migration of Kafka brokers to this release."),
     ] = None,
     configs: _FilesOption = None,
     controllers_of: ControllersOfOption = ControllersOf.QUORATE,
@@ -131,7 +131,7 @@ def plan(
         )
         return
     if lost or controller_security or controller_set or controllers_of is ControllersOf.KAFKA:
-        raise WrongUsage("--lost-broker and the options for the controllers' files need --to.")
+        raise WrongUsage("--lost-broker and the options for the controller configurations need --to.")
     if configs and not controller_configs:
         raise WrongUsage("The files of --server-properties need --to, or --controller-config.")
     files = _LiveFiles.read(controller_configs or (), configs or ())
@@ -292,7 +292,7 @@ def _foreseen(
     if of is ControllersOf.QUORATE:
         check_stores(settings, choices, is_java_store, issues)
     if not files:
-        message = "No broker's file was checked: plugins and values in them can block the move after the stop"
+        message = "No broker configuration was checked: plugins and values can block the migration after the shutdown"
         issues.note(
             Category.BROKER_CONFIGS,
             "server.properties",

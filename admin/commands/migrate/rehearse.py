@@ -47,7 +47,7 @@ def rehearse(
     printer.show(document, *changed_tree_notes(found), *_as_text(result))
     if result.succeeded and (ids := kafka_znodes(found.tree)):
         named = ", ".join(map(str, sorted(ids)))
-        printer.warn([f"`migrate run` refuses Apache Kafka's brokers, and this tree has some: {named}"])
+        printer.warn([f"`migrate run` refuses Apache Kafka brokers, and this tree has some: {named}"])
     if not result.succeeded:
         raise _failure(result)
 

@@ -69,7 +69,7 @@ async def run(
     """Starts the migration and waits for dual-write mode.
 
     You can stop the command and repeat it: the request is in the cluster's log, and the controllers carry it out. Exit
-    code 1 if something in ZooKeeper cannot be copied or belongs to another quorum, if a broker is Apache Kafka, or if
+    code 1 if something in ZooKeeper cannot be copied or belongs to another quorum, if a broker runs Apache Kafka, or if
     a controller lacks a protection that the brokers have; then nothing is copied.
     """
     claim = claim_named(replace)
@@ -92,7 +92,7 @@ async def run(
 def _warnings(report: Status) -> list[str]:
     if "warnings" not in report:
         return [
-            "The active controller is of an earlier release, and does not compare its settings with the brokers'."
+            "The active controller runs an earlier release, and does not compare its settings with the brokers'."
         ]
     return [f"{warning['words']}. {warning['remedy']}." for warning in report["warnings"]]
 

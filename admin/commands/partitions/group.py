@@ -162,7 +162,7 @@ async def execute(
         bool,
         typer.Option(
             "--allow-rejected-configs",
-            help="Give replicas even to a broker that has rejected its dynamic configs.",
+            help="Move replicas even to a broker that has rejected its dynamic configs.",
         ),
     ] = False,
     dry_run: DryRunOption = False,
@@ -488,7 +488,7 @@ async def elect_leaders(
         bool,
         typer.Option(
             "--allow-uncertain",
-            help="Elect the longest log even if a running replica does not answer, or looks newer.",
+            help="Elect the longest log even if a running replica does not respond, or may be newer.",
         ),
     ] = False,
     dry_run: DryRunOption = False,

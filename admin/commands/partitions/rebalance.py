@@ -19,7 +19,7 @@ async def rebalance(
     dry_run: PlanOnly = False,
     yes: YesOption = False,
 ) -> None:
-    """Spreads replicas evenly. It takes all topics, or the given ones; repeat it to resume."""
+    """Spreads replicas evenly. Applies to all topics, or the given ones. Repeat the command to resume."""
     topics = frozenset(required(topic)) if topic else None
     await rebalance_topics(session, topics, options, dry_run=dry_run, yes=yes)
 

@@ -15,7 +15,9 @@ from quorate.admin.errors import Refused
 
 _UncertainOption = Annotated[
     bool,
-    typer.Option("--allow-uncertain", help="Elect even if a former member does not answer, or looks newer."),
+    typer.Option(
+        "--allow-uncertain", help="Elect even if a former ISR member does not respond, or may be newer."
+    ),
 ]
 _REMEDY = (
     "start the brokers that did not answer. If they need other credentials than the controllers, add "
@@ -31,10 +33,10 @@ async def recover(
     dry_run: DryRunOption = False,
     yes: YesOption = False,
 ) -> None:
-    """Elects leaders that a live recovery has left open.
+    """Elects leaders for partitions offline after a recovery.
 
-    A partition stays offline if its leader has crashed before the followers rejoined the ISR. This command compares
-    the logs of the former ISR, asks for confirmation, and elects the longest.
+    After a live recovery, a partition stays offline if its leader crashed before the followers rejoined the ISR.
+    This command compares the logs of the former ISR, asks for confirmation, and elects the longest.
     """
     at_brokers = (
         session if broker_config is None else attrs.evolve(session, security=credentials_from(broker_config))

@@ -14,7 +14,7 @@ app = lazy_group(
         Entry("watch", "Prints the quorum status periodically.", "quorum.status:watch"),
         Entry(
             "check-controller",
-            "Checks a controller's file against Kafka's quorum.",
+            "Checks if a controller can join a Kafka quorum.",
             "quorum.check:check_controller",
         ),
         Entry("add-controller", "Adds a controller as a voter.", "quorum.voters:add_controller"),
@@ -23,7 +23,7 @@ app = lazy_group(
         ),
         Entry(
             "replace-controller",
-            "Moves a voter's vote to its new directory.",
+            "Replaces a voter's old directory with its new one.",
             "quorum.voters:replace_controller",
         ),
         Entry(

@@ -38,13 +38,13 @@ KafkaConfigOption = Annotated[
     typer.Option(
         "--kafka-config",
         metavar="FILE",
-        help="The file of one of Kafka's controllers, for the settings that it does not show. Repeatable.",
+        help="A Kafka controller's configuration, for the settings that its API does not report. Repeatable.",
     ),
 ]
 WriteFromOption = Annotated[
     pathlib.Path | None,
     typer.Option(
-        "--write-from", metavar="FILE", help="First write CONFIG from this file of Kafka's controller."
+        "--write-from", metavar="FILE", help="First generate CONFIG from this Kafka controller configuration."
     ),
 ]
 NodeIdOption = Annotated[
@@ -64,11 +64,14 @@ DirectoryOption = Annotated[
     typer.Option(
         "--metadata-log-dir",
         metavar="DIRECTORY",
-        help="With --write-from: a new directory. Default: on the volume of Kafka's.",
+        help="With --write-from: a new directory. Default: on the same volume as the Kafka controller's.",
     ),
 ]
 WriteOnlyOption = Annotated[
-    bool, typer.Option("--write-only", help="With --write-from: check nothing, as when the quorum is lost.")
+    bool,
+    typer.Option(
+        "--write-only", help="With --write-from: skip the checks, for example if the quorum is lost."
+    ),
 ]
 
 
@@ -94,11 +97,11 @@ def check_controller(
     write_only: WriteOnlyOption = False,
     accept: AcceptOption = None,
 ) -> None:
-    """Checks a controller's file against Kafka's quorum.
+    """Checks if a controller can join a Kafka quorum.
 
     Lists the features and settings of this cluster that Quorate does not support, and the settings that differ.
-    It changes nothing in the cluster, and
-    the controller need not run. Without --bootstrap and --command-config it uses the servers and the login of CONFIG.
+    It changes nothing in the cluster, and the controller need not be running.
+    Without --bootstrap and --command-config it uses the servers and credentials in CONFIG.
 
     Exit code 10 if the controller cannot replace the voter that has its node.id, or, with another id, be a standby.
     """
@@ -111,7 +114,7 @@ def check_controller(
         )
     if source is None and write_only:
         raise WrongUsage(
-            "--write-only needs --write-from.", remedy="name the file of Kafka's controller there"
+            "--write-only needs --write-from.", remedy="name the Kafka controller's configuration there"
         )
     kafka_files = [read_kafka_file(path) for path in kafka_config or ()]
     written = None
@@ -153,7 +156,7 @@ def _write(
 def _guesses(kafka: KafkaFile, written: WrittenFile, location: Place) -> Iterator[str]:
     if written.lacks_host:
         yield (
-            f"neither Kafka's file nor the quorum told the host of controller {kafka.node_id}, so it would advertise "
+            f"neither the Kafka configuration nor the quorum has the host of controller {kafka.node_id}, so it would advertise "
             "this machine's name. Set advertised.listeners to the address that the other nodes use"
         )
     if location.directory is None and not os.path.isdir(kafka.metadata_directory):
@@ -239,7 +242,7 @@ def _finding_lines(verdict: Verdict) -> Iterator[str]:
 def _conclusion(verdict: Verdict) -> Iterator[str]:
     if verdict.cluster_id is not None:
         compared = ", ".join(map(str, verdict.compared_with)) or "none"
-        yield f"Cluster {verdict.cluster_id}. Kafka's controllers that were compared: {compared}."
+        yield f"Cluster {verdict.cluster_id}. Kafka controllers that were compared: {compared}."
     if not verdict.allows(voting=False):
         return
     name = f"Controller {verdict.node_id}"

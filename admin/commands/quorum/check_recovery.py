@@ -42,11 +42,13 @@ _VotersOption = Annotated[
 ]
 _IgnoredVoterOption = Annotated[
     list[int] | None,
-    typer.Option("--ignore-old-voter", metavar="ID", min=0, help="Do not ask its old address. Repeatable."),
+    typer.Option(
+        "--ignore-old-voter", metavar="ID", min=0, help="Do not probe this voter's old address. Repeatable."
+    ),
 ]
 _WaitOption = Annotated[
     bool,
-    typer.Option("--wait", help="Repeat the check until it passes, needs a decision, or --timeout is over."),
+    typer.Option("--wait", help="Repeat the check until it passes, needs a decision, or --timeout expires."),
 ]
 
 _Result = tuple[QuorumView, Verdict]
@@ -65,7 +67,7 @@ async def check_recovery(
 
     The quorum must be healthy and have all its voters. Every broker must serve, and every partition must have a leader
     and its replicas in sync. With inventories, no partition may end earlier than it did on the disks.
-    No voter of the old quorum may run. The losses that were accepted are listed.
+    No voter of the old quorum may be running. The losses that were accepted are listed.
     In an ensemble, every member with a server line must have the new tree, and every participant must vote.
     """
     session = _with_timeouts(session, waits=wait)
