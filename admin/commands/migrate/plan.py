@@ -200,7 +200,7 @@ def _plan_offline(
     controllers: Sequence[int],
     configs: Sequence[pathlib.Path],
     lost: frozenset[int],
-    of: ControllersOf,
+    controllers_of: ControllersOf,
     choices: ControllerChoices,
 ) -> None:
     files = {str(config): _read_file(config) for config in configs}
@@ -211,9 +211,9 @@ def _plan_offline(
     with printer.progress("Planning"):
         surveyed = survey(loaded.tree, target, secrets, controllers)
     reading = surveyed.reading
-    foreseen = _foreseen(surveyed, files, target, len(controllers), lost, of, choices)
+    predicted = _foreseen(surveyed, files, target, len(controllers), lost, controllers_of, choices)
     issues = in_order(
-        [*(_with_brokers_zookeeper(issue, files, loaded.source) for issue in surveyed.issues), *foreseen]
+        [*(_with_brokers_zookeeper(issue, files, loaded.source) for issue in surveyed.issues), *predicted]
     )
     records = Counter(type(record).__name__ for record in reading.records())
     brokers = sorted({*reading.brokers, *reading.assigned} - lost)
@@ -228,7 +228,7 @@ def _plan_offline(
         "records": dict(sorted(records.items())),
         **issues_document(issues),
     }
-    following = (
+    next_steps = (
         "",
         "Next: stop the clients, then all brokers, and keep ZooKeeper running. Then, on each broker host:",
         "  quorate migrate offline inspect SERVER_PROPERTIES --out FILE",
@@ -241,7 +241,7 @@ def _plan_offline(
         f"{plural(len(brokers), 'broker')}",
         "",
         *issue_lines(issues),
-        *(following if can_run else ()),
+        *(next_steps if can_run else ()),
     )
     raise_blockers(issues)
 
@@ -274,22 +274,24 @@ def _foreseen(
     target: Target,
     controllers: int,
     lost: frozenset[int],
-    of: ControllersOf,
+    controllers_of: ControllersOf,
     choices: ControllerChoices,
 ) -> list[Finding]:
     """Predicts the issues that `convert` and `prepare` will report."""
-    olds = {path: surveyed.old_config(log_dirs.configured_id(file), file) for path, file in files.items()}
-    issues = FindingCollector(frozenset(), forecast(surveyed, olds))
+    old_configs = {
+        path: surveyed.old_config(log_dirs.configured_id(file), file) for path, file in files.items()
+    }
+    issues = FindingCollector(frozenset(), forecast(surveyed, old_configs))
     check_absent(surveyed.reading, lost, issues)
     check_lost(surveyed.reading, lost, surveyed.reading.brokers, issues)
-    for path, old in olds.items():
+    for path, old in old_configs.items():
         check_settings(path, old, surveyed.reading, issues)
         issues.found += server_properties.forecast(path, old, target)
-    brokers = [OldBroker(where=path, config=old) for path, old in olds.items()]
+    brokers = [OldBroker(where=path, config=old) for path, old in old_configs.items()]
     settings = controller_settings(
-        brokers, target, of, choices, controllers or 3, issues, has_tokens=surveyed.has_tokens
+        brokers, target, controllers_of, choices, controllers or 3, issues, has_tokens=surveyed.has_tokens
     )
-    if of is ControllersOf.QUORATE:
+    if controllers_of is ControllersOf.QUORATE:
         check_stores(settings, choices, is_java_store, issues)
     if not files:
         message = "No broker configuration was checked: plugins and values can block the migration after the shutdown"

@@ -200,7 +200,7 @@ async def _steer(
     request = SteerMigrationRequest(
         step=step, forced=forced, validate_only=dry_run, attempt=attempt, accepted=accepted
     )
-    until = trio.current_time() + _LEADER_TIMEOUT_S
+    deadline = trio.current_time() + _LEADER_TIMEOUT_S
     shown = ""
     while True:
         try:
@@ -208,7 +208,7 @@ async def _steer(
         except NoResponse as no_response:
             if (
                 not (wait_for_leader or isinstance(no_response, OutcomeUnknown))
-                or trio.current_time() > until
+                or trio.current_time() > deadline
             ):
                 raise
             continue
@@ -220,7 +220,7 @@ async def _steer(
             if response.error_message and response.error_message != shown:
                 shown = response.error_message
                 _print_progress(session, shown)
-            until = trio.current_time() + _LEADER_TIMEOUT_S
+            deadline = trio.current_time() + _LEADER_TIMEOUT_S
             continue
         check_response(_FAILED[step], response.error_code, response.error_message)
         document: dict[str, Any] = json.loads(response.status)
@@ -333,9 +333,9 @@ def _as_text(report: Status) -> list[str | Table]:
             for blocker in report["blockers"]
         ]
         parts.append(Table(("BLOCKED BY", "ZNODE", "WHAT", "REMEDY"), rows))
-    if kept := report.get("kept"):
-        more = f", and {len(kept) - 1:,} more" if len(kept) > 1 else ""
-        parts.append(f"Stays in ZooKeeper: {kept[0]['path']}: {kept[0]['words']}{more}")
+    if retained := report.get("kept"):
+        more = f", and {len(retained) - 1:,} more" if len(retained) > 1 else ""
+        parts.append(f"Stays in ZooKeeper: {retained[0]['path']}: {retained[0]['words']}{more}")
     if report["progress"]:
         progress = [
             (name, f"{counts['done']}/{counts['total']}", counts["per_second"], counts["seconds_left"])

@@ -64,7 +64,7 @@ class BothSides:
 
 
 def _reads_both(function: Callable[Concatenate[BothSides, P], None]) -> Callable[..., None]:
-    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
+    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
         async def both() -> BothSides:
             image, cluster_id = await _read_log(printer, common)
             tree = await load_tree_from_options(printer, common)
@@ -76,7 +76,7 @@ def _reads_both(function: Callable[Concatenate[BothSides, P], None]) -> Callable
                 again=None if common["dump"] or common["directory"] else lambda: trio.run(both),
             )
 
-        function(trio.run(both), **own)  # type: ignore[call-arg]  # as in cluster_command
+        function(trio.run(both), **arguments)  # type: ignore[call-arg]  # as in cluster_command
 
     common = (("directory", DirectoryOption, None), *TREE_OPTIONS, *CLUSTER_OPTIONS)
     return make_command(function, common, run)

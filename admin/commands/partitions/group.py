@@ -134,13 +134,13 @@ async def generate(
         topic_partition: reading.replicas.target(topic_partition) for topic_partition in topic_partitions
     }
     proposed |= {move.place: move.after for move in moves}
-    now, then = assignments_document(current), assignments_document(proposed)
+    current_document, proposed_document = assignments_document(current), assignments_document(proposed)
     session.printer.show(
-        {"current": now, "proposed": then},
+        {"current": current_document, "proposed": proposed_document},
         "Current partition replica assignment",
-        json.dumps(now, separators=(",", ":")),
+        json.dumps(current_document, separators=(",", ":")),
         "\nProposed partition reassignment configuration",
-        json.dumps(then, separators=(",", ":")),
+        json.dumps(proposed_document, separators=(",", ":")),
     )
 
 
@@ -169,11 +169,11 @@ async def execute(
 ) -> None:
     """Starts a reassignment. Prints the current assignment, for a rollback."""
     plan = read_plan(reassignment_json_file)
-    wanted = plan.assignments
-    topics = {topic for topic, _ in wanted}
+    requested = plan.assignments
+    topics = {topic for topic, _ in requested}
     await require_topics(session, topics)
     await _require_directories(session, plan, reassignment_json_file)
-    reading = await read_cluster(session, topics, expected_brokers=chain.from_iterable(wanted.values()))
+    reading = await read_cluster(session, topics, expected_brokers=chain.from_iterable(requested.values()))
     partitions, ongoing = reading.replicas.partitions, reading.replicas.ongoing
     if ongoing and not additional:
         raise Refused(
@@ -183,25 +183,30 @@ async def execute(
         )
     current = {
         topic_partition: reading.replicas.origin(topic_partition)
-        for topic_partition in wanted
+        for topic_partition in requested
         if topic_partition in partitions
     }
     receivers = {
         id
         for topic_partition in current
-        for id in wanted[topic_partition]
+        for id in requested[topic_partition]
         if id not in current[topic_partition]
     }
     await require_applied_configs(session, receivers, only_warns=allow_rejected_configs)
     await _start(
-        session, reading, wanted, current, may_resize=not disallow_replication_factor_change, dry_run=dry_run
+        session,
+        reading,
+        requested,
+        current,
+        may_resize=not disallow_replication_factor_change,
+        dry_run=dry_run,
     )
 
 
 async def _start(
     session: CommandSession,
     reading: Reading,
-    wanted: Assignments,
+    requested: Assignments,
     current: Assignments,
     *,
     may_resize: bool,
@@ -210,17 +215,17 @@ async def _start(
     """Validates the whole plan and then starts it, because the controller would start the valid part of an invalid
     one.
     """
-    if rejections := _predict_rejections(reading, wanted, may_resize=may_resize):
+    if rejections := _predict_rejections(reading, requested, may_resize=may_resize):
         if not dry_run:
             skipped = (ErrorCode.operation_not_attempted, "another partition of the plan is invalid")
             _show_started(
                 session,
                 current,
-                {topic_partition: rejections.get(topic_partition, skipped) for topic_partition in wanted},
+                {topic_partition: rejections.get(topic_partition, skipped) for topic_partition in requested},
             )
-        check_items("accepted", _failed(rejections), len(wanted), "correct the plan. Nothing was changed")
-    moves = _moves(reading, wanted)
-    warnings = await _move_warnings(session, reading, wanted)
+        check_items("accepted", _failed(rejections), len(requested), "correct the plan. Nothing was changed")
+    moves = _moves(reading, requested)
+    warnings = await _move_warnings(session, reading, requested)
     warnings += await read_rights_warnings(session, moves, is_throttled=False)
     if dry_run:
         targets = [
@@ -230,9 +235,9 @@ async def _start(
         show_dry_run(session.printer, reach.Impact(targets=targets, warnings=warnings))
         return
     session.printer.warn(warnings)
-    outcomes = await _alter(session, wanted, may_resize=may_resize)
+    outcomes = await _alter(session, requested, may_resize=may_resize)
     _show_started(session, current, outcomes)
-    check_items("moved", _failed(outcomes), len(wanted))
+    check_items("moved", _failed(outcomes), len(requested))
 
 
 async def _require_directories(session: CommandSession, plan: PlanFile, path: pathlib.Path) -> None:
@@ -257,15 +262,15 @@ def _show_started(session: CommandSession, previous: Assignments, outcomes: _Out
     )
 
 
-def _moves(reading: Reading, wanted: Assignments) -> list[Move]:
+def _moves(reading: Reading, requested: Assignments) -> list[Move]:
     return [
         Move(topic=topic, partition=index, before=reading.replicas.origin((topic, index)), after=replicas)
-        for (topic, index), replicas in sorted(wanted.items())
+        for (topic, index), replicas in sorted(requested.items())
         if (topic, index) in reading.view.assignments
     ]
 
 
-def _predict_rejections(reading: Reading, wanted: Assignments, *, may_resize: bool) -> _Outcomes:
+def _predict_rejections(reading: Reading, requested: Assignments, *, may_resize: bool) -> _Outcomes:
     """Returns the errors that the controller would give. Its request has no way to only validate."""
     view = reading.view
     unusable = dict.fromkeys(view.cordoned, "cordoned, or lightweight beside Kafka brokers")
@@ -279,7 +284,7 @@ def _predict_rejections(reading: Reading, wanted: Assignments, *, may_resize: bo
         elif status is BrokerStatus.UNKNOWN and not may_be_fenced:
             unusable[id] = "not listed: check its id, and that it runs with the listener of --bootstrap"
     rejections: dict[TopicPartition, tuple[ErrorCode, str | None]] = {}
-    for topic_partition, replicas in wanted.items():
+    for topic_partition, replicas in requested.items():
         if topic_partition not in view.assignments:
             rejections[topic_partition] = (
                 ErrorCode.unknown_topic_or_partition,
@@ -314,9 +319,9 @@ async def _move_warnings(session: CommandSession, reading: Reading, moving: Assi
     except (Refused, NoResponse) as error:
         warnings.append(f"min.insync.replicas was not checked: {error}")
         return warnings
-    short = [move.place for move in moves if len(move.after) < view.min_isr.get(move.topic, 1)]
-    if short:
-        warnings.append(f"{partition_names(short)} will have fewer replicas than min.insync.replicas")
+    below_min_isr = [move.place for move in moves if len(move.after) < view.min_isr.get(move.topic, 1)]
+    if below_min_isr:
+        warnings.append(f"{partition_names(below_min_isr)} will have fewer replicas than min.insync.replicas")
     return warnings
 
 
@@ -335,8 +340,8 @@ async def verify(
 ) -> None:
     """Reports the progress of a reassignment. Exit code 10 until it is complete."""
     plan = read_plan(reassignment_json_file)
-    wanted = plan.assignments
-    topics = {topic for topic, _ in wanted}
+    requested = plan.assignments
+    topics = {topic for topic, _ in requested}
     read = await read_replicas(session, topics)
     ongoing = read.ongoing
     current = {
@@ -345,7 +350,7 @@ async def verify(
     misplaced = (await check_directories(session, plan)).conflicts
     session.printer.warn(grouped_reasons(misplaced).splitlines())
     documents, rows = [], []
-    for (topic, partition), replicas in sorted(wanted.items()):
+    for (topic, partition), replicas in sorted(requested.items()):
         actual = current.get((topic, partition))
         if (topic, partition) in ongoing:
             state = "in progress"
@@ -370,13 +375,13 @@ async def verify(
         Table(("PARTITION", "STATE", "REPLICAS"), rows),
         *(f"Removed {throttle.key} of {throttle.owner}." for throttle in removed),
     )
-    if ongoing.keys().isdisjoint(wanted):
+    if ongoing.keys().isdisjoint(requested):
         session.printer.warn(
             _throttle_warnings([throttle for throttle in throttles if throttle not in removed])
         )
     incomplete = sum(document["state"] != "complete" for document in documents)
     if incomplete:
-        raise Unhealthy(f"{incomplete} of {len(wanted)} partitions are not reassigned yet.")
+        raise Unhealthy(f"{incomplete} of {len(requested)} partitions are not reassigned yet.")
 
 
 async def _throttles(session: CommandSession, topics: Collection[str]) -> list[Leftover]:
@@ -418,13 +423,13 @@ def _throttle_warnings(remaining: Sequence[Leftover]) -> list[str]:
 @cluster_command
 async def cancel(session: CommandSession, reassignment_json_file: ReassignmentFile) -> None:
     """Cancels reassignments and restores the original replicas."""
-    wanted = read_plan(reassignment_json_file).assignments
+    requested = read_plan(reassignment_json_file).assignments
     ongoing = await requests.read_reassignments(session)
-    moving = {partition: None for partition in wanted if partition in ongoing}
+    moving = {partition: None for partition in requested if partition in ongoing}
     errors = await _alter(session, moving) if moving else {}
     stopped = plural(len(moving) - len(_failed(errors)), "reassignment")
     session.printer.show({"partitions": _documents(errors)}, f"Cancelled {stopped}.")
-    session.printer.warn(_throttle_warnings(await _throttles(session, {topic for topic, _ in wanted})))
+    session.printer.warn(_throttle_warnings(await _throttles(session, {topic for topic, _ in requested})))
     check_items("cancelled", _failed(errors), len(moving))
 
 
@@ -558,14 +563,15 @@ async def _elect(
 
 async def _alter(
     session: CommandSession,
-    wanted: Mapping[TopicPartition, tuple[int, ...] | None],
+    requested: Mapping[TopicPartition, tuple[int, ...] | None],
     *,
     may_resize: bool = True,
 ) -> _Outcomes:
-    errors = await requests.reassign(session, wanted, may_resize=may_resize)
+    errors = await requests.reassign(session, requested, may_resize=may_resize)
     rejected = {topic_partition: (error.code, error.message) for topic_partition, error in errors.items()}
     return {
-        topic_partition: rejected.get(topic_partition, (ErrorCode.none, None)) for topic_partition in wanted
+        topic_partition: rejected.get(topic_partition, (ErrorCode.none, None))
+        for topic_partition in requested
     }
 
 
@@ -574,16 +580,16 @@ def offline_replica_warnings(
     found: Mapping[TopicPartition, MetadataResponsePartition],
 ) -> list[str]:
     """A warning for each broker that keeps offline replicas: a reassignment may complete without them."""
-    dead: dict[int, list[str]] = defaultdict(list)
+    offline: dict[int, list[str]] = defaultdict(list)
     for (topic, partition), replicas in sorted(moving.items()):
         before = found.get((topic, partition))
         for broker in () if before is None else sorted({*replicas} & {*before.offline_replicas}):
-            dead[broker].append(f"{topic}-{partition}")
+            offline[broker].append(f"{topic}-{partition}")
     return [
         f"broker {broker} keeps its replica of {_shortened(names)}, which is offline and stays offline: the broker is "
         "fenced or not registered, or its disk has failed. Restart it, or name another broker in its place and execute "
         "again."
-        for broker, names in sorted(dead.items())
+        for broker, names in sorted(offline.items())
     ]
 
 
@@ -602,8 +608,8 @@ def dropped_replica_warnings(moving: Assignments, current: Assignments) -> list[
 
 
 def _shortened(names: list[str]) -> str:
-    left = len(names) - _MAX_NAMES
-    return ", ".join(names[:_MAX_NAMES]) + (f" and {left:,} more" if left > 0 else "")
+    omitted = len(names) - _MAX_NAMES
+    return ", ".join(names[:_MAX_NAMES]) + (f" and {omitted:,} more" if omitted > 0 else "")
 
 
 def _failed(outcomes: _Outcomes) -> list[ItemError]:

@@ -78,8 +78,8 @@ WriteOnlyOption = Annotated[
 def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
     """Makes a command that gets the cluster options instead of a session, because CONFIG supplies their defaults."""
 
-    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
-        function(printer, common, **own)
+    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
+        function(printer, common, **arguments)
 
     return make_command(function, CLUSTER_OPTIONS, run, supplied=2)
 

@@ -71,9 +71,9 @@ async def check_recovery(
     In an ensemble, every member with a server line must have the new tree, and every participant must vote.
     """
     session = _with_timeouts(session, waits=wait)
-    at_brokers = session.request_options
+    broker_options = session.request_options
     if broker_config is not None:
-        at_brokers = attrs.evolve(at_brokers, security=credentials_from(broker_config))
+        broker_options = attrs.evolve(broker_options, security=credentials_from(broker_config))
 
     @functools.cache
     def read_disks(cluster_id: str | None) -> Disks | None:
@@ -90,7 +90,7 @@ async def check_recovery(
             view,
             voters=voter_count,
             disks=disks,
-            at_brokers=at_brokers,
+            at_brokers=broker_options,
             ignored_voters=ignored or (),
         )
 
