@@ -285,7 +285,7 @@ _FAILED: Final[Mapping[str, str]] = {
 async def _follow(
     session: CommandSession, report: dict[str, Any], is_reached: Callable[[Status], bool]
 ) -> dict[str, Any]:
-    """Polls until a state is reached; prints the progress for people."""
+    """Polls the status until `is_reached` holds. With text output, it prints each change."""
     shown = ""
     while not is_reached(report):
         now = "\n  waits for: ".join((_headline(report), *report["waiting_for"]))

@@ -579,7 +579,7 @@ def offline_replica_warnings(
     moving: Mapping[TopicPartition, tuple[int, ...]],
     found: Mapping[TopicPartition, MetadataResponsePartition],
 ) -> list[str]:
-    """A warning for each broker that keeps offline replicas: a reassignment may complete without them."""
+    """Returns a warning for each broker that keeps offline replicas. A reassignment may complete without them."""
     offline: dict[int, list[str]] = defaultdict(list)
     for (topic, partition), replicas in sorted(moving.items()):
         before = found.get((topic, partition))
@@ -594,7 +594,7 @@ def offline_replica_warnings(
 
 
 def dropped_replica_warnings(moving: Assignments, current: Assignments) -> list[str]:
-    """A warning for each way in which the replication factor falls."""
+    """Returns a warning for each distinct reduction of the replication factor."""
     lowered: dict[tuple[int, int], list[str]] = defaultdict(list)
     for partition, replicas in sorted(moving.items()):
         before = len(current.get(partition, ()))

@@ -135,7 +135,10 @@ def _with_timeouts(session: CommandSession, *, waits: bool) -> CommandSession:
 async def last_result(
     check: Callable[[], Awaitable[_Result]], limit_s: float | None, *, waits: bool
 ) -> _Result:
-    """Runs the check once, or until waiting is of no more use. Raises the error of a last check without a result."""
+    """Runs the check once or, with `waits`, until it passes, needs an election or times out.
+
+    Returns the last result. If the last check ended with an error instead, raises that error.
+    """
     outcome: _Result | ExplainedError = TimedOut(
         "The check did not finish in time.", remedy="raise --timeout, or run `quorate quorum status`"
     )
