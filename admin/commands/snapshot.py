@@ -65,7 +65,7 @@ def save(
     check_is_new(path)
     if cluster_id is not None:
         if directory is None:
-            raise WrongUsage("--cluster-id needs --directory.", why="a running cluster tells its own id")
+            raise WrongUsage("--cluster-id needs --directory.", why="a running cluster reports its own id")
         check_cluster_id(cluster_id, printer.warn)
     with printer.progress("Reading the log"):
         state = _read_cluster(printer, common) if directory is None else read_directory(directory, cluster_id)
@@ -83,7 +83,7 @@ def rotate(
     name: Annotated[
         str,
         typer.Option(
-            "--name", metavar="NAME", help="Begins the file names. Use the cluster's job in Prometheus."
+            "--name", metavar="NAME", help="Prefix of the file names. Use the cluster's Prometheus job name."
         ),
     ] = "quorate",
     directory: Annotated[
@@ -98,8 +98,8 @@ def rotate(
 ) -> None:
     """Adds a backup to a folder, and removes old ones.
 
-    For a timer. Saves NAME-TIME.backup as `save` does, and writes its time to NAME.prom for Prometheus. It removes only
-    backups that the new one supersedes, and nothing if it fails. See docs/deploy.md.
+    Run it on a schedule. Saves NAME-TIME.backup as `save` does, and writes its time to NAME.prom for Prometheus.
+    It removes only backups that the new one supersedes, and nothing if it fails. See docs/deploy.md.
     """
     printer, common = given
     rotation = Rotation(folder, name, wall_ms())

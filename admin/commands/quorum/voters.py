@@ -33,7 +33,7 @@ AddressOption = Annotated[
     typer.Option(
         "--address",
         metavar="HOST:PORT",
-        help="The controller's address, if it has not registered one, as a standby of Kafka has not.",
+        help="The controller's address, if it has not registered one. A standby of a Kafka quorum does not register.",
     ),
 ]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Show what would be done; change nothing.")]
@@ -58,7 +58,7 @@ async def add_controller(
     """Adds a controller as a voter.
 
     The controller must have caught up: first format it with --no-initial-controllers and start it. Waits until the
-    change is committed. Beside Kafka's controllers it first checks what `check-controller` does.
+    change is committed. In a quorum with Kafka controllers, it first runs the checks of `check-controller`.
     """
     report = await voters.describe_for_change(session, node_id, adds=True)
     disk, where = _directory_id(directory_id), _address(address)
@@ -81,7 +81,7 @@ async def remove_controller(
     """Removes a controller from the voters.
 
     It continues as an observer. A leader resigns. Waits until the change is committed. Refuses to run if the
-    remaining voters that respond are not a majority, if a broker of Kafka has none of them among its bootstrap servers,
+    remaining voters that respond are not a majority, if a Kafka broker has none of them among its bootstrap servers,
     or if the controller would join again by itself.
     """
     report = await voters.describe_for_change(session, node_id, adds=False)
@@ -100,11 +100,11 @@ async def replace_controller(
     dry_run: DryRun = False,
     force: Force = False,
 ) -> None:
-    """Moves a voter's vote to its new directory.
+    """Replaces a voter's old directory with its new one.
 
-    Use it after a lost disk, or to exchange a controller of Kafka for one of Quorate, or back. First format the new
+    Use it after a lost disk, or to switch a voter from Kafka to Quorate, or back. First format the new
     directory with --no-initial-controllers and start the controller. The command removes the old directory id, then
-    adds the new one. Beside Kafka's controllers it first checks what `check-controller` does.
+    adds the new one. In a quorum with Kafka controllers, it first runs the checks of `check-controller`.
     """
     report = await voters.describe_for_change(session, node_id, adds=True)
     disk, where = _directory_id(directory_id), _address(address)

@@ -16,7 +16,7 @@ app = lazy_group(
         Entry("info", "Shows a directory's identity and contents.", "storage.info:storage_info"),
         Entry(
             "import-kraft",
-            "Imports a metadata directory of Apache Kafka.",
+            "Imports an Apache Kafka metadata directory.",
             "storage.kraft:import_kraft_storage",
         ),
         Entry(

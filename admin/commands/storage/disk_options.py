@@ -17,13 +17,13 @@ from quorate.metadata.ids import is_uuid_text
 InventoryOption = Annotated[
     list[pathlib.Path] | None,
     typer.Option(
-        "--inventory", metavar="FILE", help="Written by `storage inspect`; one for each Kafka broker."
+        "--inventory", metavar="FILE", help="An inventory from `storage inspect`; one for each Kafka broker."
     ),
 ]
 LostBrokerOption = Annotated[
     list[int] | None,
     typer.Option(
-        "--lost-broker", metavar="ID", min=0, help="A broker whose disks are gone for good. Repeatable."
+        "--lost-broker", metavar="ID", min=0, help="A broker whose disks are permanently lost. Repeatable."
     ),
 ]
 AbsentBrokerOption = Annotated[
@@ -34,12 +34,12 @@ AbsentBrokerOption = Annotated[
 ]
 BrokersRunningOption = Annotated[
     bool,
-    typer.Option("--brokers-running", help="Leave Kafka's brokers running; needs each one's metadata log."),
+    typer.Option("--brokers-running", help="Leave Kafka brokers running; needs each one's metadata log."),
 ]
 TopicIdOption = Annotated[
     list[str] | None,
     typer.Option(
-        "--topic-id", metavar="NAME=ID", help="The topic to keep if the disks have two of one name."
+        "--topic-id", metavar="NAME=ID", help="The topic to keep if the disks have two with the same name."
     ),
 ]
 
@@ -86,8 +86,8 @@ def read_running(
     """Collects the log ends for --brokers-running. Of two copies of a broker's log, the newer one counts."""
     if has_inventories:
         raise WrongUsage(
-            "--brokers-running goes with neither --inventory nor --topic-id.",
-            why="an inventory is true only while its broker is stopped",
+            "--brokers-running cannot be combined with --inventory or --topic-id.",
+            why="an inventory is valid only while its broker is stopped",
             remedy="leave out the inventories, and name each stopped broker with --absent-broker",
         )
     logs = [

@@ -60,7 +60,7 @@ def downgrade_storage(
 ) -> None:
     """Rewrites a directory for an earlier release.
 
-    The node must be stopped. Its snapshots, and the batches that Kafka's controllers wrote, get format 1, with the same
+    The node must be stopped. Its snapshots, and the batches that Kafka controllers wrote, get format 1, with the same
     records. Each file is replaced atomically, so an interrupted command can be run again. Records that an earlier
     release cannot replay get a warning.
     """
@@ -158,7 +158,7 @@ def _log_lines(wrapped: Wrapped) -> list[str]:
     if not wrapped.log_batches:
         return []
     return [
-        f"Converted {plural(wrapped.log_batches, 'batch', 'batches')} of Kafka's controllers in the log.",
+        f"Converted {plural(wrapped.log_batches, 'batch', 'batches')} of Kafka controllers in the log.",
         "An earlier release cannot fetch such batches, so convert every node before you start one (docs/upgrading.md).",
     ]
 

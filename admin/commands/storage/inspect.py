@@ -25,7 +25,7 @@ _StayedUpOption = Annotated[
     bool,
     typer.Option(
         "--host-stayed-up",
-        help="Read only the ends of the logs: the broker was killed on this host, and its disks have stayed mounted.",
+        help="Read only the ends of the logs. Safe only if the broker was killed on this host and its disks stayed mounted.",
     ),
 ]
 
@@ -34,7 +34,7 @@ _StayedUpOption = Annotated[
 def inspect_storage(
     printer: Printer,
     server_properties: Annotated[
-        pathlib.Path, typer.Argument(metavar="SERVER_PROPERTIES", help="The configuration of Kafka's broker.")
+        pathlib.Path, typer.Argument(metavar="SERVER_PROPERTIES", help="The Kafka broker's configuration.")
     ],
     out: Annotated[pathlib.Path, typer.Option("--out", metavar="FILE", help="The inventory to write.")],
     host_stayed_up: _StayedUpOption = False,

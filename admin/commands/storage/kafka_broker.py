@@ -20,7 +20,7 @@ def show_formatted_broker(printer: Printer, broker: FormattedBroker, cluster_id:
     ]
     fresh = [directory for directory in broker.directories if not directory.already_formatted]
     if fresh:
-        text = f"Formatted {plural(len(fresh), 'log directory', 'log directories')} for Kafka's broker {broker.id}."
+        text = f"Formatted {plural(len(fresh), 'log directory', 'log directories')} for Kafka broker {broker.id}."
     else:
-        text = f"All directories of Kafka's broker {broker.id} are already formatted; nothing was changed."
+        text = f"All directories of Kafka broker {broker.id} are already formatted; nothing was changed."
     printer.show({"directories": documents}, text)

@@ -24,9 +24,7 @@ def import_kraft_storage(
     printer: Printer,
     directories: Annotated[
         list[pathlib.Path],
-        typer.Argument(
-            metavar="DIRECTORY…", help="The metadata.log.dir of each of Apache Kafka's stopped controllers."
-        ),
+        typer.Argument(metavar="DIRECTORY…", help="The metadata.log.dir of each stopped Kafka controller."),
     ],
     config: Annotated[
         pathlib.Path,
@@ -40,12 +38,12 @@ def import_kraft_storage(
         typer.Option(
             "--kafka-config",
             metavar="FILE",
-            help="The file of one of Kafka's controllers, to compare with. Repeatable.",
+            help="A Kafka controller's configuration, to compare with. Repeatable.",
         ),
     ] = None,
     accept: AcceptOption = None,
 ) -> None:
-    """Imports a metadata directory of Apache Kafka.
+    """Imports an Apache Kafka metadata directory.
 
     Creates a controller's metadata directory from the longest of the given logs. Cluster id, offsets, epochs and topic
     ids are kept, so brokers keep their data. Run it once for each new voter, with the same directories and the same
@@ -107,7 +105,7 @@ def export_kraft_storage(
     """Exports a metadata directory for Apache Kafka.
 
     Use the controller's directory with the highest last epoch, then the highest offset (`quorate storage info`). Run it
-    once for each of Kafka's controllers, with the same DIRECTORY.
+    once for each Kafka controller, with the same DIRECTORY.
     """
     if (dynamic is None) is (static is None):
         raise WrongUsage(
@@ -130,6 +128,6 @@ def _ids(text: str) -> list[NodeId]:
         raise WrongUsage(
             "Invalid --static.",
             why=f"{text!r} is not a list of different ids",
-            remedy="give the ids of all of Kafka's controllers, comma-separated",
+            remedy="give the ids of all Kafka controllers, comma-separated",
         )
     return [NodeId(int(part)) for part in parts]

@@ -38,10 +38,12 @@ _EpochOption = Annotated[
         metavar="N",
         min=0,
         max=2**31 - 1,
-        help="For Kafka's broker: the new quorum's first epoch. The broker follows no older quorum.",
+        help="For a Kafka broker: the new quorum's first epoch. The broker follows no older quorum.",
     ),
 ]
-_ForceOption = Annotated[bool, typer.Option("--force", help="Also for the only voter of a recovered quorum.")]
+_ForceOption = Annotated[
+    bool, typer.Option("--force", help="Proceed even on the only voter of a recovered quorum.")
+]
 
 
 class _Kind(enum.Enum):
@@ -56,7 +58,7 @@ class _Kind(enum.Enum):
     KAFKA_BROKER = (
         "At its next start the broker fetches the metadata from a quorum of epoch {epoch} or later."
     )
-    KAFKA_CONTROLLER = "Kafka's controller does not start unless it is formatted again."
+    KAFKA_CONTROLLER = "The Kafka controller does not start unless it is formatted again."
 
 
 class _Node(NamedTuple):
@@ -76,7 +78,7 @@ def set_aside_storage(
 ) -> None:
     """Moves a stopped node's metadata log aside.
 
-    For controllers, brokers and ZooKeeper members, and for Kafka's controllers and brokers. The files go to a hidden
+    For controllers, brokers and ZooKeeper members, and for Kafka controllers and brokers. The files go to a hidden
     folder in the same directory, which `storage recover` can read. Messages and myid stay. It can be repeated.
     """
     node, files = _read_node(config), RealFiles()
@@ -127,8 +129,8 @@ def join_storage(printer: Printer, config: ConfigArgument) -> None:
 def forget_successor(printer: Printer, config: _AnyConfigArgument) -> None:
     """Lets a replaced controller or member serve again.
 
-    A node that has met a recovered or restored quorum does not serve its old log. Run this on each such node, only
-    after that quorum has stopped for good: all that it has acknowledged is lost. If Kafka's brokers have followed it,
+    A node that has detected a recovered or restored quorum does not serve its old log. Run this on each such node, only
+    after that quorum has permanently stopped: all writes it acknowledged are lost. If Kafka brokers have followed it,
     recover again instead.
     """
     node, files = _read_node(config), RealFiles()
@@ -162,10 +164,10 @@ def _read_node(config: pathlib.Path) -> _Node:
     elif named and is_kafkas(directory):
         if roles != {"broker"}:
             raise Refused(
-                "This file of Kafka does not have process.roles=broker.",
+                "This Kafka configuration does not have process.roles=broker.",
                 where=str(config),
-                why="voters without their logs would found an empty cluster, and make a stray of every partition",
-                remedy="first make it the file of a broker whose bootstrap servers are the new controllers",
+                why="voters without their logs would bootstrap an empty cluster, and make a stray of every partition",
+                remedy="first make it the configuration of a broker whose bootstrap servers are the new controllers",
             )
         return _Node(_Kind.KAFKA_BROKER, directory)
     return _Node(_Kind.NODE, load_either(config).metadata_log_dir)
@@ -174,14 +176,14 @@ def _read_node(config: pathlib.Path) -> _Node:
 def _check_epoch(node: _Node, epoch: int | None) -> None:
     if node.kind is _Kind.KAFKA_BROKER and epoch is None:
         raise WrongUsage(
-            "Kafka's broker needs --epoch.",
+            "A Kafka broker needs --epoch.",
             why="without a log and an epoch it would follow any quorum, also old controllers that return",
             remedy="run `quorate storage recover` first, which prints the epoch. For a quorum that is running, "
             "`quorate quorum status` shows it",
         )
     if node.kind is not _Kind.KAFKA_BROKER and epoch is not None:
         raise WrongUsage(
-            "--epoch is only for Kafka's brokers.",
+            "--epoch is only for Kafka brokers.",
             why=f"{node.directory} has no meta.properties of such a broker",
             remedy="mount the broker's disk. For any other node, leave out --epoch",
         )

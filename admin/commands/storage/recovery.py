@@ -88,7 +88,7 @@ _ProbeSettingsOption = Annotated[
 _AcceptLossOption = Annotated[
     bool,
     typer.Option(
-        "--accept-message-loss", help="Serve Kafka's brokers without inventories. They may delete messages."
+        "--accept-message-loss", help="Serve Kafka brokers without inventories. They may delete messages."
     ),
 ]
 
@@ -103,17 +103,19 @@ _DirectoriesArgument = Annotated[
     list[pathlib.Path],
     typer.Argument(
         metavar="SOURCE…",
-        help="All that is left: metadata.log.dirs, backups and inventories; or the dataDirs of an ensemble.",
+        help="All surviving metadata directories, backups and inventories; or the dataDirs of an ensemble.",
     ),
 ]
 _FromOption = Annotated[
     pathlib.Path | None,
-    typer.Option("--from", metavar="SOURCE", help="Continue with this one instead of the newest."),
+    typer.Option("--from", metavar="SOURCE", help="Recover from this source instead of the newest."),
 ]
 _ConfigOption = Annotated[
     pathlib.Path | None,
     typer.Option(
-        "--config", metavar="FILE", help="The new controller; needed if no controller's directory is left."
+        "--config",
+        metavar="FILE",
+        help="The new controller's configuration; needed if no controller's directory is left.",
     ),
 ]
 _IntoOption = Annotated[
@@ -175,7 +177,7 @@ def recover_storage(
 ) -> None:
     """Recovers a cluster or ensemble without a majority.
 
-    Continues with the newest log or backup, reports what would be lost, and prints the remaining steps. Kafka's
+    Recovers from the newest log or backup, reports what would be lost, and prints the remaining steps. Kafka
     brokers need either --brokers-running or an inventory each. Old logs are kept unchanged. See docs/recovery.md.
     """
     inventory = [*(inventory or ()), *(source for source in directories if begins_as(source, "inventory"))]
@@ -309,7 +311,7 @@ def restore_storage(
     """Restores a controller or a member from a backup.
 
     `storage recover` takes backups too, and compares them with logs. The directory is the metadata.log.dir of CONFIG,
-    which must be missing or empty. Kafka's brokers are held back unless each has an --inventory or is a --lost-broker.
+    which must be missing or empty. Kafka brokers are blocked unless each has an --inventory or is a --lost-broker.
 
     This controller is the only voter unless --initial-controllers lists several: then use the same files and options
     for each of them. With --zookeeper it refuses the backup of a `migrate offline convert` that was reverted. An
