@@ -41,8 +41,8 @@ _DirectoryOption = Annotated[
 def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
     """Makes a command that gets the cluster options, so that it opens a session only if it needs one."""
 
-    def run(printer: Printer, common: dict[str, Any], own: dict[str, Any]) -> None:
-        function((printer, common), **own)
+    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
+        function((printer, common), **arguments)
 
     return make_command(function, CLUSTER_OPTIONS, run)
 

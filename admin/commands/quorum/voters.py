@@ -61,9 +61,9 @@ async def add_controller(
     change is committed. In a quorum with Kafka controllers, it first runs the checks of `check-controller`.
     """
     report = await voters.describe_for_change(session, node_id, adds=True)
-    disk, where = _directory_id(directory_id), _address(address)
-    report = await wait_for_observer(session, report, node_id, where)
-    steps = await voters.plan_to_add(session, report, node_id, disk, where)
+    directory_uuid, parsed_address = _directory_id(directory_id), _address(address)
+    report = await wait_for_observer(session, report, node_id, parsed_address)
+    steps = await voters.plan_to_add(session, report, node_id, directory_uuid, parsed_address)
     await _check_new_voter(session, report, steps[-1], guards_removal=False)
     await _change(
         session, report, steps, f"Controller {node_id} is already a voter.", dry_run=dry_run, force=True
@@ -107,9 +107,9 @@ async def replace_controller(
     adds the new one. In a quorum with Kafka controllers, it first runs the checks of `check-controller`.
     """
     report = await voters.describe_for_change(session, node_id, adds=True)
-    disk, where = _directory_id(directory_id), _address(address)
-    report = await wait_for_observer(session, report, node_id, where)
-    steps = await voters.plan_to_replace(session, report, node_id, disk, where)
+    directory_uuid, parsed_address = _directory_id(directory_id), _address(address)
+    report = await wait_for_observer(session, report, node_id, parsed_address)
+    steps = await voters.plan_to_replace(session, report, node_id, directory_uuid, parsed_address)
     removes = any(not step.adds for step in steps)
     await _check_new_voter(session, report, steps[-1], guards_removal=removes and not force)
     await _change(
@@ -136,8 +136,10 @@ async def unregister_controller(
     is_registered = await check_stopped(session, id)
     if dry_run:
         absent = ItemError(item=f"controller {id}", code=ErrorCode.controller_id_not_registered, message=None)
-        reach = Impact(targets=[f"unregister controller {id}"]) if is_registered else Impact(missing=[absent])
-        show_dry_run(session.printer, reach)
+        impact = (
+            Impact(targets=[f"unregister controller {id}"]) if is_registered else Impact(missing=[absent])
+        )
+        show_dry_run(session.printer, impact)
         return
     response = await session.write(UnregisterControllerRequest(controller_id=id))
     code, message = response.error_code, response.error_message

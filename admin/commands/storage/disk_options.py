@@ -106,8 +106,8 @@ def read_running(
 
 def refuse_for_ensemble(**options: object) -> None:
     """Raises `WrongUsage` if one of these options was given, because they do not apply to a ZooKeeper ensemble."""
-    if given := [f"--{name.replace('_', '-')}" for name, value in options.items() if value]:
-        raise WrongUsage(f"{given[0]} does not apply to a ZooKeeper ensemble.", remedy="leave it out")
+    if set_options := [f"--{name.replace('_', '-')}" for name, value in options.items() if value]:
+        raise WrongUsage(f"{set_options[0]} does not apply to a ZooKeeper ensemble.", remedy="leave it out")
 
 
 def _chosen_ids(texts: Sequence[str]) -> dict[str, str]:

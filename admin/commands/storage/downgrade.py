@@ -196,7 +196,7 @@ def _recovered(directory: pathlib.Path, needed: str) -> Refused:
 def _rewrite(
     files: Files, directory: pathlib.Path, snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch]
 ) -> None:
-    writer = FileSnapshotWriter(files, directory, snapshot_id, lambda held: None, failing_storage)
+    writer = FileSnapshotWriter(files, directory, snapshot_id, lambda _: None, failing_storage)
     try:
         for batch in batches:
             writer.append(batch)

@@ -170,18 +170,18 @@ def _check_alone(*values: object) -> None:
 
 
 def _formatted_text(node: NodeConfig, plan: FormatPlan, metadata_version: int, *, already: bool) -> str:
-    who = f"{node.metadata_log_dir} for {node.ROLE} {node.node_id}"
+    subject = f"{node.metadata_log_dir} for {node.ROLE} {node.node_id}"
     if already:
-        return f"{who} is already formatted; nothing was changed."
+        return f"{subject} is already formatted; nothing was changed."
     if not plan.is_controller:
-        return f"Formatted {who}."
+        return f"Formatted {subject}."
     if plan.quorum is Quorum.NONE:
-        return f"Formatted {who}. It gets its feature levels and users from the quorum that it joins."
-    return f"Formatted {who} with metadata.version {describe_level(metadata_version)}."
+        return f"Formatted {subject}. It gets its feature levels and users from the quorum that it joins."
+    return f"Formatted {subject} with metadata.version {describe_level(metadata_version)}."
 
 
 def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool) -> Quorum:
-    given = [
+    selected = [
         quorum
         for quorum, is_given in (
             (Quorum.STANDALONE, standalone),
@@ -190,12 +190,13 @@ def _quorum(node: NodeConfig, standalone: bool, initial: str | None, none: bool)
         )
         if is_given
     ]
-    if len(given) > 1:
+    if len(selected) > 1:
         raise WrongUsage(
-            f"{' and '.join(quorum.value for quorum in given)} exclude each other.", remedy="give one of them"
+            f"{' and '.join(quorum.value for quorum in selected)} exclude each other.",
+            remedy="give one of them",
         )
-    if given:
-        return given[0]
+    if selected:
+        return selected[0]
     if isinstance(node, ControllerConfig):
         raise WrongUsage(
             "No initial voters given.",
@@ -213,15 +214,15 @@ def _features(release: str | None, texts: list[str] | None) -> tuple[int, list[t
         raise WrongUsage(
             "--release-version and --feature metadata.version exclude each other.", remedy="give one of them"
         )
-    wanted = release or levels.pop(METADATA_VERSION, str(DEFAULT_METADATA_VERSION))
+    version_text = release or levels.pop(METADATA_VERSION, str(DEFAULT_METADATA_VERSION))
     with option_value("metadata.version"):
-        metadata_version = parse_metadata_version(wanted)
+        metadata_version = parse_metadata_version(version_text)
     _check_offered(METADATA_VERSION, metadata_version)
     others = []
     for name, text in levels.items():
         if name not in SUPPORTED or not text.isdecimal():
-            known = ", ".join(sorted(SUPPORTED))
-            why = f"{name}={text}: the features are {known}, and a level is a number"
+            feature_names = ", ".join(sorted(SUPPORTED))
+            why = f"{name}={text}: the features are {feature_names}, and a level is a number"
             raise WrongUsage("Invalid --feature.", why=why)
         _check_offered(name, int(text))
         others.append((name, int(text)))

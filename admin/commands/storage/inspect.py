@@ -96,11 +96,11 @@ def _progress(printer: Printer, title: str, total: int) -> Iterator[Callable[[in
     """
     began_ms = printed_ms = wall_ms()
 
-    def print_line(done: int) -> None:
+    def print_line(completed: int) -> None:
         nonlocal printed_ms
         if (time_ms := wall_ms()) >= printed_ms + _LINE_EVERY_MS:
             printed_ms = time_ms
-            announce(f"{title}: {done:,} of {total:,} replicas after {(time_ms - began_ms) // 1000:,} s")
+            announce(f"{title}: {completed:,} of {total:,} replicas after {(time_ms - began_ms) // 1000:,} s")
 
     with printer.progress(title, total) as advance_bar:
         yield advance_bar if sys.stderr.isatty() else print_line

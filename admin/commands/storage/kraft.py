@@ -54,7 +54,7 @@ def import_kraft_storage(
     with printer.progress("Reading"):
         source = kraft_import.read_source(directories)
     findings = check_import(node, kafka_files, source.image, accept or ())
-    done = kraft_import.import_kraft(
+    result = kraft_import.import_kraft(
         source,
         directory=node.metadata_log_dir,
         node_id=node.node_id,
@@ -65,7 +65,7 @@ def import_kraft_storage(
     )
     printer.warn(map(str, findings))
     warn_about_voters(initial, node)
-    printer.show(kraft_import.document(done), *kraft_import.lines(done))
+    printer.show(kraft_import.document(result), *kraft_import.lines(result))
 
 
 @offline_command
@@ -114,12 +114,14 @@ def export_kraft_storage(
         )
     rng, id = random.SystemRandom(), NodeId(node_id)
     if dynamic is not None:
-        done = kraft_export.export_dynamic(
+        result = kraft_export.export_dynamic(
             directory, into, node_id=id, listener=listener, initial=initial_voters(dynamic), rng=rng
         )
     else:
-        done = kraft_export.export_static(directory, into, node_id=id, voter_ids=_ids(static or ""), rng=rng)
-    printer.show(kraft_export.document(done), *kraft_export.lines(done))
+        result = kraft_export.export_static(
+            directory, into, node_id=id, voter_ids=_ids(static or ""), rng=rng
+        )
+    printer.show(kraft_export.document(result), *kraft_export.lines(result))
 
 
 def _ids(text: str) -> list[NodeId]:

@@ -107,20 +107,20 @@ def join_storage(printer: Printer, config: ConfigArgument) -> None:
     """
     node = load_controller(config)
     quorum = trio.run(find_recovered_quorum, node)
-    done = join(RealFiles(), node, quorum, random.SystemRandom())
-    recovery_id = uuid_to_text(done.recovery_id)
+    result = join(RealFiles(), node, quorum, random.SystemRandom())
+    recovery_id = uuid_to_text(result.recovery_id)
     document = {
         "directory": str(node.metadata_log_dir),
         "node_id": node.node_id,
-        "cluster_id": done.cluster_id,
+        "cluster_id": result.cluster_id,
         "recovery_id": recovery_id,
-        "moved_to": [] if done.kept is None else [str(done.kept)],
-        "already_prepared": done.was_prepared,
+        "moved_to": [] if result.kept is None else [str(result.kept)],
+        "already_prepared": result.was_prepared,
     }
     printer.show(
         document,
-        *(() if done.kept is None else (f"The old files are in {done.kept}.",)),
-        f"{node.metadata_log_dir} {'already' if done.was_prepared else 'now'} belongs to recovery {recovery_id}.",
+        *(() if result.kept is None else (f"The old files are in {result.kept}.",)),
+        f"{node.metadata_log_dir} {'already' if result.was_prepared else 'now'} belongs to recovery {recovery_id}.",
         f"At its next start, controller {node.node_id} becomes a voter, unless this quorum has removed it.",
     )
 

@@ -223,9 +223,11 @@ def _read_sources(
         for path in paths if order.node is None else [*paths, order.node.metadata_log_dir]:
             undo_interrupted_exchange(path)
     if order.node is not None and order.into is None:
-        own = order.node.metadata_log_dir
-        if sources.holds_a_recovery(own) and own.resolve() not in {source.resolve() for source in paths}:
-            paths.append(own)
+        new_directory = order.node.metadata_log_dir
+        if sources.holds_a_recovery(new_directory) and new_directory.resolve() not in {
+            source.resolve() for source in paths
+        }:
+            paths.append(new_directory)
     inspected = (
         read_inventory(order.inventories[0], "storage inspect").cluster_id if order.inventories else None
     )
@@ -251,9 +253,9 @@ def _recover_controller(
     """Plans a controller's recovery, carries it out after confirmation, and prints the remaining steps."""
     voter = recovered_controller.new_voter(choice, order.node)
     servers = order.servers(voter.endpoints[0] if voter is not None and voter.endpoints else None)
-    homes = [source.directory for source in (*choice.shown, voter) if source is not None]
+    directories = [source.directory for source in (*choice.shown, voter) if source is not None]
     beginning = plan.beginning_of(
-        choice, disks, wall_ms(), servers=servers, set_aside=sources.logs_set_aside(homes)
+        choice, disks, wall_ms(), servers=servers, set_aside=sources.logs_set_aside(directories)
     )
     report = controller_report(choice, beginning, wall_ms())
     printer.warn(beginning.warnings())
@@ -261,20 +263,20 @@ def _recover_controller(
         printer.show({**controller_document(choice, beginning, voter, None), "next_steps": []}, *report)
         return
     voter = recovered_controller.checked_voter(voter, beginning, order.into)
-    unseen = _approve(choice, order, report)
-    done = recovered_controller.recover(choice, beginning, voter, order.into, random.SystemRandom())
-    printer.warn(recovered_controller.owner_warnings(voter, done))
+    unprinted = _approve(choice, order, report)
+    result = recovered_controller.recover(choice, beginning, voter, order.into, random.SystemRandom())
+    printer.warn(recovered_controller.owner_warnings(voter, result))
     first = FirstController(
         node_id=voter.node_id,
         address=servers[0],
-        recovery_id=done.record.recovery_id,
+        recovery_id=result.record.recovery_id,
         config=order.config,
-        new_directory=None if order.into is None else done.directory,
+        new_directory=None if order.into is None else result.directory,
     )
     steps = next_steps(beginning, first, order.inventories, order.command_config)
-    document = controller_document(choice, beginning, voter, done)
+    document = controller_document(choice, beginning, voter, result)
     document["next_steps"] = [step.document() for step in steps]
-    printer.show(document, *unseen, *done_lines(choice, voter, done), *step_lines(steps))
+    printer.show(document, *unprinted, *done_lines(choice, voter, result), *step_lines(steps))
 
 
 _BackupArgument = Annotated[
@@ -374,7 +376,7 @@ def _restore_controller(
         if not order.yes:
             confirm(report, f"Restore this into {node.metadata_log_dir}?")
             report = []
-    done = restore.restore(
+    result = restore.restore(
         backup,
         beginning,
         directory=node.metadata_log_dir,
@@ -391,18 +393,18 @@ def _restore_controller(
         printer.warn(takeover.warnings)
         return
     warn_about_voters(initial, node)
-    document = {"dry_run": False, **restore.document(done), **beginning.document()}
-    endpoints = {voter.voter_id: voter.endpoints[0] for voter in done.voters.voters}
+    document = {"dry_run": False, **restore.document(result), **beginning.document()}
+    endpoints = {voter.voter_id: voter.endpoints[0] for voter in result.voters.voters}
     first = FirstController(
         node_id=node.node_id,
         address=order.servers(endpoints[node.node_id])[0],
-        recovery_id=done.record.recovery_id,
+        recovery_id=result.record.recovery_id,
         config=order.config,
         other_voters=tuple(voter_id for voter_id in endpoints if voter_id != node.node_id),
     )
     steps = next_steps(beginning, first, order.inventories)
     document["next_steps"] = [step.document() for step in steps]
-    printer.show(document, *report, *restore.lines(done), *step_lines(steps))
+    printer.show(document, *report, *restore.lines(result), *step_lines(steps))
     printer.warn(takeover.warnings)
 
 
@@ -444,8 +446,8 @@ def _require_current(printer: Printer, zookeeper: str, backup: Backup) -> None:
     from quorate.admin.offline_migration.brokers_zookeeper import BrokersZooKeeper
     from quorate.admin.offline_migration.way_back import read_claim, require_current
 
-    unsure = "ZooKeeper cannot tell whether the backup is of the last attempt"
+    failure_message = "ZooKeeper cannot tell whether the backup is of the last attempt"
     if backup.is_converted and (
-        tree := BrokersZooKeeper(printer.warn, None, zookeeper, None).ask(unsure, read_claim)
+        tree := BrokersZooKeeper(printer.warn, None, zookeeper, None).ask(failure_message, read_claim)
     ):
         require_current(tree, backup)
