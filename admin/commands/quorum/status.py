@@ -1,4 +1,4 @@
-"""`quorate quorum status` and `watch`: the commands that judge a quorum's health."""
+"""`quorate quorum status` and `watch`: the commands that report a quorum's health."""
 
 import datetime
 import math
