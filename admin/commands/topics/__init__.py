@@ -7,7 +7,7 @@ app = lazy_group(
         Entry("list", "Lists all topics, or the given ones.", "topics.list:list_topics"),
         Entry(
             "create",
-            "Creates topics, several in one request.",
+            "Creates one or more topics.",
             "topics.change:create_topics",
         ),
         Entry("describe", "Describes all topics, or the given ones.", "topics.describe:describe_topics"),

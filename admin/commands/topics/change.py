@@ -69,7 +69,7 @@ async def create_topics(
     ] = False,
     validate_only: ValidateOnly = False,
 ) -> None:
-    """Creates topics, several in one request."""
+    """Creates one or more topics."""
     if replica_assignment is not None and (partitions is not None or replication_factor is not None):
         raise WrongUsage(
             "--replica-assignment excludes --partitions and --replication-factor.",

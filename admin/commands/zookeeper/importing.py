@@ -36,22 +36,26 @@ def import_(
     ] = None,
     source: Annotated[
         pathlib.Path | None,
-        typer.Option("--from", metavar="DIRECTORY", help="Apache's dataDir, if it is not the member's."),
+        typer.Option(
+            "--from", metavar="DIRECTORY", help="Apache ZooKeeper's dataDir, if it is not the member's."
+        ),
     ] = None,
     logs: Annotated[
         pathlib.Path | None,
         typer.Option(
-            "--logs-from", metavar="DIRECTORY", help="Apache's dataLogDir, if it is not the member's."
+            "--logs-from",
+            metavar="DIRECTORY",
+            help="Apache ZooKeeper's dataLogDir, if it is not the member's.",
         ),
     ] = None,
     without_logs: Annotated[
         bool, typer.Option("--without-logs", help="Read only the snapshot. Later writes are lost.")
     ] = False,
 ) -> None:
-    """Imports the data directory of Apache ZooKeeper.
+    """Imports an Apache ZooKeeper data directory.
 
-    Stop all of Apache's servers, and run this on the one with the highest zxid. The other members start empty.
-    It reads releases 3.4 to 3.9, keeps data, stats and ACLs, and does not change Apache's files.
+    Stop all Apache ZooKeeper servers, and run this on the one with the highest zxid. The other members start empty.
+    It reads releases 3.4 to 3.9, keeps data, stats and ACLs, and does not change the original files.
     """
     if without_logs and logs is not None:
         raise WrongUsage("--logs-from cannot be combined with --without-logs.")

@@ -45,7 +45,7 @@ _SIGKILL_SHARE: Final = 2 / 3
 """The deadlines for SIGTERM and SIGKILL, as fractions of the session timeout."""
 _NO_CHECK: Final = (
     "no check of the lock succeeded for half of the session timeout: "
-    "the ensemble was silent, or this job was stopped"
+    "the ensemble did not respond, or this job was stopped"
 )
 
 
@@ -66,8 +66,8 @@ def lock(
             metavar="CODE",
             min=0,
             max=255,
-            help="If another still holds the lock after --wait, print nothing and exit with this code. "
-            "A silent ensemble still gives 3.",
+            help="If the lock is still held after --wait, print nothing and exit with this code. "
+            "If the ensemble does not respond, the code is still 3.",
         ),
     ] = None,
     session_timeout: Annotated[
@@ -81,16 +81,17 @@ def lock(
         ),
     ] = None,
     identifier: Annotated[
-        str | None, typer.Option(metavar="TEXT", help="The data of its znode. Default: HOST:PID.")
+        str | None,
+        typer.Option(metavar="TEXT", help="Data to store in the holder's znode. Default: HOST:PID."),
     ] = None,
     zookeeper: ZooKeeperOption = None,
     timeout: ConnectTimeoutOption = None,
     command_config: CommandConfigOption = None,
 ) -> None:
-    """Runs a command while it holds a lock.
+    """Runs a command while holding a lock.
 
-    The lock is that of kazoo's Lock. COMMAND finds the fencing token in QUORATE_FENCING_TOKEN, and gets the signals
-    that this process gets. If the ensemble is silent for half of the session timeout, COMMAND and its descendants
+    The lock is compatible with kazoo's Lock. COMMAND gets the fencing token in QUORATE_FENCING_TOKEN, and signals
+    are forwarded to it. If the ensemble does not respond for half of the session timeout, COMMAND and its descendants
     get SIGTERM, and at two thirds SIGKILL. Exits with the code of COMMAND, or with 1 if the lock was lost.
     """
     if (why := why_invalid(path)) is not None:

@@ -10,7 +10,7 @@ from quorate.metadata.zookeeper.tree_dump import Dump
 from quorate.metadata.zookeeper.tree_loading import COUNTER_STEPS, Ephemerals, counter_steps, loaded_paths
 from quorate.metadata.zookeeper.znodes import shortened
 
-BACKUP: Final = "a dump is no backup. `quorate snapshot save` takes one of a Quorate ensemble"
+BACKUP: Final = "a dump is not a backup. `quorate snapshot save` takes one of a Quorate ensemble"
 
 
 @attrs.frozen
@@ -66,7 +66,7 @@ def load_losses(
         *_loss(
             "consistency",
             dump.changed,
-            "the dump is not the tree of one moment: {} changed while it was read",
+            "the dump is not a consistent snapshot: {} changed while it was read",
         ),
         *_loss(
             "unreadable", dump.unreadable, "the dump lacks {} and all below, which its client could not read"
@@ -83,7 +83,7 @@ def load_losses(
         *_loss(
             "sequence_counters",
             behind,
-            "a load sets the sequence counters of {} back, so sequential creates may fail or come out of order. "
+            "a load lowers the sequence counters of {}, so sequential creates may fail or come out of order. "
             f"`load --counter-steps` must be higher by {sum(behind.values())} to keep them",
         ),
         *_loss(
