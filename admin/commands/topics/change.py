@@ -223,11 +223,11 @@ async def _add_partitions(
     for result in response.results:
         absent = if_exists and result.error_code in ABSENT
         code = ErrorCode.none if absent else result.error_code
-        done = code is ErrorCode.none and not absent
+        is_altered = code is ErrorCode.none and not absent
         documents.append(
             {
                 "name": result.name,
-                "partitions": partitions if done else None,
+                "partitions": partitions if is_altered else None,
                 "existed": not absent,
                 "error": error_document(code, result.error_message),
             }

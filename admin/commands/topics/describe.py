@@ -136,8 +136,8 @@ async def _names_to_describe(
         return await expanded(session, parsing.names(topics), if_exists=if_exists)
     request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
     if topic_ids:
-        wanted = tuple(MetadataRequestTopic(topic_id=_id(text)) for text in parsing.names(topic_ids))
-        request = attrs.evolve(request, topics=wanted)
+        requested = tuple(MetadataRequestTopic(topic_id=_id(text)) for text in parsing.names(topic_ids))
+        request = attrs.evolve(request, topics=requested)
     response = await session.read(request)
     absent = [topic for topic in response.topics if topic.error_code is not ErrorCode.none]
     if absent:
@@ -201,13 +201,13 @@ async def _configs_of(session: CommandSession, names: Sequence[str]) -> dict[str
     configs = {}
     for result in (await session.read(request)).results:
         if result.error_code is ErrorCode.none:
-            own = {
+            overrides = {
                 config.name: config.value or ""
                 for config in result.configs
                 if config.config_source == ConfigSource.TOPIC
             }
             min_isr = next((config.value for config in result.configs if config.name == _MIN_ISR), None)
-            configs[result.resource_name] = (dict(sorted(own.items())), int(min_isr or 1))
+            configs[result.resource_name] = (dict(sorted(overrides.items())), int(min_isr or 1))
     return configs
 
 

@@ -218,9 +218,9 @@ def guard(connection: socket.socket) -> int:
     holder.tell(ENDED if descendants.code is None else EXITED)
     grace_s = holder.sigkill_at - holder.sigterm_at
     has_exited = descendants.code is not None and descendants.code < _SIGNALLED
-    cuts_short = has_exited and not _all_finish(descendants, holder, min(grace_s, _FINISH_S))
+    has_leftovers = has_exited and not _all_finish(descendants, holder, min(grace_s, _FINISH_S))
     descendants.end(min(holder.sigkill_at, system.elapsed_s() + grace_s), holder.has_lock)
-    if cuts_short:
+    if has_leftovers:
         _say(
             "warning: the command has left processes behind, and they were ended; `wait` for them in the command"
         )

@@ -118,7 +118,7 @@ async def guarded(command: Sequence[str], variables: Mapping[str, str], mark: st
     environment |= {os.fsencode(name): os.fsencode(value) for name, value in variables.items()}
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, [])
     system.adopt_orphans()
-    earlier = [
+    existing_children = [
         descendant.pid for descendant in system.descendants(mark) if descendant.depth == 1
     ]  # such as a shell's `2> >(logger)`
     holder_socket, guard_socket = trio.socket.socketpair()
@@ -132,7 +132,7 @@ async def guarded(command: Sequence[str], variables: Mapping[str, str], mark: st
                 preexec_fn=partial(signal.pthread_sigmask, signal.SIG_BLOCK, guard.FORWARDED),
             )
         try:
-            running = Guarded(process, stream, guard.Descendants(mark, earlier))
+            running = Guarded(process, stream, guard.Descendants(mark, existing_children))
             await running.launch(guard.launch(command, environment, mask, mark))
             yield running
         finally:

@@ -116,10 +116,10 @@ def _from_flags(
             remedy="Give the path of a zoo.cfg, or --directory DIRECTORY for a standalone server.",
         )
     try:
-        (where,) = parse_listeners([f"ZOOKEEPER://{_LISTEN if listen is None else listen}"])
+        (listener,) = parse_listeners([f"ZOOKEEPER://{_LISTEN if listen is None else listen}"])
     except ValueError as error:
         raise WrongUsage("Invalid --listen.", where=listen, why=str(error)) from None
-    return standalone_config(directory, Address(where.host, where.port), tick_ms or TICK_MS)
+    return standalone_config(directory, Address(listener.host, listener.port), tick_ms or TICK_MS)
 
 
 def overrides(properties: Sequence[str]) -> dict[str, str]:
