@@ -1,4 +1,4 @@
-"""`quorate storage version-mapping` and `feature-dependencies`: feature levels, in the words of kafka-storage."""
+"""`quorate storage version-mapping` and `feature-dependencies`: print feature levels as kafka-storage does."""
 
 from typing import Annotated, Any
 

@@ -40,7 +40,9 @@ class GroupSignals:
         return self._claimed[number] > before
 
     async def count(self, number: int) -> int:
-        """How often the group got it so far. The witness reports a signal before it answers a later question."""
+        """Returns how often the group has received this signal. The witness reports a signal before any later
+        reply.
+        """
         async with self._asking:
             if self._witness is not None:
                 with trio.move_on_after(_PATIENCE_S, shield=True):

@@ -29,9 +29,9 @@ DEADLINES: Final = struct.Struct("dd")
 """The message with the deadlines for SIGTERM and SIGKILL, in the seconds of `system.elapsed_s`."""
 STARTED: Final = b"started"
 EXITED: Final = b"exited"
-"""The command has ended by itself."""
+"""The command has exited on its own."""
 ENDED: Final = b"ended"
-"""The guard ends the command, or does not start it."""
+"""The guard is terminating the command, or will not start it."""
 DONE: Final = b"done"
 """The guard has dealt with all descendants."""
 FORWARDED: Final = (
@@ -61,7 +61,10 @@ _REAPED_AT_ONCE: Final = 10_000
 def launch(
     command: Sequence[str], environment: Mapping[bytes, bytes], mask: Iterable[int], mark: str
 ) -> bytes:
-    """The holder's first message. `mask`: the command's blocked signals. `mark`: see `system.descendants`."""
+    """Encodes the lock holder's first message, which tells the guard what to run.
+
+    `mask` has the command's blocked signals. `mark` identifies its processes: see `system.descendants`.
+    """
     return marshal.dumps((list(map(os.fsencode, command)), dict(environment), list(map(int, mask)), mark))
 
 
@@ -71,7 +74,7 @@ def send_signal(pid: int, number: int) -> None:
 
 
 class Descendants:
-    """The processes below this one, except the `spared` children and theirs."""
+    """The descendants of this process, except the `spared` children and their descendants."""
 
     def __init__(self, mark: str, spared: Collection[int] = ()) -> None:
         self._mark, self._spared = mark, spared

@@ -36,7 +36,7 @@ class Guarded:
         return guard.ENDED in self._told
 
     async def launch(self, message: bytes) -> None:
-        """Returns when the command's process waits for the first `allow`."""
+        """Sends the command to the guard. Returns once its process is forked and waits for the first `allow`."""
         await self._send(message)
         await self._listen(b"\n")
         if (pid := self._told.partition(b"\n")[0]).isdigit():
