@@ -179,14 +179,14 @@ async def dump(
     ] = False,
     acls: Annotated[
         bool,
-        typer.Option("--acls/--no-acls", help="Ask a server for ACLs. That takes a request for each znode."),
+        typer.Option("--acls/--no-acls", help="Read ACLs from the server, with one request per znode."),
     ] = True,
 ) -> None:
     """Dumps the whole tree to a file: paths, data, stats, ACLs.
 
     No request reads a tree atomically, so it is read until two reads are equal. If clients keep writing, the dump is
-    written with a warning. With --directory it is always the tree of one moment.
-    A dump is no backup: see `quorate snapshot save`.
+    written with a warning. With --directory it is always a consistent snapshot.
+    A dump is not a backup: see `quorate snapshot save`.
     """
     with session.printer.progress("Reading the tree") as progress:
         source = session.zookeeper
@@ -237,13 +237,13 @@ async def load(
             "--counter-steps",
             metavar="N",
             min=0,
-            help="Create and delete at most so many znodes to restore sequence counters.",
+            help="Create and delete at most this many znodes to restore sequence counters.",
         ),
     ] = COUNTER_STEPS,
 ) -> None:
     """Loads a dump into an empty ensemble or chroot.
 
-    Keeps paths, data, data versions and sequence counters, and warns of all that it loses. Creates the chroot if it is
+    Keeps paths, data, data versions and sequence counters, and warns about what is lost. Creates the chroot if it is
     missing. Applies `zookeeper.set.acl` of --command-config.
     """
     contents = read_dump_file(file)
