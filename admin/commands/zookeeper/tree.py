@@ -87,7 +87,7 @@ class Session:
 
 @attrs.frozen
 class StoredTree:
-    """A tree from files, with the reads of a session. ACLs do not apply."""
+    """A znode tree loaded from files, with the read methods of a ZooKeeper client. ACLs are not enforced."""
 
     tree: ZnodeTree
 
