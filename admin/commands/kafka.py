@@ -242,10 +242,10 @@ async def _feature_warnings(session: CommandSession, broker: KafkaBrokerFiles) -
     return []
 
 
-def missing_groups(found: ApiVersionsResponse, bootstrap: str) -> list[str]:
+def missing_groups(versions: ApiVersionsResponse, bootstrap: str) -> list[str]:
     """Returns a warning about the group types that the broker supports, but whose features are not finalized."""
-    finalized = {feature.name: feature.max_version_level for feature in found.finalized_features}
-    supported = {feature.name: feature.max_version for feature in found.supported_features}
+    finalized = {feature.name: feature.max_version_level for feature in versions.finalized_features}
+    supported = {feature.name: feature.max_version for feature in versions.supported_features}
     levels = {
         name: min(supported.get(name, 0), SUPPORTED[name].highest)
         for name in _GROUPS

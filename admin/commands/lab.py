@@ -38,7 +38,7 @@ def lab(
     port: PortOption = 0,
     no_browser: NoBrowserOption = False,
 ) -> None:
-    """Opens lessons on consensus in a browser, until Ctrl-C. Crash nodes, partition the network, and step back in time."""
+    """Opens consensus lessons in a browser, until Ctrl-C. Crash nodes, partition the network, and step back in time."""
     if context.invoked_subcommand is not None:
         context.default_map = {"export": {"scenario": scenario}}
         return

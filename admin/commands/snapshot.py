@@ -50,7 +50,7 @@ def _with_cluster_options(function: Callable[..., None]) -> Callable[..., None]:
 @app.command("save")
 @_with_cluster_options
 def save(
-    given: tuple[Printer, dict[str, Any]],
+    context: tuple[Printer, dict[str, Any]],
     path: FileArgument,
     directory: _DirectoryOption = None,
     cluster_id: LostClusterIdOption = None,
@@ -61,7 +61,7 @@ def save(
     For an ensemble, --bootstrap names a quorum port. The file contains SCRAM credentials, ACLs and other secrets.
     Restore it with `quorate storage restore`.
     """
-    printer, common = given
+    printer, common = context
     check_is_new(path)
     if cluster_id is not None:
         if directory is None:
@@ -77,7 +77,7 @@ def save(
 @app.command("rotate")
 @_with_cluster_options
 def rotate(
-    given: tuple[Printer, dict[str, Any]],
+    context: tuple[Printer, dict[str, Any]],
     folder: Annotated[pathlib.Path, typer.Argument(metavar="FOLDER", help="The folder of the backups.")],
     keep: Annotated[int, typer.Option("--keep", metavar="N", min=1, help="How many backups to keep.")],
     name: Annotated[
@@ -101,7 +101,7 @@ def rotate(
     Run it on a schedule. Saves NAME-TIME.backup as `save` does, and writes its time to NAME.prom for Prometheus.
     It removes only backups that the new one supersedes, and nothing if it fails. See docs/deploy.md.
     """
-    printer, common = given
+    printer, common = context
     rotation = Rotation(folder, name, wall_ms())
     if dry_run:
         removals = [f"remove {old}, if the new backup supersedes it" for old in rotation.beyond(keep)]

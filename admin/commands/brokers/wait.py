@@ -78,12 +78,12 @@ async def wait_for_broker(
 
 
 async def return_leaderships(
-    session: Session, broker: int, seen: broker_wait.Look
+    session: Session, broker: int, observation: broker_wait.Look
 ) -> tuple[list[TopicPartition], list[ItemError]]:
     """Elects the broker where it is the preferred replica and in sync. Returns those partitions, and the errors."""
     topic_partitions = [
         topic_partition
-        for topic_partition, partition in seen.partitions.items()
+        for topic_partition, partition in observation.partitions.items()
         if partition.replica_nodes[0] == broker != partition.leader_id and broker in partition.isr_nodes
     ]
     errors = await elections.elect_preferred(session, topic_partitions)

@@ -16,7 +16,8 @@ ReplaceOption = Annotated[
     typer.Option(
         "--replace",
         metavar="CLAIM",
-        help="Take over an earlier attempt's claim in ZooKeeper. `migrate status` and `plan` show its name and what is lost.",
+        help="Take over an earlier attempt's claim in ZooKeeper. "
+        "`migrate status` and `plan` show its name and what is lost.",
     ),
 ]
 

@@ -28,7 +28,8 @@ ControllerSecurityOption = Annotated[
         "--controller-security",
         case_sensitive=False,
         metavar="PROTOCOL",
-        help="Security protocol of the controller listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. Default: the inter-broker protocol.",
+        help="Security protocol of the controller listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. "
+        "Default: the inter-broker protocol.",
     ),
 ]
 ControllerSetOption = Annotated[

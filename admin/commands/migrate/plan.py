@@ -90,7 +90,7 @@ _ControllersOption = Annotated[
 @tree_command
 def plan(
     printer: Printer,
-    found: LoadedTree,
+    loaded: LoadedTree,
     controllers: _ControllersOption = None,
     quorum_epoch: Annotated[
         int | None, typer.Option("--quorum-epoch", metavar="N", help="The quorum's epoch, if it is running.")
@@ -121,7 +121,7 @@ def plan(
         choices = controller_choices(controller_security, controller_set)
         _plan_offline(
             printer,
-            found,
+            loaded,
             target,
             controllers or (),
             configs or (),
@@ -136,14 +136,14 @@ def plan(
         raise WrongUsage("The files of --server-properties need --to, or --controller-config.")
     files = _LiveFiles.read(controller_configs or (), configs or ())
     options = PlanOptions(
-        reading=ReadOptions(secrets=found.secrets, lenient=frozenset(lenient or ())),
+        reading=ReadOptions(secrets=loaded.secrets, lenient=frozenset(lenient or ())),
         controller_ids=tuple(controllers or files.controllers),
         quorum_epoch=quorum_epoch,
         replaces=claim_named(replace),
-        is_live=found.seconds is not None,
+        is_live=loaded.seconds is not None,
         entropy=os.urandom,
     )
-    _plan_live(printer, found, options, files, accept or ())
+    _plan_live(printer, loaded, options, files, accept or ())
 
 
 @attrs.frozen

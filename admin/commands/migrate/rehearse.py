@@ -22,7 +22,7 @@ _SHOWN = 20
 @tree_command
 def rehearse(
     printer: Printer,
-    found: LoadedTree,
+    loaded: LoadedTree,
     within: Annotated[
         float, typer.Option("--within", metavar="SECONDS", min=1, help="Give up after this time.")
     ] = 900.0,
@@ -38,14 +38,20 @@ def rehearse(
         if printer.for_people:
             typer.echo(message, err=True)
 
-    secret = next(iter(found.secrets), None)
+    secret = next(iter(loaded.secrets), None)
     claim = claim_named(replace)
     result = trio.run(
-        partial(rehearse_migration, found.tree, secret=secret, replaces=claim, report=report, within_s=within)
+        partial(
+            rehearse_migration, loaded.tree, secret=secret, replaces=claim, report=report, within_s=within
+        )
     )
-    document = {"source": found.source, "changed_while_read": list(found.changed_znodes), **result.document()}
-    printer.show(document, *changed_tree_notes(found), *_as_text(result))
-    if result.succeeded and (ids := kafka_znodes(found.tree)):
+    document = {
+        "source": loaded.source,
+        "changed_while_read": list(loaded.changed_znodes),
+        **result.document(),
+    }
+    printer.show(document, *changed_tree_notes(loaded), *_as_text(result))
+    if result.succeeded and (ids := kafka_znodes(loaded.tree)):
         named = ", ".join(map(str, sorted(ids)))
         printer.warn([f"`migrate run` refuses Apache Kafka brokers, and this tree has some: {named}"])
     if not result.succeeded:

@@ -577,12 +577,12 @@ async def _alter(
 
 def offline_replica_warnings(
     moving: Mapping[TopicPartition, tuple[int, ...]],
-    found: Mapping[TopicPartition, MetadataResponsePartition],
+    partitions: Mapping[TopicPartition, MetadataResponsePartition],
 ) -> list[str]:
     """Returns a warning for each broker that keeps offline replicas. A reassignment may complete without them."""
     offline: dict[int, list[str]] = defaultdict(list)
     for (topic, partition), replicas in sorted(moving.items()):
-        before = found.get((topic, partition))
+        before = partitions.get((topic, partition))
         for broker in () if before is None else sorted({*replicas} & {*before.offline_replicas}):
             offline[broker].append(f"{topic}-{partition}")
     return [

@@ -18,19 +18,25 @@ from quorate.metadata.errors import ErrorCode
 
 
 async def elect_longest_logs(
-    session: CommandSession, places: Sequence[TopicPartition] | None, *, allows_uncertain: bool, dry_run: bool
+    session: CommandSession,
+    requested: Sequence[TopicPartition] | None,
+    *,
+    allows_uncertain: bool,
+    dry_run: bool,
 ) -> None:
     """Compares the logs, elects, and prints both. If no partitions are given, it covers all leaderless ones."""
-    partitions = await read_partitions(session, None if places is None else (topic for topic, _ in places))
+    partitions = await read_partitions(
+        session, None if requested is None else (topic for topic, _ in requested)
+    )
     warnings = []
-    if places is None:
-        places = [
+    if requested is None:
+        requested = [
             topic_partition for topic_partition, partition in partitions.items() if not has_leader(partition)
         ]
         warnings += await reach.hidden_topic_warnings(session)
     outcomes: elections.Outcomes = {}
     leaders, leaderless = {}, {}
-    for topic_partition in sorted(places):
+    for topic_partition in sorted(requested):
         partition = partitions.get(topic_partition)
         if partition is None:
             outcomes[topic_partition] = (

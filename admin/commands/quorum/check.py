@@ -156,8 +156,8 @@ def _write(
 def _guesses(kafka: KafkaFile, written: WrittenFile, location: Place) -> Iterator[str]:
     if written.lacks_host:
         yield (
-            f"neither the Kafka configuration nor the quorum has the host of controller {kafka.node_id}, so it would advertise "
-            "this machine's name. Set advertised.listeners to the address that the other nodes use"
+            f"neither the Kafka configuration nor the quorum has the host of controller {kafka.node_id}, so it "
+            "would advertise this machine's name. Set advertised.listeners to the address that the other nodes use"
         )
     if location.directory is None and not os.path.isdir(kafka.metadata_directory):
         yield (

@@ -25,7 +25,8 @@ _StayedUpOption = Annotated[
     bool,
     typer.Option(
         "--host-stayed-up",
-        help="Read only the ends of the logs. Safe only if the broker was killed on this host and its disks stayed mounted.",
+        help="Read only the ends of the logs. "
+        "Safe only if the broker was killed on this host and its disks stayed mounted.",
     ),
 ]
 

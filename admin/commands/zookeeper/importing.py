@@ -36,16 +36,14 @@ def import_(
     ] = None,
     source: Annotated[
         pathlib.Path | None,
-        typer.Option(
-            "--from", metavar="DIRECTORY", help="Apache ZooKeeper's dataDir, if it is not the member's."
-        ),
+        typer.Option("--from", metavar="DIRECTORY", help="The source dataDir, if not the member's."),
     ] = None,
     logs: Annotated[
         pathlib.Path | None,
         typer.Option(
             "--logs-from",
             metavar="DIRECTORY",
-            help="Apache ZooKeeper's dataLogDir, if it is not the member's.",
+            help="The source dataLogDir, if not the member's.",
         ),
     ] = None,
     without_logs: Annotated[

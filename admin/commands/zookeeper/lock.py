@@ -82,7 +82,7 @@ def lock(
     ] = None,
     identifier: Annotated[
         str | None,
-        typer.Option(metavar="TEXT", help="Data to store in the holder's znode. Default: HOST:PID."),
+        typer.Option(metavar="TEXT", help="The holder's znode data. Default: HOST:PID."),
     ] = None,
     zookeeper: ZooKeeperOption = None,
     timeout: ConnectTimeoutOption = None,

@@ -23,10 +23,10 @@ class Loss:
     text: str
 
 
-def some(paths: Collection[str], one: str) -> str:
+def some(paths: Collection[str], noun: str) -> str:
     """Counts the paths and names the first, as in `2 znodes (first /a)`."""
     return (
-        f"{plural(len(paths), one)} ({'first ' if len(paths) > 1 else ''}{printable(shortened(min(paths)))})"
+        f"{plural(len(paths), noun)} ({'first ' if len(paths) > 1 else ''}{printable(shortened(min(paths)))})"
     )
 
 

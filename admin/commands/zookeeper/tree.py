@@ -126,8 +126,8 @@ def zookeeper_command(
 ) -> Callable[..., None]:
     """Makes a command of an async function that uses an ensemble."""
 
-    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
-        _run_connected(common, lambda zookeeper: function(Session(zookeeper, printer), **arguments))  # type: ignore[call-arg]
+    def run(printer: Printer, common: dict[str, Any], values: dict[str, Any]) -> None:
+        _run_connected(common, lambda client: function(Session(client, printer), **values))  # type: ignore[call-arg]
 
     return make_command(function, _OPTIONS, run)
 
@@ -138,9 +138,9 @@ def reading_command(function: Callable[Concatenate[Reading, P], Awaitable[None]]
     --directory takes precedence, since QUORATE_ZOOKEEPER may be set in every shell.
     """
 
-    def run(printer: Printer, common: dict[str, Any], arguments: dict[str, Any]) -> None:
+    def run(printer: Printer, common: dict[str, Any], values: dict[str, Any]) -> None:
         async def read(zookeeper: KazooZooKeeper | StoredTree) -> None:
-            await function(Reading(zookeeper, printer), **arguments)  # type: ignore[call-arg]  # as in cluster_command
+            await function(Reading(zookeeper, printer), **values)  # type: ignore[call-arg]  # as in cluster_command
 
         if common["directory"] is None:
             _run_connected(common, read)

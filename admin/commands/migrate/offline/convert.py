@@ -115,8 +115,8 @@ def convert(
 ) -> None:
     """Converts ZooKeeper's metadata for the new controllers.
 
-    All brokers must be stopped, and ZooKeeper must be running. Writes a backup, a configuration for each controller, and a
-    manifest for the brokers, and claims /controller, so that the old cluster does not serve again by mistake. The
+    All brokers must be stopped, and ZooKeeper must be running. Writes a backup, a configuration for each controller,
+    and a manifest for the brokers, and claims /controller, so that the old cluster does not serve again by mistake. The
     configurations contain passwords. Running it again gives the same result. Exit code 10 if there are blockers.
     """
     if not zookeeper:
@@ -137,25 +137,20 @@ def convert(
         choices=controller_choices(controller_security, controller_settings),
     )
     settings = load_zookeeper_settings(zookeeper, zookeeper_config, timeout, warn=printer.warn)
-    conversion = trio.run(_run, printer, settings, order, out, os.path.abspath(metadata_dir), dry_run)
-    document = {
-        "dry_run": dry_run,
-        "can_run": conversion.manifest is not None,
-        **issues_document(conversion.issues),
-    }
-    if conversion.manifest is None:
-        printer.show(document, *issue_lines(conversion.issues))
-        raise_blockers(conversion.issues)
+    metadata_dir = os.path.abspath(metadata_dir)
+    result = trio.run(_run, printer, settings, order, out, metadata_dir, dry_run)
+    document = {"dry_run": dry_run, "can_run": result.manifest is not None, **issues_document(result.issues)}
+    if result.manifest is None:
+        printer.show(document, *issue_lines(result.issues))
+        raise_blockers(result.issues)
         return
-    steps = (
-        [] if dry_run else list(_next_steps(conversion.manifest, order, out, os.path.abspath(metadata_dir)))
-    )
-    if conversion.suffix and not dry_run:
+    steps = [] if dry_run else list(_next_steps(result.manifest, order, out, metadata_dir))
+    if result.suffix and not dry_run:
         steps.insert(0, _COMPLETE_FILES)
     printer.show(
-        document | _document(conversion.manifest, out, conversion.suffix) | {"next": steps},
-        *_summary(conversion.manifest),
-        *issue_lines(conversion.issues),
+        document | _document(result.manifest, out, result.suffix) | {"next": steps},
+        *_summary(result.manifest),
+        *issue_lines(result.issues),
         "",
         *(["Nothing was changed. Next: run it without --dry-run."] if dry_run else _written(out)),
         *(f"  {step}" for step in steps),
@@ -173,18 +168,18 @@ async def _run(
     async with connected(settings) as session:
         tree = await read_with_progress(printer, session)
         with printer.progress("Converting"):
-            conversion = converted(tree, order, out, metadata_dir)
-        if conversion.manifest is not None and not dry_run:
+            result = converted(tree, order, out, metadata_dir)
+        if result.manifest is not None and not dry_run:
             with printer.progress("Writing"):
-                await publish(session, tree, conversion.manifest, conversion.backup, out)
-            edited = write_controller_files(conversion.files, out)
+                await publish(session, tree, result.manifest, result.backup, out)
+            edited = write_controller_files(result.files, out)
             printer.warn(
                 [
                     f"{path} was edited, and stays as it is. Remove it to have it written again"
                     for path in edited
                 ]
             )
-    return conversion
+    return result
 
 
 def _secrets(
@@ -285,7 +280,7 @@ def _summary(manifest: Manifest) -> Iterator[str | Table]:
 
 
 def _written(out: pathlib.Path) -> Iterator[str]:
-    yield f"Wrote {out / MANIFEST_FILE}; and {out / BACKUP_FILE} and the controller configurations, which contain passwords."
+    yield f"Wrote {out / MANIFEST_FILE}; and {out / BACKUP_FILE} and the configurations, which contain passwords."
     yield "Claimed /controller in ZooKeeper."
     yield ""
     yield "Next:"

@@ -96,8 +96,9 @@ def prepare(
     next_step = (
         "run this command without --dry-run"
         if dry_run
-        else f"prepare the other brokers and start the controllers. Then start Kafka {loaded_manifest.target} here with "
-        f"`kafka-server-start.sh {shlex.quote(str(preparation.config_path))}`, and run `quorate migrate offline verify`"
+        else f"prepare the other brokers and start the controllers. Then start Kafka {loaded_manifest.target} here "
+        f"with `kafka-server-start.sh {shlex.quote(str(preparation.config_path))}`, "
+        "and run `quorate migrate offline verify`"
     )
     printer.show(
         _document(preparation, dry_run, next_step), *_report(preparation, dry_run), f"Next: {next_step}."

@@ -63,9 +63,9 @@ def repair(
 ) -> None:
     """Repairs all brokers after one was started before `prepare`.
 
-    Stop all brokers first. Each replica that lacks messages is replaced by its stray directory or another broker's copy.
-    Nothing is deleted. With several hosts, run it on each in turn, with --exchange. Exit code 10 until every broker
-    is repaired.
+    Stop all brokers first. Each replica that lacks messages is replaced by its stray directory or another broker's
+    copy. Nothing is deleted. With several hosts, run it on each in turn, with --exchange. Exit code 10 until every
+    broker is repaired.
     """
     loaded_manifest = read_manifest(manifest)
     request = RepairRequest(

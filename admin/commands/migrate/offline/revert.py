@@ -43,7 +43,8 @@ _BackupOption = Annotated[
     typer.Option(
         "--backup",
         metavar="FILE",
-        help="With --zookeeper, after the first start: a backup from `quorate snapshot save`, taken with all brokers stopped.",
+        help="With --zookeeper, after the first start: a backup from `quorate snapshot save`, "
+        "taken with all brokers stopped.",
     ),
 ]
 _ControllerConfigOption = Annotated[
