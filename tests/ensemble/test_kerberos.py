@@ -402,7 +402,7 @@ async def test_a_member_without_kerberos_is_not_taken_for_one_with_it(realm, tmp
     realm.keytab(SERVER)
     async with members(tmp_path) as m:
         await m.start_all({}, 1)
-        with pytest.raises(CannotConnect, match="offers no login by Kerberos"):
+        with pytest.raises(CannotConnect, match="does not offer Kerberos authentication"):
             async with session(str(m.running[1].address), login(realm, "alice")):
                 pass
 

@@ -88,7 +88,7 @@ async def test_member_refuses_a_peer_whose_certificate_is_for_another_host(tmp_p
         (tmp_path / "zk2.p12").write_text(issue("zk2", CA, host="127.0.0.2").keystore())
         with structlog.testing.capture_logs() as logs:
             m.start(2, {**lines, **elsewhere})
-            await until(lambda: "a peer calls from 127.0.0.1" in str(logs), every_s=0.02)
+            await until(lambda: "a peer connects from 127.0.0.1" in str(logs), every_s=0.02)
         assert not m.is_formatted(2)
 
 

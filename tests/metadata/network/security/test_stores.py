@@ -257,7 +257,7 @@ UNUSABLE = [  # the store, its content, further settings, words of the error
     ),
     ("truststore", truststore(ROOT, password=""), "", "encrypted entries need ssl.truststore.password"),
     ("keystore", p12(NODE, password="other"), STORE_PASSWORD, "ssl.keystore.password is not the password"),
-    ("keystore", p12(NODE)[:300], STORE_PASSWORD, "cut off: it has 300 of"),
+    ("keystore", p12(NODE)[:300], STORE_PASSWORD, "truncated: it has 300 of"),
     ("keystore", p12(None, ROOT), STORE_PASSWORD, "it may be a truststore"),
 ]
 

@@ -73,7 +73,7 @@ REFUSED_KEYSTORES = {
     "the chain lacks CN=intermediate": issue("node", INTERMEDIATE).keystore(OTHER_CA),
     "a handshake with the certificate CN=node fails": issue("node", NOT_A_CA).keystore(NOT_A_CA),
     "the key does not belong to the certificate": NEW.pem + OLD.key(),
-    "it is cut off": NEW.keystore()[:-100],
+    "it is truncated": NEW.keystore()[:-100],
     "is encrypted": NEW.pem + NEW.key("secret"),
     "it is empty": "",
 }
@@ -162,7 +162,7 @@ def test_certificate_of_another_authority_is_rejected_if_peers_share_the_trustst
     ("truststore", "why"),
     [
         ("", "it is empty"),
-        (CA.pem[:-100], "it is cut off"),
+        (CA.pem[:-100], "it is truncated"),
         (authority("ca", days=(-9, -1)).pem, "no valid authority"),
         (OTHER_CA.pem, "does not trust"),
         (authority("ca").pem, "does not trust"),
