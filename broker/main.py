@@ -225,7 +225,8 @@ class _Broker:
                 f"Broker {self._config.node_id} is exiting: {ending.reason}",
                 why=self._last_controller_results(),
                 remedy="check that a majority of the controllers is running and that "
-                "controller.quorum.bootstrap.servers names some of them;\nif they reject this broker, their log and the text above say why",
+                "controller.quorum.bootstrap.servers names some of them;\n"
+                "if they reject this broker, their log and the text above say why",
             )
 
     def _last_controller_results(self) -> str:

@@ -47,11 +47,12 @@ CLOCK_START_MS: Final = 1_767_225_600_000
 """The beginning of 2026, in UTC."""
 
 HELD: Final = (
-    "Kafka brokers are blocked, because the backup was not compared with their disks: outdated metadata "
+    "Apache Kafka's brokers are held back, because the backup was not compared with their disks: outdated metadata "
     "would make them delete messages. Stop the restored controllers, "
     "run `quorate storage set-aside --force` for each, and repeat "
     "`quorate storage restore` with --inventory for each broker, or with --accept-message-loss (docs/recovery.md)."
 )
+"""Recovery commands compare this text with the one that a controller reports, so it must not change."""
 
 
 @attrs.frozen(kw_only=True)

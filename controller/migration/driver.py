@@ -455,7 +455,6 @@ class MigrationDriver:
                 await wait_for_change(self._controller, _CLAIM_CHECK_S)
 
     def _brokers_blocking_rollback(self) -> tuple[str, ...]:
-        """The brokers that block a rollback."""
         current = self._controller.image.migration_order
         forced = current is not None and current.forced
         return () if forced else readiness.kraft_mode_brokers(self._controller.image)
@@ -484,14 +483,12 @@ class MigrationDriver:
         size = 0
         for write in changes:
             progress = self.status.begin(write.category.value, 1, self._now_ms())
-            write_bytes = write.size_bytes
-            if gathered and (
-                len(gathered) + len(write.ops) > MAX_WRITE_OPS or size + write_bytes > MAX_WRITE_BYTES
-            ):
+            more = write.size_bytes
+            if gathered and (len(gathered) + len(write.ops) > MAX_WRITE_OPS or size + more > MAX_WRITE_BYTES):
                 await self._transact(zk_claim, gathered)
                 gathered, size = [], 0
             gathered += write.ops
-            size += write_bytes
+            size += more
             progress.done += 1
             progress.last_ms = self._now_ms()
         if gathered:

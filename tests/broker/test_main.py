@@ -46,12 +46,12 @@ __all__ = ["place"]  # a fixture
 
 
 CANNOT_JOIN = """\
-Broker 1 ends: the registration did not succeed in time; the last attempt failed with: no active controller is known \
-to this broker
+Broker 1 is exiting: the registration did not succeed in time; the last attempt failed with: no active controller \
+is known to this broker
   why: the last result from each controller:
     127.0.0.1:PORT: cannot connect to 127.0.0.1:PORT: the connection was refused. Check that the node is running and \
 listens on this port.
-  what to do: see that a majority of the controllers runs and that controller.quorum.bootstrap.servers names some of \
+  what to do: check that a majority of the controllers is running and that controller.quorum.bootstrap.servers names some of \
 them;
     if they reject this broker, their log and the text above say why"""
 

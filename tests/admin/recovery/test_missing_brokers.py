@@ -57,7 +57,7 @@ def test_an_outdated_copy_holds_an_absent_broker_back_until_it_is_given_up(site,
     _, controller = compare_without_3(site, "--absent-broker", **disks)
 
     assert set(leaders(controller).values()) == {-1}
-    assert "held back" in guard_of(controller.image).judge(controller.image, fetch(broker=3), 0)
+    assert "is blocked" in guard_of(controller.image).judge(controller.image, fetch(broker=3), 0)
     assert controller.finish(registration(3, life=1)).error_code is ErrorCode.broker_id_not_registered
     controller.finish(UnregisterBrokerRequest(broker_id=3))
     assert leaders(controller) == {"led": 2, "followed": 1, "stale": -1, "only": -1}

@@ -353,7 +353,7 @@ def test_a_quick_restart_waits_for_the_fence_of_a_broker_that_died_before():
     site.kill(1)
 
     assert site.start(1) is ErrorCode.duplicate_broker_registration
-    assert "broker 2 has been silent for longer" in site.node.controller.refused_brokers[1]
+    assert "broker 2 stopped responding earlier" in site.node.controller.refused_brokers[1]
     site.wait(SESSION_MS - 3_000)
     assert not site.node.is_fenced(1)
     assert site.start(1) is ErrorCode.none

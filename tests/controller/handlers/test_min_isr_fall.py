@@ -47,8 +47,8 @@ def enable(node: HostedController, told: dict[int, int], **fields: Any) -> str:
         ("2", {}, {1: 2, 2: 3}, "is 2 for all topics that do not set it. It falls from 3 at broker 2. To", 1),
         (None, {"": "2", "1": "3", "2": "1"}, {}, "It falls from 3 at broker 1. To", 1),
         (None, {"1": "3"}, {2: 2}, f"--broker-defaults --add-config {MIN_ISR}=3`", 1),
-        (None, {}, {1: 1}, "It falls at broker 2 if that broker's file has a higher value", 1),
-        ("2", {}, {}, "It falls at broker 1, 2 if that broker's file has a higher value", 0),
+        (None, {}, {1: 1}, "It falls at broker 2 if that broker's configuration file has a higher value", 1),
+        ("2", {}, {}, "It falls at broker 1, 2 if that broker's configuration file has a higher value", 0),
     ],
 )  # fmt: skip
 def test_a_value_that_falls_or_may_fall_is_said_once(

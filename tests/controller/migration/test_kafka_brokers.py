@@ -38,7 +38,7 @@ async def test_run_gives_no_order_and_reports_kafka_brokers(registered, forced, 
 
     assert made.quorum.image.migration_order is None
     assert blocked_by(status) == [("kafka-broker", f"/brokers/ids/{one}") for one in (1, 2, 3)]
-    assert status["why"] == "Apache Kafka's brokers cannot be migrated"
+    assert status["why"] == "Apache Kafka brokers cannot be migrated"
     assert "import-kraft" in status["what_to_do"]
 
 

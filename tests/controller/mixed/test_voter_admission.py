@@ -145,7 +145,7 @@ def test_a_lightweight_broker_is_refused_with_the_reason() -> None:
     node = controller(KAFKA_FETCHES)
 
     assert node.call(lightweight_registration()).error_code is ErrorCode.broker_id_not_registered
-    assert f"voter {OTHER} is Apache Kafka's" in node.controller.refused_brokers[3]
+    assert f"voter {OTHER} is a Kafka controller" in node.controller.refused_brokers[3]
 
 
 def test_a_voter_that_has_never_started_keeps_no_lightweight_broker_out() -> None:
@@ -188,5 +188,5 @@ def test_a_prepared_migration_does_not_begin() -> None:
     run = give_order(MigrationOrder.RUN, uuid.UUID(int=1), expected=MigrationOrder.WAIT)
 
     assert run(cluster.context(fetchers=lambda: QUORATE_FETCHES)).records
-    with pytest.raises(RequestRejected, match=f"Voter {OTHER} is Apache Kafka's"):
+    with pytest.raises(RequestRejected, match=f"Voter {OTHER} is a Kafka controller"):
         run(cluster.context(fetchers=lambda: KAFKA_FETCHES))

@@ -35,7 +35,7 @@ _NODE_RUNS: Final = re.compile(r"is running|in use|still runs")
 _DISK_IS_MISSING: Final = re.compile(r"log\.dirs")
 _VOTERS_RUN: Final = re.compile(r"voter of this cluster")
 _NEEDS_FILES: Final = re.compile(r"is outdated|--absent-broker")
-_RECOVER_AGAIN: Final = re.compile(r"is ahead: |is held back, ")
+_RECOVER_AGAIN: Final = re.compile(r"is ahead: |is blocked, ")
 _NO_LEADER: Final = re.compile(r"There is no leader for")
 _HAS_OLD_LOG: Final = re.compile(r"Broker (\d+) gets no metadata")
 
