@@ -51,8 +51,8 @@ is known to this broker
   why: the last result from each controller:
     127.0.0.1:PORT: cannot connect to 127.0.0.1:PORT: the connection was refused. Check that the node is running and \
 listens on this port.
-  what to do: check that a majority of the controllers is running and that controller.quorum.bootstrap.servers names some of \
-them;
+  what to do: check that a majority of the controllers is running and that controller.quorum.bootstrap.servers \
+names some of them;
     if they reject this broker, their log and the text above say why"""
 
 
