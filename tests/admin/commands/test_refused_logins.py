@@ -164,7 +164,7 @@ _NO_KEYTAB = {
 }
 ZOOKEEPER_MISTAKES = [
     ({f"{_SASL}password": "wrong"}, quorate.Rejected, "authentication failed"),
-    (_NO_LOGIN, quorate.Rejected, "requires a login"),
+    (_NO_LOGIN, quorate.Rejected, "requires authentication"),
     (_NO_LOGIN | _NO_KEYTAB, quorate.InvalidArgument, "cannot be read"),
     ({_TRUSTSTORE: "missing.pem"}, quorate.InvalidArgument, "No such file"),
     ({_TRUSTSTORE: "stranger/authority.pem"}, quorate.Rejected, "not trusted"),
