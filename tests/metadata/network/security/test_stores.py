@@ -281,7 +281,7 @@ def test_unusable_store_is_rejected_with_its_cause(
 def test_unusable_inline_store_is_named_by_its_key(tmp_path):
     tls = settings(tmp_path, "ssl.truststore.certificates=-----BEGIN CERTIFICATE-----")
 
-    with pytest.raises(TlsConfigError, match=r"truststore in ssl\.truststore\.certificates\n.*cut off"):
+    with pytest.raises(TlsConfigError, match=r"truststore in ssl\.truststore\.certificates\n.*truncated"):
         context(tls, serves=False)
 
 
