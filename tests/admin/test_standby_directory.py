@@ -168,7 +168,7 @@ async def test_recover_refuses_while_a_controller_of_a_static_quorum_runs(run, t
         )
 
     assert ran.code == 1
-    assert "One of Apache Kafka's controllers is running" in ran.err
+    assert "An Apache Kafka controller is running" in ran.err
     assert not (tmp_path / "new").exists()
 
 

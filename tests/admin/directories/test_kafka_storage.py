@@ -71,9 +71,9 @@ def test_format_refuses_a_log_directory_of_another_cluster(run, config, tmp_path
     [
         (
             "process.roles=controller\nnode.id=7\nlog.dirs=x\n",
-            "not the configuration of one of Kafka's brokers",
+            "not the configuration of a Kafka broker",
         ),
-        ("process.roles=broker\nlog.dirs=x\n", "not the configuration of one of Kafka's brokers"),
+        ("process.roles=broker\nlog.dirs=x\n", "not the configuration of a Kafka broker"),
         ("process.roles=broker\nnode.id=7\n", "has no log directory"),
     ],
 )

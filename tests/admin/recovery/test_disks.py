@@ -201,7 +201,7 @@ def test_the_report_lists_a_shorter_replica_that_its_leader_will_cut(site, epoch
     if cut_at is None:
         assert remarks == {}
     else:
-        assert remarks["truncated", "t-0"].endswith(f"offset 20, and broker 1 will cut it at {cut_at}")
+        assert remarks["truncated", "t-0"].endswith(f"offset 20, and broker 1 will truncate it at {cut_at}")
 
 
 def test_nothing_is_written_before_the_report_is_confirmed(site, capsys, monkeypatch):

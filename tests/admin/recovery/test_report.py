@@ -61,7 +61,7 @@ def test_the_lines_that_do_not_lead_to_the_new_quorum_are_printed(site):
 
     assert changes == {
         "broker 1": [
-            "set process.roles=broker, or the combined nodes found an EMPTY cluster",
+            "set process.roles=broker, or the combined nodes bootstrap an EMPTY cluster",
             "set listeners=A://:1",
             "remove controller.quorum.voters",
             servers,

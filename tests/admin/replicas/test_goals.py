@@ -293,4 +293,4 @@ async def test_a_dry_run_names_the_rights_that_the_run_would_lack(
     cluster.state.add_topic("a", [1], [2], [3])
     cluster.cluster_operations = 1 << granted
     await drain_command(cluster, 1, dry_run=True)
-    assert cluster.warnings == [f"this login cannot carry the plan out: it lacks {lacking}"]
+    assert cluster.warnings == [f"this principal cannot run the plan: it lacks {lacking}"]

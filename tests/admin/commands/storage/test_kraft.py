@@ -159,7 +159,7 @@ def test_import_omits_a_torn_tail_with_a_warning(kraft, tmp_path):
     segment = next((directory / "__cluster_metadata-0").glob("*.log"))
     segment.write_bytes(segment.read_bytes()[:-5])
     source = kraft_import.read_source([directory])
-    assert any("a torn end" in text for text in source.warnings())
+    assert any("a torn write" in text for text in source.warnings())
     assert source.chosen.end.offset == 304
     imported(source, tmp_path / "ours")
 
