@@ -273,7 +273,7 @@ def watermark_forgotten_with_its_leader() -> Iterator[None]:
     "A replica trims its log and forgets its snapshots.",
     within=2,
     worlds=one_leader_with_snapshots,
-    only="the log has lost its beginning",
+    only="no snapshot covers the deleted start of the log",
 )
 def own_snapshots_forgotten() -> Iterator[None]:
     real = snapshots.delete_before
@@ -324,7 +324,7 @@ def epochs_of_the_dropped_beginning_kept() -> Iterator[None]:
     "A leader treats every append as a truncation.",
     within=2,
     worlds=one_leader,
-    only="a leader cut its own log",
+    only="a leader truncated its own log",
 )
 def leader_takes_its_log_for_cut() -> Iterator[None]:
     real = RaftCore._on_proposed
@@ -341,7 +341,7 @@ def leader_takes_its_log_for_cut() -> Iterator[None]:
     "A truncation does not raise the log's generation.",
     within=10,
     worlds=options.deposed_leaders,
-    only="the log was cut and old flushes",
+    only="the log was truncated and earlier flushes still count",
 )
 def cut_without_a_new_generation() -> Iterator[None]:
     real = fetching._truncate

@@ -561,7 +561,7 @@ async def test_a_broker_is_told_that_it_cannot_follow_kafkas_controller() -> Non
         await trio.testing.wait_all_tasks_blocked()
 
         assert links.events == failed(1, why=PeerFailure.TIMED_OUT)
-        assert "only Quorate's controllers can follow" in links.last_said()[Address("peer.example", 9093)]
+        assert "only Quorate controllers can follow" in links.last_said()[Address("peer.example", 9093)]
 
 
 @pytest.mark.parametrize(
