@@ -39,7 +39,7 @@ _ALL_ACLS: Final = DescribeAclsRequest(
 )
 _PARTITIONS_PER_REQUEST: Final = 5000
 _TOPICS_PER_REQUEST: Final = 200
-_LOGIN: Final = "log in as a super user, with --command-config"
+_LOGIN: Final = "authenticate as a super user, with --command-config"
 
 Partition = tuple[str, int]
 Entity = frozenset[tuple[str, str | None]]

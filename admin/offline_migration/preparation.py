@@ -202,7 +202,7 @@ def _work(
         return None
     for name, start in raised_start_offsets(directory, manifest).items() if ran is None else ():
         message = f"its log start offset was raised above {start}: the new broker would delete the messages before it"
-        remedy = "stop all brokers, and set it back with `quorate migrate offline repair`"
+        remedy = "stop all brokers, and restore it with `quorate migrate offline repair`"
         blockers.append(
             host_blocker(code="start-raised", path=f"{directory.path}/{name}", message=message, remedy=remedy)
         )

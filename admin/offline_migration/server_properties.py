@@ -396,7 +396,7 @@ def _check(draft: _Draft) -> None:
         draft.block("listener-name", f"the broker's listener {name} has the name of the controllers'", remedy)
     for name, value in draft.values.items():
         if (rejection := _rejection(name, value, draft.is_kafka_4)) is not None:
-            message = f"{name}={value!r:.80} would end the new broker at its start: {rejection[0]}"
+            message = f"{name}={value!r:.80} would keep the new broker from starting: {rejection[0]}"
             draft.block("invalid-value", message, f"give it {rejection[1]}: --set {name}=VALUE")
 
 

@@ -148,7 +148,7 @@ def _check_order(order: RepairRequest, brokers: Sequence[Broker]) -> None:
     if others and order.exchange is None:
         raise WrongUsage(
             f"The repair needs brokers {', '.join(others)} too.",
-            why="they may have cut their logs to follow an empty leader",
+            why="they may have truncated their logs to follow an empty leader",
             remedy="name their server.properties too. If they are on other hosts, add --exchange DIRECTORY",
         )
     paths = [os.path.realpath(log_dir.path) for broker in brokers for log_dir in broker.directories]
@@ -229,7 +229,7 @@ def _obstacles(repair: BrokerRepair, order: RepairRequest) -> Iterator[Finding]:
             )
     owners = Counter(stray.path for holding in repair.holdings for stray in holding.strays)
     for path in (path for path, count in owners.items() if count > 1):
-        message = "Kafka has cut its name, which now fits several topics"
+        message = "Kafka has truncated its name, which now fits several topics"
         remedy = "move its topic's empty replica out of the log directory, and give this directory that name"
         yield host_blocker(code="ambiguous-stray", path=path, message=message, remedy=remedy)
     for directory in repair.broker.directories if repair.has_run else ():
