@@ -106,12 +106,12 @@ async def observe_placement(
         for state in topic.partitions
         if state.leader_id in brokers and topic.name in manifest.topics
     }
-    led: defaultdict[int, list[Partition]] = defaultdict(list)
+    partitions_by_leader: defaultdict[int, list[Partition]] = defaultdict(list)
     for partition, leader in leaders.items():
-        led[leader].append(partition)
+        partitions_by_leader[leader].append(partition)
     ends: dict[Partition, int | ErrorCode] = {}
     starts: dict[Partition, int | ErrorCode] = {}
-    for leader, partitions in led.items():
+    for leader, partitions in partitions_by_leader.items():
         for piece in in_parts(partitions, _PARTITIONS_PER_REQUEST):
             for offsets, which in ((ends, LATEST), (starts, EARLIEST)):
                 request = offsets_request(piece, which)
@@ -194,20 +194,23 @@ async def observe_controllers(
             for controller in manifest.controllers
             if controller.id not in has_authorizer
         }
-        answers = await call_nodes({id: (address, _ALL_ACLS) for id, address in remaining.items()}, options)
-        for id, answer in answers.items():
-            if not isinstance(answer, Failure) or answer.kind in ACCEPTED_CONNECTION:
+        responses = await call_nodes({id: (address, _ALL_ACLS) for id, address in remaining.items()}, options)
+        for id, response in responses.items():
+            if not isinstance(response, Failure) or response.kind in ACCEPTED_CONNECTION:
                 running.add(id)
-            if not isinstance(answer, Failure) and (has := _has_authorizer(answer.error_code)) is not None:
+            if (
+                not isinstance(response, Failure)
+                and (has := _has_authorizer(response.error_code)) is not None
+            ):
                 has_authorizer[id] = has
         requests = {
             id: (address, _configs_request(ResourceType.BROKER, [str(id)]))
             for id, address in remaining.items()
             if id in has_authorizer
         }
-        for id, answer in (await call_nodes(requests, options)).items():
-            if not isinstance(answer, Failure) and answer.results[0].error_code is ErrorCode.none:
-                configs[id] = _running(answer.results[0])
+        for id, response in (await call_nodes(requests, options)).items():
+            if not isinstance(response, Failure) and response.results[0].error_code is ErrorCode.none:
+                configs[id] = _running(response.results[0])
     active = None
     if manifest.had_authorizer and len(has_authorizer) < len(manifest.controllers):
         # Brokers answer all reads themselves. This is forwarded, and no ACL has that principal.

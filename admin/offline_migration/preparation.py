@@ -115,10 +115,10 @@ async def passwords_in_zookeeper(
     Raises:
         Refused, ZooKeeperError
     """
-    wanted = [paths.broker_config(name) for name in ("", str(broker_id))]
-    tree = await read_claim(zookeeper, paths.parent(wanted[0]), *wanted)
+    config_paths = [paths.broker_config(name) for name in ("", str(broker_id))]
+    tree = await read_claim(zookeeper, paths.parent(config_paths[0]), *config_paths)
     require_claim(tree, manifest)
-    for path in wanted:
+    for path in config_paths:
         if path in tree and tree[path].stat.mzxid > tree[paths.CONTROLLER].stat.czxid:
             raise Refused(f"{path} has changed since `convert`.")
     return survey(tree, manifest.target, secrets, ()).old_config(broker_id, {}).dynamic
@@ -188,27 +188,29 @@ def _work(
     blockers: list[Finding],
     progress: Progress,
 ) -> DirectoryWork | None:
-    ran = directory.reverted if directory.reverted and directory.reverted.manifest == digest else None
-    fingerprint = plan.fingerprint if ran is None else ran.fingerprint
+    reverted = directory.reverted if directory.reverted and directory.reverted.manifest == digest else None
+    fingerprint = plan.fingerprint if reverted is None else reverted.fingerprint
     # A new id shows a start in KRaft mode: in ZooKeeper mode, a broker generates one only for an online migration.
     # That broker may have led the replicas that have a topic id.
-    started_early = ran is None and directory.meta.directory_id not in (None, plan.directory_id)
+    started_early = reverted is None and directory.meta.directory_id not in (None, plan.directory_id)
     is_unchanged = log_dirs.is_unchanged(directory, fingerprint, progress, may_have_led=started_early)
     if not is_unchanged and not _is_complete(directory, fingerprint, manifest):
-        message = f"the logs have changed since {'the inventory' if ran is None else '`revert`'}"
-        has_new_strays = ran is None and not set(directory.strays) <= set(plan.earlier_strays)
+        message = f"the logs have changed since {'the inventory' if reverted is None else '`revert`'}"
+        has_new_strays = reverted is None and not set(directory.strays) <= set(plan.earlier_strays)
         remedy = REPAIR if has_new_strays else _AGAIN
         blockers.append(host_blocker(code="changed", path=directory.path, message=message, remedy=remedy))
         return None
-    for name, start in raised_start_offsets(directory, manifest).items() if ran is None else ():
+    for name, start in raised_start_offsets(directory, manifest).items() if reverted is None else ():
         message = f"its log start offset was raised above {start}: the new broker would delete the messages before it"
         remedy = "stop all brokers, and restore it with `quorate migrate offline repair`"
         blockers.append(
             host_blocker(code="start-raised", path=f"{directory.path}/{name}", message=message, remedy=remedy)
         )
     # A broker that was started too early has generated an id, and the controllers may know it.
-    own_id = (ran and ran.directory_id) or directory.meta.directory_id or plan.directory_id
-    contents, missing = ({}, {}) if ran else _topic_id_files(directory, plan, manifest, blockers, progress)
+    own_id = (reverted and reverted.directory_id) or directory.meta.directory_id or plan.directory_id
+    contents, missing = (
+        ({}, {}) if reverted else _topic_id_files(directory, plan, manifest, blockers, progress)
+    )
     journal = directory.journal or Journal(
         manifest=digest,
         fingerprint=fingerprint,
@@ -216,8 +218,8 @@ def _work(
         old_meta=pathlib.Path(directory.path, META).read_bytes().decode("latin-1"),
         topic_id_files=missing,
         strays=plan.strays,
-        started=ran is not None,
-        metadata_end=None if ran is None else ran.metadata_end,
+        started=reverted is not None,
+        metadata_end=None if reverted is None else reverted.metadata_end,
         directory_id=None if own_id == plan.directory_id else own_id,
     )
     journal = attrs.evolve(journal, topic_id_files={**missing, **journal.topic_id_files})
@@ -421,9 +423,9 @@ def _apply(preparation: Preparation, cluster_id: str, old_config: pathlib.Path, 
         host_files.replace_durably(path, "".join(f"{line}\n" for line in lines).encode(), os.stat(path))
     for work in preparation.directories:
         with progress(f"Writing topic ids in {work.directory.path}", len(work.contents)) as advance:
-            for done, (name, content) in enumerate(work.contents.items()):
+            for index, (name, content) in enumerate(work.contents.items()):
                 _write_topic_id(f"{work.directory.path}/{name}", content, work.journal.topic_id_files[name])
-                advance(done)
+                advance(index)
     written = (f"{work.directory.path}/{name}" for work in preparation.directories for name in work.contents)
     host_files.flush_all(written, TOPIC_ID_FILE)
     if not preparation.keeps_edited_config:

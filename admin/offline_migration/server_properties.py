@@ -317,8 +317,8 @@ def _own_listeners(draft: _Draft) -> None:
     if control_plane := old.get("control.plane.listener.name", "").upper():
         for key in ("listeners", "advertised.listeners"):
             if key in draft.values:
-                kept = [listener for listener in draft.items(key) if _name(listener) != control_plane]
-                draft.set(key, ",".join(kept), f"without the control plane's listener {control_plane}")
+                remaining = [listener for listener in draft.items(key) if _name(listener) != control_plane]
+                draft.set(key, ",".join(remaining), f"without the control plane's listener {control_plane}")
 
 
 def _plaintext(host: str, port: str) -> str:
@@ -336,20 +336,20 @@ def _controller_listener(draft: _Draft) -> None:
     draft.set(key, names, "the controllers' listener; the broker connects to it and does not listen on it")
     entries = draft.items(_MAP) or [f"{standard}:{standard}" for standard in Protocol]
     protocols = {_name(entry): entry.partition(":")[2].strip().upper() for entry in entries}
-    between = old.get(
+    inter_broker = old.get(
         "inter.broker.listener.name", old.get("security.inter.broker.protocol", "PLAINTEXT")
     ).upper()
     chosen = draft.choices.controller_security
-    protocol = chosen or protocols.get(name) or protocols.get(between, between)
+    protocol = chosen or protocols.get(name) or protocols.get(inter_broker, inter_broker)
     if protocols.get(name) != protocol:
-        source = "as --controller-security says" if chosen else f"like {between} between brokers"
-        kept = [entry for entry in entries if _name(entry) != name]
-        draft.set(_MAP, ",".join([*kept, f"{name}:{protocol}"]), f"{name} uses {protocol}, {source}")
+        source = "as --controller-security says" if chosen else f"like {inter_broker} between brokers"
+        remaining = [entry for entry in entries if _name(entry) != name]
+        draft.set(_MAP, ",".join([*remaining, f"{name}:{protocol}"]), f"{name} uses {protocol}, {source}")
     mechanism = "sasl.mechanism.controller.protocol"
     if protocol.startswith("SASL") and mechanism not in old:
         inherited = old.get("sasl.mechanism.inter.broker.protocol", "GSSAPI")
         draft.set(mechanism, inherited, "the broker logs in to controllers as it does to brokers")
-    old_prefix, new_prefix = f"listener.name.{between.lower()}.", f"listener.name.{name.lower()}."
+    old_prefix, new_prefix = f"listener.name.{inter_broker.lower()}.", f"listener.name.{name.lower()}."
     if protocol != Protocol.PLAINTEXT and not any(old_key.startswith(new_prefix) for old_key in old):
         for old_key in old:
             if old_key.startswith(old_prefix):
@@ -455,12 +455,10 @@ def _notices(draft: _Draft, manifest: Manifest, secrets: Sequence[str]) -> Itera
         yield "Messages of the formats v0 and v1 stay readable. New ones get v2, which needs clients from 0.11 on."
     if values.get(_AUTHORIZER):
         yield "The broker's principal on the controllers' listener must be a super user, or have CLUSTER_ACTION."
-    own = values["controller.listener.names"].partition(",")[0].strip().lower()
-    jaas_key = (
-        f"listener.name.{own}.{values.get('sasl.mechanism.controller.protocol', '').lower()}.sasl.jaas.config"
-    )
-    if f"{own}:sasl" in values.get(_MAP, "").lower() and jaas_key not in values:
-        yield f"The login to the controllers must be in the JAAS file, in KafkaServer or {own}.KafkaServer."
+    listener = values["controller.listener.names"].partition(",")[0].strip().lower()
+    jaas_key = f"listener.name.{listener}.{values.get('sasl.mechanism.controller.protocol', '').lower()}.sasl.jaas.config"
+    if f"{listener}:sasl" in values.get(_MAP, "").lower() and jaas_key not in values:
+        yield f"The login to the controllers must be in the JAAS file, in KafkaServer or {listener}.KafkaServer."
     if any("file.delete.delay.ms" in topic.configs for topic in manifest.topics.values()):
         yield "A topic's own file.delete.delay.ms overrides the delay: its deleted segments may not wait for `verify`."
     if values.get("principal.builder.class"):

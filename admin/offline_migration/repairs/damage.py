@@ -90,8 +90,8 @@ def read_holdings(
     strays = _new_strays(broker, plan)
     leaving = {name for log_dir in broker.directories for name in log_dir.unknown}
     with progress(f"Reading broker {broker.id}", broker.replicas) as advance:
-        for done, (directory, name, expected) in enumerate(_assigned(plan, manifest, epochs)):
-            advance(done)
+        for position, (directory, name, expected) in enumerate(_assigned(plan, manifest, epochs)):
+            advance(position)
             replica = None
             if (home := homes.get(name)) is not None:
                 if not _is_of_topic(f"{home.path}/{name}", expected):

@@ -278,12 +278,12 @@ def _replace(
 
 
 def _sources_afterwards(repair: BrokerRepair) -> dict[str, str]:
-    kept = {
+    intact = {
         holding.name: holding.replica.path
         for holding in repair.holdings
         if holding.replica and holding.replica == holding.source
     }
-    return kept | {planned.holding.name: planned.path for planned in repair.replacements}
+    return intact | {planned.holding.name: planned.path for planned in repair.replacements}
 
 
 def _lower_start_offsets(broker: Broker, manifest: Manifest) -> None:

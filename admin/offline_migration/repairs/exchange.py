@@ -72,19 +72,19 @@ class Exchange:
 
     def publish(self, broker_id: int, lacks: Collection[str], sources: Mapping[str, str]) -> None:
         """Writes a broker's report, with copies of those of its `sources` that others still wait for."""
-        own = self._of(broker_id)
-        own.mkdir(mode=0o750, parents=True, exist_ok=True)
+        broker_folder = self._of(broker_id)
+        broker_folder.mkdir(mode=0o750, parents=True, exist_ok=True)
         others = [report for id, report in self.reports.items() if id != broker_id]
-        wanted = {name for report in others for name in report.lacks}
+        requested = {name for report in others for name in report.lacks}
         supplied = {name for report in others for name in report.supplies}
         earlier = self.reports[broker_id].supplies if broker_id in self.reports else {}
-        supplies = {name: sizes for name, sizes in earlier.items() if (own / name).exists()}
-        for name in sorted(wanted.intersection(sources).difference(supplied, supplies)):
-            if not (own / name).exists():
-                copy_log(sources[name], str(own / name), own.stat())
-            supplies[name] = _sizes(own / name)
+        supplies = {name: sizes for name, sizes in earlier.items() if (broker_folder / name).exists()}
+        for name in sorted(requested.intersection(sources).difference(supplied, supplies)):
+            if not (broker_folder / name).exists():
+                copy_log(sources[name], str(broker_folder / name), broker_folder.stat())
+            supplies[name] = _sizes(broker_folder / name)
         report = RepairReport(manifest=self._digest, lacks=tuple(sorted(lacks)), supplies=supplies)
-        write_repair_report(own / _REPORT, report)
+        write_repair_report(broker_folder / _REPORT, report)
         self.reports[broker_id] = report
 
     def _of(self, broker_id: int) -> pathlib.Path:

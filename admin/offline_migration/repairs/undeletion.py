@@ -61,7 +61,7 @@ def undelete_broker(
         (
             host_blocker(code="other-manifest", path=log_dir.path, message=message, remedy=remedy)
             for log_dir in broker.directories
-            if (kept := log_dir.journal or log_dir.reverted) is None or kept.manifest != digest
+            if (journal := log_dir.journal or log_dir.reverted) is None or journal.manifest != digest
         ),
     )
     plan = manifest.broker(broker.id)
@@ -81,8 +81,8 @@ def _decide(
     directory: LogDir, manifest: Manifest, starts: Mapping[str, int], policy: str, progress: Progress
 ) -> Iterator[Undeleted]:
     with progress(f"Reading {directory.path}", len(directory.replicas)) as advance:
-        for done, name in enumerate(directory.replicas):
-            advance(done)
+        for position, name in enumerate(directory.replicas):
+            advance(position)
             topic_name, _, index = name.rpartition("-")
             topic, path = manifest.topics.get(topic_name), f"{directory.path}/{name}"
             if topic is None or int(index) >= len(topic.partitions):
