@@ -82,7 +82,7 @@ class Controllers:
     active_has_authorizer: bool | None = None
     """Whether the active controller has an authorizer. A broker is asked only if a controller did not respond."""
     running: frozenset[int] = frozenset()
-    """Those that accepted a connection, even if they then rejected this client."""
+    """The controllers that accepted a connection, even if they then rejected this client."""
 
 
 async def observe_placement(
@@ -257,7 +257,9 @@ def _configs_request(kind: ResourceType, names: Sequence[str]) -> DescribeConfig
 
 
 def _running(result: Any) -> Running:
-    """The values that are in force. A rejected dynamic value is only among the synonyms."""
+    """Returns the effective configs in a DescribeConfigs result. A rejected dynamic value appears only among the
+    synonyms.
+    """
     return Running(
         {config.name: config.value for config in result.configs},
         frozenset(config.name for config in result.configs if config.config_source != ConfigSource.DEFAULT),

@@ -39,7 +39,7 @@ from quorate.metadata.zookeeper.interface import ZooKeeper
 from quorate.metadata.zookeeper.kafka_znodes import paths
 
 Passwords = Callable[[int], Configs | None]
-"""The dynamic values of a broker, with those that the manifest hides. None: they cannot be read."""
+"""Returns a broker's dynamic configs, including those that the manifest hides, or None if they cannot be read."""
 
 _AGAIN = (
     "put back what the inventory saw. Or release this conversion with `revert --zookeeper`, and begin again with "
@@ -125,7 +125,8 @@ async def passwords_in_zookeeper(
 
 
 def raised_start_offsets(directory: LogDir, manifest: Manifest) -> dict[str, int]:
-    """The replicas whose checkpoint hides messages that the manifest expects, with the offset where those begin.
+    """Returns the replicas whose checkpointed start offset hides messages that the manifest expects, with the
+    correct start offsets.
 
     The fingerprint misses this, because the segments stay until the next check of the retention.
     """
@@ -147,6 +148,7 @@ def raised_start_offsets(directory: LogDir, manifest: Manifest) -> dict[str, int
 def _decide(
     broker: Broker, manifest: Manifest, choices: Choices, passwords: Passwords, progress: Progress
 ) -> Preparation:
+    """Runs all checks and plans the changes, without writing. Raises `Blocked` if a check fails."""
     plan, digest = manifest.broker(broker.id), content_digest(manifest)
     raise_if_any(broker.id, started_unprepared(broker))
     raise_if_any(broker.id, _other_conversion(broker, manifest, plan, digest))
@@ -188,6 +190,9 @@ def _work(
     blockers: list[Finding],
     progress: Progress,
 ) -> DirectoryWork | None:
+    """Plans the changes in one log directory, and appends its problems to `blockers`. Returns None if its logs have
+    changed.
+    """
     reverted = directory.reverted if directory.reverted and directory.reverted.manifest == digest else None
     fingerprint = plan.fingerprint if reverted is None else reverted.fingerprint
     # A new id shows a start in KRaft mode: in ZooKeeper mode, a broker generates one only for an online migration.
@@ -358,7 +363,9 @@ def _changed_settings(broker: Broker, plan: BrokerPlan) -> list[str]:
 def _topic_id_files(
     directory: LogDir, plan: DirectoryPlan, manifest: Manifest, blockers: list[Finding], progress: Progress
 ) -> tuple[dict[str, bytes], dict[str, int]]:
-    """What each replica's partition.metadata must contain, and the sizes of those that have no id."""
+    """Returns the expected partition.metadata of each replica, and the current file sizes for the replicas without
+    a topic id.
+    """
     contents: dict[str, bytes] = {}
     missing: dict[str, int] = {}
     present = set(directory.replicas)

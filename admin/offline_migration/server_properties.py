@@ -1,4 +1,4 @@
-"""The server.properties of a KRaft broker, made from the one of ZooKeeper mode (pure).
+"""Converts a broker's server.properties from ZooKeeper mode to KRaft mode (pure).
 
 It has the values that the old broker ran with, the dynamic ones too (`effective`). The operator's lines and comments
 stay as they are. A comment explains each removed, renamed, changed or added key.
@@ -176,7 +176,9 @@ def is_accepted(name: str, value: str, target: Target) -> bool:
 
 
 def forecast(path: str, old: OldConfig, target: Target) -> Iterator[Finding]:
-    """The blockers that `rewrite` will have. One that an option of `prepare` settles is a warning here."""
+    """Yields the blockers that `rewrite` would report. Those that an option of `prepare` can resolve become
+    warnings.
+    """
     draft = _draft(path, old, target, Choices())
     for key in _OF_IDENTITY:
         draft.values.pop(key, None)
@@ -214,7 +216,7 @@ class _Draft:
     path: str
     file: Mapping[str, str | None]
     old: Mapping[str, str]
-    """What the broker ran with."""
+    """The broker's effective configuration in ZooKeeper mode."""
     is_kafka_4: bool
     choices: Choices
     values: dict[str, str]

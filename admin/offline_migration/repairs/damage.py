@@ -1,7 +1,7 @@
 """Assesses a broker's replicas after a start in KRaft mode before `prepare`. It changes nothing.
 
-A log is *whole* if it reaches the manifest's end offset with messages of ZooKeeper mode. Its length alone does not
-tell, because clients may have filled an emptied log again. Their messages have a leader epoch of KRaft mode.
+A log is complete if its messages from ZooKeeper mode reach the manifest's end offset. Its length alone does not
+show that, because clients may have refilled an emptied log. Their messages have a leader epoch from KRaft mode.
 """
 
 import os
@@ -18,7 +18,9 @@ from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
 from quorate.metadata.ids import uuid_to_text
 
 LEAVING: Final = ".quorate-leaving"
-"""Ends the name of a directory on its way out. Kafka does not start with it, so half a repair serves nothing."""
+"""The suffix of a directory that is about to be moved out. Kafka does not start with it, so an unfinished repair
+serves nothing.
+"""
 
 _KEPT_OF_NAME: Final = 220
 
@@ -51,7 +53,7 @@ class Holding:
     name: str
     expected: Expected
     directory: str
-    """The log directory that had it at the stop."""
+    """The log directory that held the replica when the old cluster stopped."""
     replica: Log | None
     strays: tuple[Log, ...]
 
@@ -119,7 +121,7 @@ def leaving_name(name: str) -> str:
 def _assigned(
     plan: BrokerPlan, manifest: Manifest, epochs: Mapping[str, Sequence[int]]
 ) -> Iterator[tuple[str, str, Expected]]:
-    """The log directory and the name of each replica."""
+    """Yields the log directory, name and expected state of each assigned replica."""
     for directory in plan.directories:
         for name, indexes in directory.replicas.items():
             topic = manifest.topics[name]
@@ -134,7 +136,7 @@ def _assigned(
 
 
 def _new_strays(broker: Broker, plan: BrokerPlan) -> Mapping[str, Sequence[str]]:
-    """The paths of the strays that the inventory did not have, by the replica in their name."""
+    """Returns the paths of the strays that appeared after the inventory, by replica name."""
     earlier = {name for log_dir in plan.directories for name in log_dir.earlier_strays}
     strays: defaultdict[str, list[str]] = defaultdict(list)
     for directory in broker.directories:

@@ -52,7 +52,7 @@ class RepairRequest:
     sets_aside_new_messages: bool = False
 
     def aside_of(self, log_dir: str) -> str:
-        """Where the things go that leave a log directory."""
+        """Returns the folder that receives the files moved out of a log directory."""
         return f"{log_dir}.before-repair" if self.aside is None else f"{self.aside}{log_dir}"
 
 
@@ -64,10 +64,12 @@ class BrokerRepair:
     plan: BrokerPlan
     holdings: Sequence[Holding]
     has_run: bool
-    """It has run in KRaft mode. Otherwise its replicas are as `convert` saw them, and a short one is in no ISR."""
+    """Whether the broker has run in KRaft mode. Otherwise its replicas are as `convert` saw them, and a short one
+    is in no ISR.
+    """
     replacements: Sequence[Replacement] = ()
     lacks: Sequence[str] = ()
-    """The short replicas for which no whole log is at hand."""
+    """The truncated replicas for which no complete log is available."""
 
     @property
     def needs_prepare(self) -> bool:

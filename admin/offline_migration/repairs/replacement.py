@@ -25,7 +25,7 @@ _NOT_COPIED: Final = (".index", ".timeindex", ".deleted")
 
 @attrs.frozen(kw_only=True)
 class Replacement:
-    """A short replica, and the whole log that takes its place."""
+    """A truncated replica, and the complete log that replaces it."""
 
     holding: Holding
     source: Log
@@ -49,7 +49,7 @@ class Replacement:
 
 
 def is_own_directory(name: str) -> bool:
-    """Whether an interrupted repair has left it in a log directory."""
+    """Tells whether a directory with this name was left by an interrupted repair."""
     return name == _INCOMING or name.endswith(LEAVING)
 
 

@@ -42,6 +42,8 @@ class Undeleted:
 
 @attrs.frozen(kw_only=True)
 class Undeletion:
+    """The result of `undelete` on one broker."""
+
     broker_id: int
     replicas: tuple[Undeleted, ...]
 
