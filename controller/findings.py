@@ -52,7 +52,7 @@ def unenforced_acls(image: MetadataImage, config: ControllerConfig) -> Iterator[
         yield HealthProblem(
             "ACLs",
             f"Controller {config.node_id} holds ACLs ({len(image.acls)}) and has no authorizer, so it allows every "
-            "request, also those that brokers forward. Set authorizer.class.name and super.users in its file.",
+            "request, also those that brokers forward. Set authorizer.class.name and super.users in its configuration.",
         )
 
 
@@ -114,8 +114,8 @@ def rare_heartbeats(
             ("heartbeats", broker_id),
             f"Broker {broker_id} is fenced again and again: its heartbeats arrive {gap_ms} ms apart, and "
             f"broker.session.timeout.ms of controller {config.node_id} is {config.broker_session_timeout_ms} ms. "
-            "Lower broker.heartbeat.interval.ms in the broker's file, or raise broker.session.timeout.ms in the "
-            "controllers' files: a broker's own value does not count. If both are right, check the broker's pauses "
+            "Lower broker.heartbeat.interval.ms on the broker, or raise broker.session.timeout.ms on the "
+            "controllers: a broker's own value does not count. If both are right, check the broker's pauses "
             "and its network.",
         )
     if more := [broker_id for broker_id, _ in rare[MAX_LISTED:]]:
@@ -136,7 +136,7 @@ def shared_addresses(cluster: ClusterImage) -> Iterator[HealthProblem]:
         yield HealthProblem(
             ("address", str(address)),
             f"Brokers {listed(ids)} advertise the same address, {address}, so clients reach only one of them there. "
-            "Correct advertised.listeners in their files.",
+            "Correct advertised.listeners in their configurations.",
         )
     if len(shared) > MAX_LISTED:
         yield HealthProblem("address", f"Brokers share {len(shared) - MAX_LISTED} more addresses.")

@@ -19,7 +19,7 @@ from quorate.metadata.image.configs import TOPIC, ConfigsImage, Resource
 from quorate.metadata.image.settings import QuotasImage
 from quorate.metadata.memo import Memo, small_entry
 
-_HARM: Final = "Kafka's brokers may fail to apply it, and other settings with it."
+_HARM: Final = "Kafka brokers may fail to apply it, and other settings with it."
 
 
 class InvalidValues:

@@ -214,7 +214,7 @@ def _broker_configs(
         broker.config is None for broker in manifest.brokers
     )
     if hidden := sorted({key for check in checks.values() for key in check.hidden}):
-        unchecked.append(f"brokers hide {', '.join(hidden)}: try a current and a revoked login")
+        unchecked.append(f"brokers hide {', '.join(hidden)}: try current and revoked credentials")
     return CheckSummary(
         stored.about,
         stored.compared + sum(count for count, _ in running),
@@ -242,7 +242,7 @@ def _unasked(manifest: Manifest, controllers: Controllers, answered: Collection[
     if running := ", ".join(str(id) for id in missing if id in controllers.running):
         reasons.append(
             f"controllers {running} run, but rejected this client: add --controller-config with their listener's "
-            "TLS settings and a super user's login"
+            "TLS settings and a super user's credentials"
         )
     if silent := ", ".join(str(id) for id in missing if id not in controllers.running):
         reasons.append(f"controllers {silent} did not answer: start them, or check the network to them")

@@ -122,7 +122,7 @@ def judge_own_disks(
             code="disk-ahead",
             path=path,
             message=f"it has leader epoch {disks.epochs[path]}, and ZooKeeper {epoch}: "
-            "its newest messages would be cut",
+            "its newest messages would be truncated",
             remedy=f"{_SAVE_FOR_DISK}. If the topic was deleted and created again, move this directory out of log.dirs",
         )
         for path, epoch in stored.items()
