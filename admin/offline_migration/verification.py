@@ -330,15 +330,15 @@ def _configs(
     kind: ResourceType, expected: Mapping[str, Configs], actual: Mapping[str, Configs | ErrorCode]
 ) -> CheckSummary:
     differences = []
-    for name, there in actual.items():
+    for name, observed in actual.items():
         who = f"{kind.name.lower()} {name or '(default)'}"
-        if isinstance(there, ErrorCode):
-            differences.append(f"{who}: {there.name.upper()}")
+        if isinstance(observed, ErrorCode):
+            differences.append(f"{who}: {observed.name.upper()}")
             continue
         planned = expected.get(name, {})
-        hidden = {key for side in (planned, there) for key, value in side.items() if value is None}
+        hidden = {key for side in (planned, observed) for key, value in side.items() if value is None}
         differences += _differences(
-            f"{who}: ", _canonical(kind, planned, hidden), _canonical(kind, there, hidden)
+            f"{who}: ", _canonical(kind, planned, hidden), _canonical(kind, observed, hidden)
         )
     return CheckSummary(
         f"{kind.name.lower()} configs",
@@ -394,12 +394,12 @@ def _quotas(manifest: Manifest, actual: Mapping[Entity, Mapping[str, float]]) ->
         for quota in manifest.quotas
         for key, value in quota.values.items()
     }
-    there = {
+    observed = {
         f"{named(entity)}: {key}": repr(value)
         for entity, values in actual.items()
         for key, value in values.items()
     }
-    return CheckSummary("quotas", len(expected), tuple(_differences("", expected, there)))
+    return CheckSummary("quotas", len(expected), tuple(_differences("", expected, observed)))
 
 
 def _differences(prefix: str, expected: Mapping[str, object], actual: Mapping[str, object]) -> Iterator[str]:

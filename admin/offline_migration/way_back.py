@@ -253,9 +253,9 @@ async def go_back(
             else SetData(paths.CONTROLLER, data, current.stat.version)
         )
         checks.append((await way.fence.take_over(zookeeper, way.epoch, [mark])).check)
-        for done, write in enumerate(way.writes, 1):
+        for count, write in enumerate(way.writes, 1):
             await zookeeper.multi([*checks, *write.ops])
-            progress(done)
+            progress(count)
     updated = await _amend(zookeeper, digest, lambda claim: attrs.evolve(claim, wait=way.wait), checks)
     return () if updated is None else updated.waits_for
 

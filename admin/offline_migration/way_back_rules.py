@@ -318,7 +318,7 @@ def own_secrets(
     tree: Tree,
     image: MetadataImage,
     manifest: Manifest,
-    given: Sequence[str],
+    secrets: Sequence[str],
     own: Mapping[int, str],
     issues: FindingCollector,
 ) -> dict[str, str]:
@@ -333,14 +333,14 @@ def own_secrets(
             continue
         path = paths.broker_config(str(plan.id))
         remedy = f"give its file, with broker.id and {_SECRET}, to --server-properties"
-        if (secret := own.get(plan.id) or _present_secret(tree, path, given)) is not None:
+        if (secret := own.get(plan.id) or _present_secret(tree, path, secrets)) is not None:
             chosen[str(plan.id)] = secret
-        elif given and plan.config is not None and _SECRET not in plan.config:
+        elif secrets and plan.config is not None and _SECRET not in plan.config:
             message = f"Its old file has no {_SECRET}, so it would ignore its dynamic passwords"
             issues.block(
                 Category.BROKER_CONFIGS, path, "password-ignored", message, f"Add one there, and {remedy}"
             )
-        elif given:
+        elif secrets:
             message = f"Its passwords are encrypted with another file's {_SECRET}: it ignores them if its own differs"
             issues.warn(
                 Category.BROKER_CONFIGS, path, "secret-assumed", message, f"If it may differ, {remedy}"
