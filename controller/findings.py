@@ -157,7 +157,9 @@ class _Seen:
 
 
 class FindingsLog:
-    """Chooses the findings to log: each when it appears, and not for ever if it comes and goes."""
+    """Decides which health problems to log. Each is logged when it appears, and an intermittent one only a few
+    times.
+    """
 
     def __init__(self) -> None:
         self._seen: dict[Hashable, _Seen] = {}

@@ -1,7 +1,7 @@
-"""Keeps a controller's findings, and logs new ones (shell).
+"""Tracks a controller's health problems, and logs new ones (shell).
 
-They cost a pass over all brokers, so they are made in a task of their own, and not in the turn that changes a broker.
-No task holds an image while it waits: that would keep every partition alive that has changed or was deleted since.
+Detecting them takes a pass over all brokers, so a background task does it, outside the write path. No task holds an
+image while it waits, because that would keep every changed or deleted partition in memory.
 """
 
 from typing import Final

@@ -115,7 +115,9 @@ def survey(
 
 
 def forecast(surveyed: Survey, files: Mapping[str, OldConfig]) -> list[Finding]:
-    """Warnings about what blocks `convert` only together with the inventories. `files`: brokers' files, by path."""
+    """Warns about conditions that may block `convert`, depending on the inventories. `files` has the brokers'
+    configurations by path.
+    """
     issues = FindingCollector(frozenset())
     unclean = [
         paths.topic_config(name) if kind == TOPIC else paths.broker_config(name)
@@ -146,7 +148,7 @@ def check_controller_ids(issues: FindingCollector, controllers: Collection[int],
 
 
 def derived_id(*parts: object) -> uuid.UUID:
-    """An id that Kafka accepts, and that every run derives again."""
+    """Derives a deterministic UUID that Kafka accepts as a topic or directory id."""
     digest = hashlib.sha256(repr(parts).encode()).digest()
     while (candidate := uuid.UUID(bytes=digest[:16])).int < FIRST_FREE_UUID or uuid_to_text(candidate)[
         0
@@ -188,9 +190,10 @@ def _with_topic_ids(tree: Tree, inventories: Sequence[Inventory], issues: Findin
 
 
 def _id_of_disks(topic: TopicZnode, replicas: Sequence[tuple[int, Replica]]) -> uuid.UUID | None:
-    """The id on which the disks agree, if ZooKeeper has none or another.
+    """Returns the topic id on which the disks agree, if ZooKeeper has none or a different one.
 
-    Against ZooKeeper's id, a replica without one counts as dissent: it may be the one of a recreated topic.
+    If ZooKeeper has an id, a replica without one counts as disagreement, because it may belong to a recreated
+    topic.
     """
     ids = {
         stored.topic_id for broker, stored in replicas if broker in topic.partitions.get(stored.partition, ())

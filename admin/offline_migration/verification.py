@@ -237,6 +237,7 @@ def _listeners(manifest: Manifest, checks: Mapping[int, BrokerCheck]) -> CheckSu
 
 
 def _unasked(manifest: Manifest, controllers: Controllers, answered: Collection[int]) -> str:
+    """Explains why some controllers were not checked, or returns an empty string."""
     missing = [controller.id for controller in manifest.controllers if controller.id not in answered]
     reasons = []
     if running := ", ".join(str(id) for id in missing if id in controllers.running):

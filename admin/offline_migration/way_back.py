@@ -112,7 +112,7 @@ class WayBack:
 
 
 async def read_claim(zookeeper: ZooKeeper, *more: str) -> Tree:
-    """The znodes that `plan_way_back` needs without a backup, and those of `more`."""
+    """Reads the cluster id, the claim and the controller epoch, plus the znodes in `more`."""
     await zookeeper.sync()
     nodes = await zookeeper.get_many([paths.CLUSTER_ID, paths.CONTROLLER, paths.CONTROLLER_EPOCH, *more])
     return {node.path: node for node in nodes if node is not None}

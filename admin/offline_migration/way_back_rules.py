@@ -112,10 +112,11 @@ def unfit(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
 def judge_own_disks(
     disks: OwnDisks, claim: Claim | None, stored: Mapping[str, int]
 ) -> tuple[list[Finding], int]:
-    """The blockers of a broker's `revert`, and its report for the claim. `stored`: ZooKeeper's leader epochs, by path.
+    """Returns the blockers of a broker's `revert`, and its report for the claim. `stored` has ZooKeeper's leader
+    epochs by path.
 
-    A backup has no leader, so every message that was acknowledged after it has a higher epoch. While ZooKeeper's step
-    is still to come, nothing blocks: that step judges the report.
+    No partition has a leader in the backup, so every message that was acknowledged later has a higher epoch.
+    Nothing blocks before `revert --zookeeper` has run, because that step checks the report.
     """
     ahead = [
         host_blocker(
