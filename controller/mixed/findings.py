@@ -89,7 +89,7 @@ def recovered_quorum() -> Incompatibility:
         "recovery-id",
         VoterSeverity.NO_VOTE,
         "The quorum was recovered or restored, and has a recovery id.",
-        why="Kafka's controllers do not know that id, and reject the requests of a node that has one",
+        why="Kafka controllers do not know that id, and reject the requests of a node that has one",
         remedy="stop all controllers, and convert the log with `quorate storage export-kraft`",
     )
 
@@ -100,7 +100,7 @@ def denied_voters(node_id: int, who: str) -> Incompatibility:
         VoterSeverity.NO_VOTE,
         f"Controller {node_id} denies the requests of {who}.",
         why="it can neither vote nor lead, so the quorum survives one failure less than it seems to",
-        remedy="give it the super.users of Kafka's controllers, and restart it",
+        remedy="give it the super.users of the Kafka controllers, and restart it",
     )
 
 
@@ -135,7 +135,7 @@ def image_findings(image: MetadataImage, node_id: int) -> Iterator[Incompatibili
             "lightweight-brokers",
             VoterSeverity.NO_VOTE,
             f"Lightweight brokers are registered: {listed(lightweight)}.",
-            why="they cannot follow a leader of Kafka",
+            why="they cannot follow a Kafka leader",
             remedy="stop them, and remove each with `quorate brokers unregister`",
         )
     if image.cluster.broker(node_id) is not None:
@@ -143,7 +143,7 @@ def image_findings(image: MetadataImage, node_id: int) -> Iterator[Incompatibili
             "broker-id",
             VoterSeverity.REFUSED,
             f"A broker has the node.id {node_id}.",
-            why="Quorate's controller cannot share an id with a broker, not even in place of a node in combined mode",
+            why="a Quorate controller cannot share an id with a broker, not even in place of a node in combined mode",
             remedy="give the controller an unused node.id and an address of its own",
         )
 

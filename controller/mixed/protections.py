@@ -59,7 +59,7 @@ class Rule(NamedTuple):
     """Gets the successor's value and the predecessor's, which differ."""
     code: str = LOST_PROTECTION
     """The code of the finding, if the difference blocks."""
-    remedy: str = "give it the same value in both files"
+    remedy: str = "give it the same value in both configurations"
     allows_more: Callable[[str, str], bool] = _always
     """For a blocking difference, whether the successor may allow more. Otherwise it only locks out nodes or
     clients.
@@ -126,7 +126,7 @@ _RULES: Final[Mapping[str, Rule]] = {
         "a certificate would have the rights of a second principal", _is_on, remedy="remove it"
     ),
     keys.HOST_CHECK: Rule("without it, any trusted certificate can pose as a voter's", _is_missing),
-    keys.REAUTHENTICATION: Rule("it ends the sessions of users who have lost their login", _is_higher),
+    keys.REAUTHENTICATION: Rule("it ends the sessions of users who have lost their credentials", _is_higher),
     keys.FAILURE_DELAY: Rule("it slows down the guessing of passwords", _is_lower),
     **dict.fromkeys(keys.JAVA_TLS, _OF_JAVA),
     keys.CREATION_RATE: _LIMIT._replace(

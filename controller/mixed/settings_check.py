@@ -101,7 +101,7 @@ def unless_accepted(
     if key in accepted:
         return attrs.evolve(finding, severity=VoterSeverity.WARNING, what=f"{finding.what} This is accepted.")
     if handover is Handover.MIXED_QUORUM:  # the running controller repeats that check
-        how = f"If it is intended, add {key} to {keys.ACCEPTED} in the controller's file"
+        how = f"If it is intended, add {key} to {keys.ACCEPTED} in the controller's configuration"
     else:
         how = f"If it is intended, add --accept {key}"
     return attrs.evolve(finding, remedy=f"{finding.remedy}. {how}")
@@ -191,7 +191,7 @@ def _compare(
 
 
 def _noun(settings: ComparedSettings) -> str:
-    return "Kafka's controller" if settings.is_kafka else "Quorate's controller"
+    return "Kafka controller" if settings.is_kafka else "Quorate controller"
 
 
 def _finding(who: str, difference: Difference, handover: Handover) -> Incompatibility:
@@ -243,7 +243,7 @@ def _plugin(who: str, difference: Difference, handover: Handover) -> Incompatibi
             VoterSeverity.NO_VOTE,
             what,
             why=why,
-            remedy="do without it while any voter is Kafka's",
+            remedy="do without it while any voter runs Kafka",
         )
     if is_python:
         why = "what two classes decide cannot be compared"
@@ -251,11 +251,11 @@ def _plugin(who: str, difference: Difference, handover: Handover) -> Incompatibi
             "python-plugin", VoterSeverity.UNKNOWN, what, why=why, remedy="test the Python class"
         )
     if handover is Handover.MIXED_QUORUM:
-        remedy = "do without it on Kafka's controllers, or keep Quorate's controller a standby"
+        remedy = "do without it on the Kafka controllers, or keep the Quorate controller a standby"
     elif difference.key in _REPLACEABLE:
         remedy = "name a Python class that does the same"
     else:
-        remedy = "keep Kafka's controllers"
+        remedy = "keep the Kafka controllers"
     what = f"{difference.name} is {shown(difference.key, difference.old)} on {_OLD}."
     why = f"Quorate cannot run a Java class, so {DEPENDS_ON_LEADER}"
     return Incompatibility(
@@ -284,8 +284,8 @@ def _dynamic(names: Sequence[str]) -> Incompatibility:
         "dynamic-configs",
         VoterSeverity.UNKNOWN,
         f"Dynamic configs override the file of {_OLD}: {one_line(', '.join(names))}.",
-        why="Quorate takes these keys only from its file, and does not follow their changes",
-        remedy="keep the same values in the file of Quorate's controller",
+        why="Quorate takes these keys only from its configuration file, and does not follow their changes",
+        remedy="keep the same values in the Quorate controller's configuration",
     )
 
 
@@ -311,7 +311,7 @@ def _listeners(
                 "listener-name",
                 VoterSeverity.NO_VOTE,
                 f"The listener {one_line(name)} is on {_OLD}, but not on {who}.",
-                why="a broker that uses it could not reach a leader of Quorate",
+                why="a broker that uses it could not reach a Quorate leader",
                 remedy=f"add it to listeners and {_NAMES}",
             )
             yield _NAMES, finding

@@ -30,7 +30,7 @@ def lasting_obstacle(image: MetadataImage) -> str | None:
     lightweight = sorted(broker.id for broker in image.cluster.brokers.values() if broker.is_lightweight)
     if lightweight:
         return (
-            f"broker {listed(lightweight)} is lightweight, and cannot follow a leader of Kafka. Stop it, and run "
+            f"broker {listed(lightweight)} is lightweight, and cannot follow a Kafka leader. Stop it, and run "
             "`quorate brokers unregister`"
         )
     return None
@@ -86,11 +86,11 @@ class VoterAdmission:
     def _rejection(self, voter: ReplicaKey) -> RequestRejected | None:
         obstacle = lasting_obstacle(self._active.newest_image)
         if obstacle is not None:
-            why = f"Controller {voter.id} is Apache Kafka's, and cannot become a voter: {obstacle}."
+            why = f"Controller {voter.id} runs Apache Kafka, and cannot become a voter: {obstacle}."
             return RequestRejected(ErrorCode.invalid_request, why)
         if self._active.active_epoch is None or self._active.has_jobs:
             why = (
-                f"Controller {voter.id} is Apache Kafka's, and would not finish the changes of partitions that this "
+                f"Controller {voter.id} runs Apache Kafka, and would not finish the changes of partitions that this "
                 "leader is still making; nothing was changed. Try again."
             )
             return RequestRejected(ErrorCode.request_timed_out, why)
