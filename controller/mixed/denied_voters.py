@@ -87,12 +87,12 @@ class DeniedVoters:
 
     def _senders(self, request: object) -> list[int]:
         """Returns the id of the sender of an election request, if that request names this voter's directory."""
-        own = self._machine.node.voters.last.keys.get(self._config.node_id)
-        if own is None or not isinstance(request, VoteRequest | BeginQuorumEpochRequest):
+        own_key = self._machine.node.voters.last.keys.get(self._config.node_id)
+        if own_key is None or not isinstance(request, VoteRequest | BeginQuorumEpochRequest):
             return []
         return [
             partition.replica_id if isinstance(partition, VoteRequestPartitionData) else partition.leader_id
             for topic in request.topics[:1]
             for partition in topic.partitions[:1]
-            if partition.voter_directory_id == own.directory_id
+            if partition.voter_directory_id == own_key.directory_id
         ]

@@ -79,14 +79,14 @@ def settings_findings(
 
     A difference only warns if its key is in `accepted`, or is accepted by the controller's file.
     """
-    holders: dict[tuple[Incompatibility, str], list[int]] = {}
+    ids_by_finding: dict[tuple[Incompatibility, str], list[int]] = {}
     for old in predecessors:
         noun = "broker" if handover is Handover.MIGRATION else _noun(old)
         for key, finding in _compare(successor, old, handover):
             judged = unless_accepted(finding, key, {*accepted, *successor.accepted}, handover)
-            holders.setdefault((judged, noun), []).append(old.node_id)
+            ids_by_finding.setdefault((judged, noun), []).append(old.node_id)
     findings = []
-    for (finding, noun), ids in holders.items():
+    for (finding, noun), ids in ids_by_finding.items():
         named = f"{noun}{'s' if len(ids) > 1 else ''} {listed(sorted(ids))}"
         findings.append(attrs.evolve(finding, what=finding.what.replace(_OLD, named)))
     return findings
