@@ -56,9 +56,11 @@ FORMER_SPELLING: Final = FORMER_SPELLING_KEY
 TLS_VERSIONS: Final = "ssl.enabled.protocols"
 HOST_CHECK: Final = "ssl.endpoint.identification.algorithm"
 AUTHORITIES: Final = "ssl.truststore"
-"""The trusted authorities, one in a line. They are hidden until a command has read the store."""
+"""The pseudo-key for the trusted CAs, one per line. Its value is unknown until a command has read the truststore."""
 ISSUER: Final = "ssl.keystore"
-"""Who issued the certificate of a listener that only others connect to. It is hidden in the same way."""
+"""The pseudo-key for the certificate issuer of an inbound-only listener. Its value is unknown until a command has
+read the keystore.
+"""
 JAVA_TLS: Final = ("ssl.cipher.suites", "ssl.provider")
 TLS_ENGINE: Final = "ssl.engine.factory.class"
 REAUTHENTICATION: Final = "connections.max.reauth.ms"
@@ -89,7 +91,9 @@ FOR_CLIENTS: Final = (
     "delegation.token.max.lifetime.ms", "delete.topic.enable", "leader.imbalance.check.interval.seconds",
     "num.partitions", "remote.log.storage.system.enable",
 )  # fmt: skip
-"""Plain values by which a controller decides, in ZooKeeper mode too, besides the defaults of topics."""
+"""The settings, other than topic defaults, that affect how a controller treats clients. ZooKeeper mode has them
+too.
+"""
 OF_THE_QUORUM: Final = (
     "broker.session.timeout.ms", "controller.quorum.election.timeout.ms", "controller.quorum.fetch.timeout.ms",
     "unclean.leader.election.interval.ms",
@@ -103,7 +107,7 @@ _DYNAMIC: Final = "dynamic "
 """In `Texts`, the prefix of a dynamic config."""
 _TLS_IN_USE: Final = ("TLSv1.2", "TLSv1.3")
 OBSERVED_REPORT: Final = "quorate.observed.mixed.quorum"
-"""The config under which a controller of Quorate describes its `NodeReport`."""
+"""The config name under which a Quorate controller publishes its `NodeReport`."""
 
 
 @attrs.frozen(kw_only=True)
@@ -121,9 +125,9 @@ class ComparedSettings:
     node_id: int
     values: Texts = attrs.field(repr=False)
     topic_defaults: Mapping[str, str]
-    """By the topic's key; only those that differ from Kafka's defaults."""
+    """The topic defaults that differ from Kafka's, by topic config name."""
     listeners: Mapping[str, ListenerView]
-    """In the order of controller.listener.names. The voters use the first among themselves."""
+    """The listeners in the order of controller.listener.names. The voters use the first among themselves."""
     is_kafka: bool = False
     dynamic: tuple[str, ...] = ()
     """The node's keys, and the keys of topics, for which a dynamic config overrides the file."""
@@ -154,7 +158,7 @@ class ComparedSettings:
 
     @classmethod
     def of_config(cls, config: NodeConfig) -> "ComparedSettings":
-        """Returns the settings of a node of Quorate."""
+        """Returns the settings of a Quorate node."""
         return cls.of(config.node_id, file_texts(config), is_kafka=False)
 
     @property
@@ -253,7 +257,7 @@ def with_hidden_from(running: Texts, file: Texts) -> Texts:
 
 
 def described_texts(result: DescribeConfigsResult) -> Texts:
-    """Returns what a node's file sets, with the dynamic configs."""
+    """Extracts a node's static and dynamic configs from a DescribeConfigs result."""
     levels: dict[int, dict[str, str | None]] = {source: {} for source in ConfigSource}
     for config in result.configs:
         for synonym in config.synonyms:
@@ -272,7 +276,7 @@ def with_dynamic(file: Texts, *, of_cluster: Texts, of_node: Texts) -> Texts:
 
 
 def is_applied_by_kafka_alone(key: str) -> bool:
-    """Tells whether a dynamic config changes a controller of Kafka, but not one of Quorate."""
+    """Tells whether a dynamic config affects a Kafka controller but not a Quorate controller."""
     return base_name(key) in (*STORE_KEYS, *LISTENER_LIMITS, PER_ADDRESS, ADDRESS_OVERRIDES)
 
 

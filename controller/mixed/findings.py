@@ -28,7 +28,7 @@ class VoterSeverity(enum.StrEnum):
     WARNING = "warning"
     """The controller may vote, but the cluster behaves differently while it leads."""
     UNKNOWN = "unknown"
-    """Something could not be seen from outside."""
+    """The check could not be completed, for example because a value is hidden."""
 
     def forbids(self, *, voting: bool) -> bool:
         """Tells whether it rules out a voter, or a standby."""
@@ -37,7 +37,7 @@ class VoterSeverity(enum.StrEnum):
 
 @attrs.frozen
 class Incompatibility:
-    """One compatibility problem, with its severity, reason and remedy. No text contains a secret."""
+    """A problem that limits a controller's role in a quorum, with its reason and remedy. No text contains a secret."""
 
     code: str
     severity: VoterSeverity
@@ -45,7 +45,7 @@ class Incompatibility:
     why: str = attrs.field(kw_only=True)
     remedy: str = attrs.field(kw_only=True)
     allows_more: bool = attrs.field(kw_only=True, default=False, eq=False)
-    """The controller may allow what the other one denies. It is not in the document."""
+    """Whether the controller may allow what the other one denies. This field is not serialized."""
 
     def document(self) -> dict[str, Any]:
         return {

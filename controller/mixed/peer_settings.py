@@ -31,7 +31,9 @@ from quorate.metadata.server.queries.cluster import CONTROLLERS
 
 _RETRY_INTERVAL_MS: Final = 5_000
 _DRIFT_INTERVAL_MS: Final = 2_000
-"""A voter with configuration drift keeps asking, to learn which voters respond and do not yield."""
+"""The polling interval of a voter with configuration drift, which must learn which voters respond and are willing
+to lead.
+"""
 
 _log = structlog.get_logger("controller")
 
@@ -54,13 +56,15 @@ class Question:
     key: ReplicaKey
     endpoint: Endpoint | None
     occasion: object
-    """The address, registration and leadership at the time. A change calls for the next question."""
+    """The peer's address and registration, and the leader, when the request was made. A change triggers a new
+    request.
+    """
     led_epoch: Epoch | None
     ended_ms: int | None = None
 
 
 class PeerSettings:
-    """The known settings of the other controllers. At most one question to each is open."""
+    """Caches the other controllers' settings. At most one request to each is in flight."""
 
     def __init__(self, config: ControllerConfig, machine: ControllerMachine) -> None:
         self._config = config
@@ -70,7 +74,9 @@ class PeerSettings:
         self._silent: set[NodeId] = set()
         self._has_drift = False
         self.has_asked_enough = False
-        """Whether a majority has agreed, all voters are known, or each was tried: by a leader, since it won."""
+        """Whether enough voters were compared: a majority has agreed, all voters are known, or this leader has
+        tried each since its election.
+        """
 
     def settings(self) -> dict[int, ComparedSettings]:
         return {id: answer.settings for id, answer in self.answers.items() if answer.settings is not None}

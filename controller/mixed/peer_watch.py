@@ -50,7 +50,7 @@ _log = structlog.get_logger("controller")
 
 
 class MixedQuorumWatch:
-    """Keeps the findings of this controller. It has none in a quorum without Kafka's controllers."""
+    """Tracks this controller's incompatibilities with Kafka controllers. There are none in a quorum without them."""
 
     def __init__(self, config: ControllerConfig, machine: ControllerMachine, *, is_recovered: bool) -> None:
         self._config = config
@@ -63,7 +63,7 @@ class MixedQuorumWatch:
         self._advisory: list[Incompatibility] = []
         """The findings that fail neither the readiness nor the status: drift, and denied requests."""
         self._findings: list[Incompatibility] | None = None
-        """None: no controller of Kafka is known."""
+        """The current findings, or None if no Kafka controller is known."""
 
     @functools.cached_property
     def settings(self) -> ComparedSettings:
@@ -95,7 +95,7 @@ class MixedQuorumWatch:
         return [finding for finding in self._findings or () if finding.code in _OBSTACLES_TO_LEADING]
 
     def readiness(self) -> dict[str, str | None]:
-        """Returns the check `kafka`, which exists only beside Kafka's controllers."""
+        """Returns the readiness check `kafka`, which exists only if Kafka controllers are present."""
         if self._findings is None:
             return {}
         blocking = [finding.what for finding in self._findings if self._is_failure(finding)]

@@ -19,7 +19,7 @@ from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 
 _OLD: Final = "\0"
-"""Stands for the predecessors in a finding's text, until all that have this finding are known."""
+"""A placeholder for the predecessors' names in a finding's text. It is replaced once all affected nodes are known."""
 _NAMES: Final = "controller.listener.names"
 _PROTOCOLS: Final = "listener.security.protocol.map"
 _REPLACEABLE: Final = (keys.AUTHORIZER, *keys.POLICIES)

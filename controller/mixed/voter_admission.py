@@ -1,7 +1,8 @@
-"""Decides whether a controller of Apache Kafka may become a voter now (pure).
+"""Decides whether an Apache Kafka controller may become a voter now (pure).
 
-Raft adds a voter some time after the request, when it has asked for its versions. The quorum counts as mixed from the
-request on. Otherwise work in slices could begin in between, and the new voter would not finish it as a leader.
+Raft adds a voter some time after the request, once it has fetched that node's API versions. The quorum counts as
+mixed from the request on. Otherwise an incremental job could begin in between, which the new voter would not finish
+as the leader.
 """
 
 from collections.abc import Collection
@@ -19,7 +20,7 @@ _SHORTEST_WAIT_MS: Final = 30_000
 
 
 def lasting_obstacle(image: MetadataImage) -> str | None:
-    """Returns why Kafka's controllers would not arrive at this image, or could not lead this cluster."""
+    """Returns why Kafka controllers could not replay this log or lead this cluster, or None."""
     if image.recoveries:
         return (
             "this quorum was recovered or restored, and Kafka does not know the recovery id of its log. "
@@ -77,7 +78,7 @@ class VoterAdmission:
         return rejection.message
 
     def joining(self, kafka_replicas: Collection[ReplicaKey], now_ms: int) -> frozenset[NodeId]:
-        """Returns the controllers of Kafka that Raft may add at any moment."""
+        """Returns the Kafka controllers that Raft may add at any moment."""
         requested = [key for key, end_ms in self._asked_until_ms.items() if now_ms < end_ms]
         return frozenset(
             [key.id for key in requested if key in kafka_replicas and key not in self._unchecked]

@@ -34,7 +34,7 @@ _DENIED_PAUSE_S: Final = 300.0
 
 
 def follows_kafka(machine: ControllerMachine) -> bool:
-    """Tells whether this controller hears from a leader that is Kafka's."""
+    """Tells whether this controller is following a Kafka leader."""
     node = machine.node
     if machine.image.offset < 0 or node.readiness()["quorum"] is not None:
         return False
@@ -103,7 +103,9 @@ class VoterMetrics:
 
 
 def reported_samples(report: DescribeQuorumResponsePartitionData, led_s: float) -> Iterator[Sample]:
-    """Yields the lag and the silence of each following voter. One that has never fetched is silent for `led_s`."""
+    """Yields each follower's lag and time since its last fetch. That time is `led_s` for one that has never
+    fetched.
+    """
     voters = {voter.replica_id: voter for voter in report.current_voters}
     leader = voters.pop(report.leader_id, None)
     if leader is None:
