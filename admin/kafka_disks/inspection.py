@@ -55,9 +55,9 @@ class ReplicaReader:
                 except Unreadable as error:
                     self.blockers.append(log_dirs.unreadable(error))
                 advance(index + 1)
-        if old_format_count := sum(replica.message_format in (0, 1) for replica in replicas):
+        if legacy_count := sum(replica.message_format in (0, 1) for replica in replicas):
             self.warnings.append(
-                f"{directory.path} has {plural(old_format_count, 'replica')} with messages of format v0 or v1. They stay "
+                f"{directory.path} has {plural(legacy_count, 'replica')} with messages of format v0 or v1. They stay "
                 "readable; new ones get v2, which clients before Kafka 0.11 do not know"
             )
         return DirectoryInventory(

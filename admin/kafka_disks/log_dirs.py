@@ -2,7 +2,7 @@
 
 meta.properties          the broker's id; version 0 in ZooKeeper mode, 1 in KRaft mode
 .lock                    a running broker holds an fcntl lock on it
-.kafka_cleanshutdown     the broker stopped in order
+.kafka_cleanshutdown     the broker shut down cleanly
 TOPIC-N                  a replica
 TOPIC-N.HEX-future       a replica that is being copied from another log directory
 TOPIC-N.HEX-delete       a deleted replica; the next start removes it

@@ -8,7 +8,7 @@
     partition.metadata        the topic id
 
 The end of a log is the one that Kafka will find at its next start: after an unclean stop it checks all segments from
-the recovery point on, and cuts the log at the first batch that is not intact.
+the recovery point on, and truncates the log at the first batch that is not intact.
 """
 
 import bisect

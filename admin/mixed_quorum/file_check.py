@@ -316,8 +316,8 @@ def _drift_findings(replaced: DescribedNode, rest: Sequence[DescribedNode]) -> l
             VoterSeverity.NO_VOTE,
             f"Without voter {replaced.node_id}, only voters with configuration drift would be left. {differences}",
             why="the next leader would apply those settings, or refuse to serve if it cannot enforce the ACLs",
-            remedy=f"keep voter {replaced.node_id} running. First correct the other voters' configs, or name these keys "
-            f"in their {ACCEPTED}, and restart them in turn",
+            remedy=f"keep voter {replaced.node_id} running. First correct the other voters' configurations, or "
+            f"name these keys in their {ACCEPTED}, and restart them in turn",
         )
     ]
 

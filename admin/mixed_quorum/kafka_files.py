@@ -62,7 +62,7 @@ class KafkaFile:
         """Returns the entries of a comma-separated setting.
 
         Raises:
-            Refused: its value is not at hand.
+            Refused: its value is not available.
         """
         text = self.texts.get(key, "")
         if text is None:

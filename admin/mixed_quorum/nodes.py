@@ -152,7 +152,8 @@ def id_and_address_findings(
         yield Incompatibility(
             "new-address",
             VoterSeverity.WARNING,
-            f"Voter {node_id} is at {Address(voter_endpoint.host, voter_endpoint.port)}, and its replacement advertises {address}.",
+            f"Voter {node_id} is at {Address(voter_endpoint.host, voter_endpoint.port)}, "
+            f"and its replacement advertises {address}.",
             why="Kafka brokers look for a new leader only at their bootstrap servers",
             remedy=f"put {voter_endpoint} into advertised.listeners, or add the new address to "
             "controller.quorum.bootstrap.servers of all nodes. A standby needs an unused node.id",

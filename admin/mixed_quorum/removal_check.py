@@ -3,7 +3,7 @@
 Kafka brokers look for a leader only at their bootstrap servers. A Kafka controller with auto-join asks for a vote
 whenever it has none, and first removes a voter that has its id. `quorum_voters.check_majority` counts the majority.
 
-Only a harm that is certain refuses the removal. An unknown server may be a load balancer, so it is asked who it is,
+Only a certain problem blocks the removal. An unknown server may be a load balancer, so it is asked who it is,
 and gives a warning unless a remaining voter responds there.
 """
 
@@ -91,7 +91,7 @@ async def check_removal(
     """Returns the warnings for the steps that remove a voter, or replace it.
 
     Raises:
-        Refused: a harm is certain, and `force` is not set.
+        Refused: a problem is certain, and `force` is not set.
     """
     removed = next((step.key for step in steps if not step.adds), None)
     if removed is None or report.is_ensemble:
@@ -269,7 +269,8 @@ async def _brokers(
     if not unresponsive_ids:
         return combined | brokers, []
     unasked = _Harm(
-        what=f"The bootstrap servers of node {listed(unresponsive_ids)} were not checked: this client cannot ask for them.",
+        what=f"The bootstrap servers of node {listed(unresponsive_ids)} were not checked: "
+        "this client cannot ask for them.",
         remedy=f"make sure that {_SERVERS} of each broker names a remaining voter",
     )
     return combined | brokers, [unasked]

@@ -6,7 +6,7 @@
     verify    once               manifest and new cluster   -> differences
     undelete  each broker host   if retention has differed  -> the segments that it has removed
     repair    each broker host   after an early start       -> the replicas that it has emptied
-    revert    the way back
+    revert    the rollback
 
 `formats` has the manifest, and `admin/kafka_disks/` reads the disks.
 No step writes to a segment, and every step can be repeated.

@@ -244,8 +244,8 @@ class _Draft:
             self.values[new_key] = self.values.pop(key)
             self.changes[key] = Change(action="renamed", key=key, new_key=new_key, why=why)
 
-    def block(self, code: str, words: str, remedy: str) -> None:
-        self.blockers.append(host_blocker(code=code, path=self.path, message=words, remedy=remedy))
+    def block(self, code: str, message: str, remedy: str) -> None:
+        self.blockers.append(host_blocker(code=code, path=self.path, message=message, remedy=remedy))
 
     def items(self, key: str) -> list[str]:
         return [item.strip() for item in self.values.get(key, "").split(",") if item.strip()]
@@ -458,7 +458,8 @@ def _notices(draft: _Draft, manifest: Manifest, secrets: Sequence[str]) -> Itera
     if values.get(_AUTHORIZER):
         yield "The broker's principal on the controllers' listener must be a super user, or have CLUSTER_ACTION."
     listener = values["controller.listener.names"].partition(",")[0].strip().lower()
-    jaas_key = f"listener.name.{listener}.{values.get('sasl.mechanism.controller.protocol', '').lower()}.sasl.jaas.config"
+    mechanism = values.get("sasl.mechanism.controller.protocol", "").lower()
+    jaas_key = f"listener.name.{listener}.{mechanism}.sasl.jaas.config"
     if f"{listener}:sasl" in values.get(_MAP, "").lower() and jaas_key not in values:
         yield f"The login to the controllers must be in the JAAS file, in KafkaServer or {listener}.KafkaServer."
     if any("file.delete.delay.ms" in topic.configs for topic in manifest.topics.values()):

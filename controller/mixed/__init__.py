@@ -4,12 +4,12 @@ findings.py             what the log rules out; read it first
 compared_settings.py    the settings by which a controller of either kind decides
 protections.py          which differences in them block
 settings_check.py       their comparison, which the import and the migrations use too
-denied_voters.py        notices that Kafka's voters lack a permission here
+denied_voters.py        notices that Kafka voters lack a permission here
 peer_settings.py        asks the other controllers for their settings
 peer_watch.py           applies these rules while the controller runs, and reports the result
-voter_admission.py      whether one of Kafka's controllers may become a voter now
+voter_admission.py      whether a Kafka controller may become a voter now
 standby.py              keeps a standby from being counted as a voter
 
-`admin/mixed_quorum/` applies the same rules before a controller joins. Kafka's form of the log is served by
+`admin/mixed_quorum/` applies the same rules before a controller joins. Kafka's record format is served by
 `metadata/server/kafka_brokers/`, and followed by `metadata/server/kafka_controllers/`.
 """

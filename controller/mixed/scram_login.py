@@ -18,6 +18,7 @@ SCRAM_LOGIN: Final = Incompatibility(
     "could not elect a leader",
     remedy="for a vote, use certificates, or PLAIN over TLS in sasl.mechanism.controller.protocol",
 )
+"""Commands compare this with the reports of earlier releases, so its texts must not change."""
 
 
 def check_voter_authentication(config: ControllerConfig) -> None:

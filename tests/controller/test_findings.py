@@ -123,7 +123,7 @@ def test_heartbeats_that_are_rarer_than_the_session_are_reported_with_the_keys(
         f"Broker 1 is fenced again and again: its heartbeats arrive {gaps_ms[0]} ms apart"
     )
     assert "Lower broker.heartbeat.interval.ms" in found.text
-    assert "raise broker.session.timeout.ms in the controllers' files" in found.text
+    assert "raise broker.session.timeout.ms on the controllers" in found.text
 
 
 @pytest.mark.parametrize(

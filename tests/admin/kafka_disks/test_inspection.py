@@ -71,7 +71,7 @@ def test_inspect_ends_before_a_torn_or_damaged_batch(host, last):
         found = host.inspect()
 
         assert found.inventory.directories[0].replicas == (Replica("t", 0, None, 0, 3, -1, 2),)
-        assert any("will cut the log at offset 3" in warning for warning in found.warnings)
+        assert any("will truncate the log at offset 3" in warning for warning in found.warnings)
 
 
 def test_an_unclean_stop_is_a_warning_and_checks_all_from_the_recovery_point(host):

@@ -44,7 +44,7 @@ async def test_a_file_that_is_written_from_kafkas_passes_and_a_difference_is_a_w
 
     assert (code, codes(document)) == (0, [("setting-differs", "warning")])
     assert document["findings"][0]["what"] == (
-        "num.partitions is 3 on Quorate's controller 70, and 5 on Kafka's controller 70."
+        "num.partitions is 3 on Quorate controller 70, and 5 on Kafka controller 70."
     )
     assert (document["replaces_voter"], document["can_vote"]) == (True, True)
     check_documented("quorum check-controller", document)

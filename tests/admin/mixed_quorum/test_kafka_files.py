@@ -100,7 +100,7 @@ def test_a_provided_secret_is_compared_by_its_value_and_written_as_its_placehold
 
 @pytest.mark.parametrize("more", ["process.roles=broker", "node.id=three", "controller.listener.names="])
 def test_a_file_that_is_not_a_controllers_is_refused(tmp_path, more):
-    with pytest.raises(Refused, match="not the file of one of Kafka's controllers"):
+    with pytest.raises(Refused, match="not the configuration of a Kafka controller"):
         kafka_file(tmp_path, more)
 
 

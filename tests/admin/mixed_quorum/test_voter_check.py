@@ -61,9 +61,7 @@ async def test_replace_adds_the_unregistered_controller_with_all_listeners_and_w
         (5, "observer", "quorate"),
     ]
     assert ran.code == 0, ran.err
-    assert (
-        "warning: num.partitions is 1 on Quorate's controller 5, and 3 on Kafka's controller 70." in ran.err
-    )
+    assert "warning: num.partitions is 1 on Quorate controller 5, and 3 on Kafka controller 70." in ran.err
     removal, addition = kafka.changes
     assert isinstance(removal, raft.RemoveRaftVoterRequest)
     assert (removal.voter_directory_id, addition.voter_directory_id) == (FORMER_DIRECTORY, directory_id)
@@ -76,7 +74,7 @@ async def test_replace_changes_nothing_if_a_finding_rules_out_the_vote(run, tmp_
         ran = await run_beside(run, *REPLACE, kafka.address)
 
     assert (ran.code, kafka.changes) == (1, [])
-    assert "create.topic.policy.class.name is com.example.Policy on Kafka's controller 70" in ran.err
+    assert "create.topic.policy.class.name is com.example.Policy on Kafka controller 70" in ran.err
 
 
 async def test_replace_keeps_the_former_voter_until_the_new_one_has_caught_up(run, tmp_path):
@@ -199,8 +197,8 @@ async def test_a_controller_that_denies_kafkas_voters_says_so_and_gets_no_vote(r
         await page_with(port, "/metrics", 'mixed_quorum_findings{effect="no-vote"} 1')
 
     assert (before.code, after.code, kafka.changes) == (1, 1, [])
-    assert "Controller 5 denies the requests of this client, which Kafka's controllers admit" in before.err
-    assert "Controller 5 denies the requests of Kafka's voters" in after.err
+    assert "Controller 5 denies the requests of this client, which Kafka controllers admit" in before.err
+    assert "Controller 5 denies the requests of Kafka voters" in after.err
     assert not after_a_stranger.denies_voters
     voter = Replica(
         id=5, role="voter", address=str(address), directory_id=after_the_leader.replica_directory_id

@@ -90,5 +90,5 @@ async def test_a_directory_among_partitions_and_another_voters_address_are_found
         ran = await run_beside(run, *CHECK, tmp_path / FILE, *source, *place)
 
     assert ran.code == 10
-    assert "inside a log directory of Kafka's broker" in ran.out
+    assert "inside a log directory of the Kafka broker" in ran.out
     assert "the address of voter 70" in ran.out

@@ -88,7 +88,7 @@ def test_a_finding_names_all_controllers_that_it_holds_for():
 
     (finding,) = settings_findings(settings(3, {}), kafkas)
 
-    assert finding.what == "num.partitions is 1 on Quorate's controller 3, and 2 on Kafka's controllers 1, 4."
+    assert finding.what == "num.partitions is 1 on Quorate controller 3, and 2 on Kafka controllers 1, 4."
 
 
 def test_a_report_arrives_whole_except_for_its_secrets():

@@ -131,7 +131,7 @@ async def test_run_copies_nothing_while_any_voter_loses_a_protection_that_is_not
     status = json.loads(refused.out)
     assert (refused.code, status["copied"]) == (1, None)
     assert [one["words"].partition(",")[0] for one in status["blockers"]] == [
-        f"{DELETION} is true on Quorate's controller {node.id}" for node in nodes
+        f"{DELETION} is true on Quorate controller {node.id}" for node in nodes
     ]
     assert (accepted.code, json.loads(accepted.out)["state"]) == (0, "DUAL_WRITE")
-    assert "num.partitions is 1 on Quorate's controller 3000, and 3 on broker" in accepted.err
+    assert "num.partitions is 1 on Quorate controller 3000, and 3 on broker" in accepted.err
