@@ -81,8 +81,7 @@ def lock(
         ),
     ] = None,
     identifier: Annotated[
-        str | None,
-        typer.Option(metavar="TEXT", help="The holder's znode data. Default: HOST:PID."),
+        str | None, typer.Option(metavar="TEXT", help="The znode's data. Default: HOST:PID.")
     ] = None,
     zookeeper: ZooKeeperOption = None,
     timeout: ConnectTimeoutOption = None,

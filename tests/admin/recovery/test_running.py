@@ -39,7 +39,7 @@ def test_contradicting_options_are_refused(site):
 
     assert "is ahead" in site.recover_running(older, "--from", older, code=1)["what"]
     assert "and as lost" in site.recover_running("--absent-broker", 3, "--lost-broker", 3, code=1)["what"]
-    assert "neither --inventory" in site.recover_running(*site.inventories(1), code=2)["what"]
+    assert "cannot be combined with --inventory" in site.recover_running(*site.inventories(1), code=2)["what"]
     assert "needs --inventory" in site.restore("--absent-broker", 3, code=2)["what"]
 
 

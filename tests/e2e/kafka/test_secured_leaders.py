@@ -146,7 +146,7 @@ async def test_the_commands_move_leaders_with_a_login_and_the_documented_acls(tm
         await expect(cluster, "long", "leader_id", [101])
 
         refused = (await cluster.run_as(ADMIN, "brokers wait --id 101 --elect --timeout 60")).checked(1)
-        assert "The login failed at the brokers" in refused.output
+        assert "Authentication failed at the brokers" in refused.output
 
         await recover_the_longest_log(cluster)
 

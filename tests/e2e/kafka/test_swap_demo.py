@@ -14,6 +14,6 @@ def test_demo_swaps_all_voters_rolls_back_and_loses_nothing(tmp_path):
     done = quorate("demo", "--kafka", "4.4.0", env={"TMPDIR": str(tmp_path)}, within_s=1800)
 
     assert done.code == 0, done.out + done.err
-    assert (done.out.count("is Quorate's."), done.out.count("is Kafka's again.")) == (3, 3)
+    assert (done.out.count("runs Quorate."), done.out.count("runs Kafka again.")) == (3, 3)
     assert "topics are there. No broker was restarted." in done.out
     assert not list(tmp_path.glob("quorate-*"))

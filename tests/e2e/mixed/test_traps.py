@@ -51,7 +51,7 @@ async def hold_election_with_wrong_super_users(quorum: OneVoter) -> None:
         options = (*manual.reach(quorum.cluster), "--timeout", "20")
         status = await quorum.cluster.try_quorate("quorum", "status", *options)
         assert status.code != 0
-        assert "it denies the requests of Kafka's voters" in status.output
+        assert "it denies the requests of Kafka voters" in status.output
 
 
 async def denies(quorum: OneVoter) -> bool:

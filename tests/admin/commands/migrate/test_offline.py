@@ -233,7 +233,7 @@ def test_revert_releases_the_claim_unless_the_new_cluster_has_started(run, conve
     host.start_in_kraft_mode()
     refused = run(revert)
     assert (refused.code, "has started in KRaft mode" in refused.err) == (1, True)
-    assert "does not learn of these disks" in run(f"migrate offline revert {host.config}").err
+    assert "cannot be reported to the claim" in run(f"migrate offline revert {host.config}").err
     assert "has started in KRaft mode" in run(revert).err
     for path in host.root.glob("*/quorate-offline.reverted"):
         path.unlink()
