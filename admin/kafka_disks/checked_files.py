@@ -58,7 +58,7 @@ def read_checked(path: pathlib.Path, noun: str, kind: type[_T], command: str) ->
             raise Mismatch(f"it is larger than {_MAX_BYTES:,} bytes")
         decoded: _T = decoder(cast(Hashable, kind))(_content(json.loads(data), noun))
     except Mismatch as error:
-        location = f"content{error.place}: " if error.place else ""
+        location = f"content{error.json_path}: " if error.json_path else ""
         raise invalid_file(path, noun, command, location + error.why) from None
     except (ValueError, RecursionError) as error:
         raise invalid_file(path, noun, command, f"it is not JSON, or it is truncated ({error})") from None

@@ -27,10 +27,10 @@ class Mismatch(ValueError):
     def __init__(self, why: str) -> None:
         super().__init__(why)
         self.why = why
-        self.place = ""
+        self.json_path = ""
 
     def within(self, step: str) -> "Mismatch":
-        self.place = step + self.place
+        self.json_path = step + self.json_path
         return self
 
 

@@ -264,7 +264,7 @@ def _member(document: Any, name: str, kind: Any) -> Any:
     try:
         return decoder(kind)(document[name])
     except Mismatch as error:
-        raise ValueError(f"{name}{error.place}: {error.why}") from None
+        raise ValueError(f"{name}{error.json_path}: {error.why}") from None
 
 
 def _parse(document: Any) -> MoveState:
