@@ -137,7 +137,7 @@ class Forwarder:
     def _carry_out(self, effect: Effect) -> None:
         match effect:
             case Send():
-                self._senders[effect.lane].send(
+                self._senders[effect.channel].send(
                     effect.controller.endpoint,
                     effect.envelope,
                     self._outcome_of(effect.attempt),

@@ -131,7 +131,7 @@ class Send:
 
     attempt: Attempt
     controller: Controller
-    lane: int
+    channel: int
     envelope: EnvelopeRequest
     timeout_ms: int
 
@@ -382,7 +382,7 @@ class Forwarding:
                 Send(
                     attempt=attempt,
                     controller=self._controller,
-                    lane=self._channels.channel_of(request.principal),
+                    channel=self._channels.channel_of(request.principal),
                     envelope=request.submitted.envelope,
                     timeout_ms=request.submitted.deadline_ms - now_ms,
                 )

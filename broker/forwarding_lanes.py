@@ -48,7 +48,7 @@ class _Channel:
 class _Share:
     """The requests of one principal."""
 
-    lane: _Channel
+    channel: _Channel
     requests: int = 0
     waiting: Waiting = attrs.field(factory=Waiting)
     queued: set[Ticket] = attrs.field(factory=set)
@@ -80,12 +80,12 @@ class Channels:
             self._shares[principal] = _Share(min(self._channels, key=lambda channel: channel.requests))
         share = self._shares[principal]
         share.requests += 1
-        share.lane.requests += 1
+        share.channel.requests += 1
 
     def release(self, principal: Principal) -> None:
         share = self._shares[principal]
         share.requests -= 1
-        share.lane.requests -= 1
+        share.channel.requests -= 1
         if share.requests == 0:
             del self._shares[principal]
 
@@ -103,14 +103,14 @@ class Channels:
         share = self._shares[principal]
         share.queued.add(ticket)
         heapq.heappush(share.order, ticket)
-        share.lane.turns.setdefault(principal)
+        share.channel.turns.setdefault(principal)
 
     def withdraw(self, principal: Principal, ticket: Ticket) -> None:
         """Removes a queued request that will not be sent."""
         share = self._shares[principal]
         share.queued.remove(ticket)
         if not share.queued:
-            del share.lane.turns[principal]
+            del share.channel.turns[principal]
         if len(share.order) > 2 * len(share.queued) + _MAX_WITHDRAWN:
             share.order = sorted(share.queued)
 
@@ -135,7 +135,7 @@ class Channels:
         return ticket
 
     def end_flight(self, principal: Principal) -> None:
-        self._shares[principal].lane.in_flight -= 1
+        self._shares[principal].channel.in_flight -= 1
 
     def channel_of(self, principal: Principal) -> int:
-        return self._shares[principal].lane.number
+        return self._shares[principal].channel.number

@@ -86,13 +86,13 @@ class _Channel:
 
 
 class _Forwarding(NamedTuple):
-    lane: _Channel
+    channel: _Channel
     forward: Forward
     on_result: OnResult
 
 
 class _Probe(NamedTuple):
-    lane: _Channel
+    channel: _Channel
     leader: LeaderAndEpoch
 
 
@@ -184,8 +184,8 @@ class ForwardLinks:
     # ---- requests ------------------------------------------------------------------------------------
 
     def _submit(self, pending: _Forwarding | _Probe) -> None:
-        pending.lane.unanswered += 1
-        self.pool.send(pending.lane.destination, pending)
+        pending.channel.unanswered += 1
+        self.pool.send(pending.channel.destination, pending)
 
     async def _connect(self, destination: _Destination, timeout_ms: int) -> Connection:
         address = Address(destination.endpoint.host, destination.endpoint.port)
@@ -201,12 +201,12 @@ class ForwardLinks:
     def _send_probe(self, connection: Connection, probe: _Probe) -> None:
         def on_response(response: DescribeMemberResponse | Failure) -> None:
             if isinstance(response, Failure):
-                probe.lane.on_result(response.text)
+                probe.channel.on_result(response.text)
             elif response.member_id != probe.leader.leader_id:
-                probe.lane.on_result(f"member {response.member_id} has its address")
+                probe.channel.on_result(f"member {response.member_id} has its address")
                 connection.pass_over()
             else:
-                probe.lane.on_result(None)
+                probe.channel.on_result(None)
 
         request = DescribeMemberRequest(member_id=self._config.member_id)
         connection.send(request, on_response, timeout_ms=self._timeout_ms)
@@ -245,7 +245,7 @@ def _kind_of(forward: Forward) -> _Kind:
 
 def _fail(pending: _Forwarding | _Probe, failure: Failure) -> None:
     """Fails a request for which no connection could be opened."""
-    pending.lane.on_result(failure.text)
+    pending.channel.on_result(failure.text)
     if isinstance(pending, _Forwarding):
         pending.on_result(_result_of(failure))
 

@@ -15,7 +15,7 @@ __all__ = [
     "ErrorCode",
     "FatalError",
     "InvariantViolated",
-    "LogSetBack",
+    "LogReverted",
     "RemoteProtocolError",
     "RequestRejected",
     "UnreadableLog",
@@ -181,7 +181,7 @@ class CannotReplay(InvariantViolated):
     """A committed record or a snapshot cannot be decoded or replayed. Only a standby controller survives it."""
 
 
-class LogSetBack(InvariantViolated):
+class LogReverted(InvariantViolated):
     """Raised when this node's log contradicts the quorum's, for example after disks were reverted.
 
     `raft.core.set_back` has the rules.

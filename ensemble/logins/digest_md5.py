@@ -28,7 +28,7 @@ _AUTHENTICATION_ONLY: Final = b"auth"
 """The only quality of protection (`qop`) that is offered: later messages are neither signed nor encrypted."""
 
 
-class LoginFailed(Exception):
+class AuthenticationFailed(Exception):
     """The client failed to authenticate. The message is for the member's log, and is not sent to the client."""
 
 
@@ -52,7 +52,7 @@ class DigestLogin:
         As in ZooKeeper, a user who asks to act as another one (authzid) gets its own identity.
 
         Raises:
-            LoginFailed: the response is malformed or wrong.
+            AuthenticationFailed: the response is malformed or wrong.
         """
         directives = _parse_directives(response)
         self._check_answers_challenge(directives)
@@ -67,19 +67,19 @@ class DigestLogin:
             is_right = hmac.compare_digest(expected, directives["response"])
             if is_right and user in users:
                 return user, b"rspauth=" + _proof(secret, directives, b"")
-        raise LoginFailed(f"the user {user!r:.100} is unknown, or the password is wrong")
+        raise AuthenticationFailed(f"the user {user!r:.100} is unknown, or the password is wrong")
 
     def _check_answers_challenge(self, directives: Mapping[str, bytes]) -> None:
-        """Raises LoginFailed for a response that is incomplete, replayed, or meant for another service."""
+        """Raises AuthenticationFailed for a response that is incomplete, replayed, or meant for another service."""
         missing = [name for name in _REQUIRED_DIRECTIVES if name not in directives]
         if missing:
-            raise LoginFailed(f"the response lacks {', '.join(missing)}; only DIGEST-MD5 is offered")
+            raise AuthenticationFailed(f"the response lacks {', '.join(missing)}; only DIGEST-MD5 is offered")
         is_fresh = directives["nonce"] == self._nonce and directives["nc"] == _FIRST_USE
         protection = directives.get("qop", _AUTHENTICATION_ONLY)
         if not is_fresh or protection != _AUTHENTICATION_ONLY:
-            raise LoginFailed("the response does not answer this challenge")
+            raise AuthenticationFailed("the response does not answer this challenge")
         if directives.get("realm") != self._realm or directives["digest-uri"].lower() != self._uri:
-            raise LoginFailed(
+            raise AuthenticationFailed(
                 f"the realm must be {self._realm.decode()}, and service/host must be {self._uri.decode()}"
             )
 
@@ -104,7 +104,7 @@ class DigestExchange:
 def _parse_directives(response: bytes) -> dict[str, bytes]:
     """Returns the values by their names in lower case. A name that is given twice makes the response malformed."""
     if len(response) > _MAX_RESPONSE_BYTES:
-        raise LoginFailed(f"the response has more than {_MAX_RESPONSE_BYTES} bytes")
+        raise AuthenticationFailed(f"the response has more than {_MAX_RESPONSE_BYTES} bytes")
     directives: dict[str, bytes] = {}
     position = 0
     while position < len(response):
@@ -122,8 +122,8 @@ def _parse_directives(response: bytes) -> dict[str, bytes]:
     return directives
 
 
-def _malformed(position: int) -> LoginFailed:
-    return LoginFailed(f"the response is malformed at byte {position}; only DIGEST-MD5 is offered")
+def _malformed(position: int) -> AuthenticationFailed:
+    return AuthenticationFailed(f"the response is malformed at byte {position}; only DIGEST-MD5 is offered")
 
 
 def _proof(secret: bytes, directives: Mapping[str, bytes], method: bytes) -> bytes:

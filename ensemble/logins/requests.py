@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from quorate.ensemble.connection import Connection, SaslExchange
-from quorate.ensemble.logins.digest_md5 import DigestExchange, LoginFailed
+from quorate.ensemble.logins.digest_md5 import DigestExchange, AuthenticationFailed
 from quorate.ensemble.logins.kerberos import KerberosExchange
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
@@ -106,9 +106,9 @@ class Authenticator:
         connection.login = None  # A challenge is good for one attempt.
         try:
             if _has_scheme(connection, ["sasl"]):
-                raise LoginFailed("it has already authenticated")
+                raise AuthenticationFailed("it has already authenticated")
             reply = exchange.respond(token)
-        except (LoginFailed, KerberosError) as error:
+        except (AuthenticationFailed, KerberosError) as error:
             if self._settings.allows_failed_sasl and "sasl" not in self._settings.required_schemes:
                 self._output.warn(_AUTH_IGNORED, connection, why=str(error))
                 return [messages.write_token(xid, 0, None)]

@@ -33,7 +33,7 @@ from quorate.metadata.network.connection import (
     FailureKind,
     connect,
 )
-from quorate.metadata.network.failures import LoginFailed
+from quorate.metadata.network.failures import AuthenticationFailed
 from quorate.metadata.network.own_cluster import OwnCluster
 from quorate.metadata.protocol.cluster import DescribeClusterRequest, MetadataRequest
 from quorate.metadata.protocol.table import APIS, reports_not_controller
@@ -446,7 +446,7 @@ class ClusterClient:
                         if self._own is not None:  # a node of another cluster must not hide the others
                             self._own.on_silence(address)
                             self.ask_last(address)
-                        raise LoginFailed(address, error) from None
+                        raise AuthenticationFailed(address, error) from None
                     return None
                 self._connections[address] = connection
                 self._nursery.start_soon(connection.run)

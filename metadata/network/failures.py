@@ -83,7 +83,7 @@ class CallFailed(ExplainedError):
         self.failure = failure
 
 
-class LoginFailed(CallFailed):
+class AuthenticationFailed(CallFailed):
     """A call failed in authentication or the TLS handshake. A node that only disconnects may be full or restarting."""
 
     def __init__(self, address: Address, cause: ConnectFailed) -> None:

@@ -17,7 +17,7 @@ import structlog
 import trio
 
 from quorate.metadata.clock import now_ms, wall_ms
-from quorate.metadata.errors import LogSetBack
+from quorate.metadata.errors import LogReverted
 from quorate.metadata.explained import ExplainedError
 from quorate.metadata.ids import Endpoint, ReplicaKey, quorum_name, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage
@@ -166,15 +166,15 @@ async def restart_after_recovery(
 
 @contextlib.contextmanager
 def explaining_set_back(directory: Path, rejoin: str) -> Iterator[None]:
-    """Turns the core's `LogSetBack` into an error for operators. `rejoin`: how this node gets the quorum's log.
+    """Turns the core's `LogReverted` into an error for operators. `rejoin`: how this node gets the quorum's log.
 
     Raises:
         StorageRefused: the node in the block has found that its log contradicts the quorum's.
     """
     try:
         yield
-    except (LogSetBack, ExceptionGroup) as error:
-        reverted = error.subgroup(LogSetBack) if isinstance(error, ExceptionGroup) else error
+    except (LogReverted, ExceptionGroup) as error:
+        reverted = error.subgroup(LogReverted) if isinstance(error, ExceptionGroup) else error
         if reverted is None:
             raise
         raise StorageRefused(

@@ -574,8 +574,8 @@ def test_a_principal_is_not_sent_behind_the_envelopes_of_a_busy_one() -> None:
 
     send = _send(forwarder.step(_submit(300, principal="alice"), 0))
 
-    assert [one.lane for one in in_flight] == [0] * MAX_IN_FLIGHT
-    assert send.lane == 1
+    assert [one.channel for one in in_flight] == [0] * MAX_IN_FLIGHT
+    assert send.channel == 1
 
 
 def test_principals_that_share_a_lane_take_turns_and_keep_their_order() -> None:

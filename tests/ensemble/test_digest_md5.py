@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.ensemble.logins.digest_md5 import DigestLogin, LoginFailed
+from quorate.ensemble.logins.digest_md5 import DigestLogin, AuthenticationFailed
 from quorate.ensemble.settings import MemberSettings
 from tests.ensemble.memory_rig import MemoryRig
 from tests.rigs.zookeeper_requests import sasl
@@ -40,13 +40,13 @@ def test_example_of_the_rfc_is_accepted_and_answered() -> None:
     ids=range(9),
 )
 def test_bad_response_is_refused_with_its_reason(right: bytes, wrong: bytes, why: str) -> None:
-    with pytest.raises(LoginFailed, match=why):
+    with pytest.raises(AuthenticationFailed, match=why):
         DigestLogin(NONCE, *SERVER).verify(RESPONSE.replace(right, wrong), USERS)
 
 
 def test_every_cut_response_is_refused() -> None:
     for end in range(len(RESPONSE) - len(b",qop=auth")):
-        with pytest.raises(LoginFailed):
+        with pytest.raises(AuthenticationFailed):
             DigestLogin(NONCE, *SERVER).verify(RESPONSE[:end], USERS)
 
 

@@ -11,7 +11,7 @@ import pytest
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
 from quorate.lab.sim.world import World
-from quorate.metadata.errors import LogSetBack
+from quorate.metadata.errors import LogReverted
 from quorate.metadata.raft.core.events import RetentionReached
 from tests.rigs.sizes import size
 
@@ -31,7 +31,7 @@ class SetBack:
     def _run(self, node: SimNode, run: Callable, action: Callable[[], None]) -> None:
         try:
             run(action)
-        except LogSetBack as found:
+        except LogReverted as found:
             self.stopped[node.id] = str(found)
             node.exit()
 

@@ -19,7 +19,7 @@ Writes: `elections_lost`, `handed_over`, `high_watermark`, `role`.
 
 from typing import Final
 
-from quorate.metadata.errors import ErrorCode, LogSetBack, check
+from quorate.metadata.errors import ErrorCode, LogReverted, check
 from quorate.metadata.ids import Endpoint, Epoch, NodeId, ReplicaKey
 from quorate.metadata.raft.core import addresses, duplicates, replication, resignation, takeover
 from quorate.metadata.raft.core.effects import Peer
@@ -475,7 +475,7 @@ def observe(core: CoreState, hint: LeaderAndEpoch, now_ms: int) -> None:
         return
     leader_id = None if hint.leader_id == core.id else hint.leader_id
     if hint.epoch == election.epoch and leader_id is not None and election.leader_id not in (None, leader_id):
-        raise LogSetBack(
+        raise LogReverted(
             f"there were two leaders in epoch {election.epoch}: {election.leader_id} earlier, and now {leader_id}"
         )
     endpoint = _endpoint_of(core, leader_id, hint.endpoint)

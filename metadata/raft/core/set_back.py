@@ -21,7 +21,7 @@ from typing import Final
 
 import attrs
 
-from quorate.metadata.errors import ErrorCode, LogSetBack
+from quorate.metadata.errors import ErrorCode, LogReverted
 from quorate.metadata.ids import FIRST_OFFSET, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core import read_index
 from quorate.metadata.raft.core.effects import Peer
@@ -102,7 +102,7 @@ def _rejection(core: CoreState, role: Leader) -> FetchResponse:
 
 
 def _reject(core: CoreState, role: Leader, request: FetchRequest) -> None:
-    """Records a replica with a conflicting log. Raises LogSetBack if too few voters are left for a first commit."""
+    """Records a replica with a conflicting log. Raises LogReverted if too few voters are left for a first commit."""
     core.warn_once(f"does not serve node {request.replica.id}: its log has other records. {_SEE}")
     voters = core.voters
     if role.high_watermark_known or request.replica.id == core.id or not voters.contains(request.replica):
@@ -110,7 +110,7 @@ def _reject(core: CoreState, role: Leader, request: FetchRequest) -> None:
     role.other_logs.add(request.replica.id)
     if len(voters) - len(role.other_logs) < voters.majority:
         others = ", ".join(map(str, sorted(role.other_logs)))
-        raise LogSetBack(
+        raise LogReverted(
             f"it leads epoch {core.election.epoch}, but no majority can follow it: these voters have other "
             f"records at the offsets of its log: {others}"
         )
@@ -155,7 +155,7 @@ def is_rejection(core: CoreState, peer: Peer, response: FetchResponse, now_ms: i
     """Handles an error response of any epoch. Returns True if it rejects this log; the rest of it is then ignored.
 
     Raises:
-        LogSetBack: a leader with a majority has other records.
+        LogReverted: a leader with a majority has other records.
     """
     role, leader = core.role, response.leader
     if response.error is _OTHER_RECORDS and response.began_ms is not None:
@@ -183,17 +183,17 @@ def object_to(core: CoreState, role: Follower, response: FetchResponse, why: str
     """Refuses a response that would remove committed records. The next Fetch tells the leader.
 
     Raises:
-        LogSetBack: the leader has a majority, or is of an earlier release.
+        LogReverted: the leader has a majority, or is of an earlier release.
     """
     if response.began_ms is None:
-        raise LogSetBack(why)
+        raise LogReverted(why)
     role.objects, role.accepted_by = True, None
     _stop_or_wait(core, response, why, now_ms)
 
 
 def _stop_or_wait(core: CoreState, response: FetchResponse, why: str, now_ms: int) -> None:
-    """Raises LogSetBack if the leader has committed a record. Otherwise it waits, as the leader may have to stop."""
+    """Raises LogReverted if the leader has committed a record. Otherwise it waits, as the leader may have to stop."""
     if response.high_watermark is not None:
-        raise LogSetBack(why)
+        raise LogReverted(why)
     core.warn_once(f"does not follow: {why}. {_SEE}")
     core.fetch_at_ms = now_ms + _ASK_AGAIN_MS

@@ -29,7 +29,7 @@ BUGS: Final = {
     "slices": mock.patch.object(Context, "is_quorum_mixed", return_value=False),
     "fatal-codes": mock.patch.object(error_responses, "_FATAL_TO_KAFKA_RAFT", ()),
     "needs-pre-votes": mock.patch.object(elections, "on_vote_failure", _ignoring_unsupported),
-    "diff-in-own-form": mock.patch.object(diff, "in_kafkas_form", lambda batch: batch.data),
+    "diff-in-own-form": mock.patch.object(diff, "in_kafka_format", lambda batch: batch.data),
 }
 
 

@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from quorate.metadata.errors import ErrorCode, LogSetBack
+from quorate.metadata.errors import ErrorCode, LogReverted
 from quorate.metadata.ids import Epoch, NodeId, Offset, OffsetAndEpoch
 from quorate.metadata.raft.core.effects import SendResponse
 from quorate.metadata.raft.core.election_state import ElectionState
@@ -128,7 +128,7 @@ def test_a_leader_stops_when_no_majority_can_follow_it_but_not_for_an_observer()
     for node in (4, 5, 2, 2):
         fetch(rig, node, 50, last_append_ms=51)
 
-    with pytest.raises(LogSetBack, match=r"no majority can follow it: .*: 2, 3"):
+    with pytest.raises(LogReverted, match=r"no majority can follow it: .*: 2, 3"):
         fetch(rig, 3, 50, last_append_ms=51)
 
 
@@ -149,5 +149,5 @@ def test_a_follower_objects_to_the_loss_of_committed_records_and_stops_once_the_
     rig.until_timeout()
     assert (rig.core.log.end, rig.sent(FetchRequest)[0][1].objects) == (LOG, True)
 
-    with pytest.raises(LogSetBack, match="leader 2 of epoch 4 has other records"):
+    with pytest.raises(LogReverted, match="leader 2 of epoch 4 has other records"):
         answer(rig, began_ms=77, error=OTHER_RECORDS, high_watermark=Offset(20))
