@@ -23,7 +23,7 @@ from quorate.metadata.raft.log.layout import snapshot_name
 from quorate.metadata.records import Voter, VotersRecord, features
 from quorate.metadata.records.batch import decode_batches
 from quorate.metadata.records.control import KRAFT_VERSIONS
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 
 LEVEL: Final = 25
 """The metadata.version of Kafka's controllers, and of Quorate's beside them."""
@@ -98,4 +98,4 @@ def _voters(ports: Mapping[int, int]) -> dict[str, str]:
 def _bootstrap(voters: VotersRecord | None = None) -> bytes:
     """What `kafka-storage format --release-version` would write."""
     records = features.format_records(LEVEL, features.default_features(LEVEL))
-    return b"".join(in_kafkas_form(batch) for batch in decode_batches(first_snapshot(voters, records)))
+    return b"".join(in_kafka_format(batch) for batch in decode_batches(first_snapshot(voters, records)))

@@ -91,7 +91,7 @@ async def _wait_for_cluster_id(
     async def discover(scope: trio.CancelScope) -> None:
         nonlocal result
         try:
-            result = await _discover_cluster_id(config, certificates.login())
+            result = await _discover_cluster_id(config, certificates.client_security())
         except ClusterIdUnknown as error:
             result = error
         scope.cancel()

@@ -195,10 +195,10 @@ class _Request:
 class Forwarding:
     """All requests of this broker's clients that wait for the active controller or are in flight."""
 
-    def __init__(self, lanes: int = 1) -> None:
+    def __init__(self, channel_count: int = 1) -> None:
         self._controller: Controller | None = None
         self._requests: dict[Ticket, _Request] = {}
-        self._channels = Channels(lanes)
+        self._channels = Channels(channel_count)
         self._in_flight: dict[Attempt, Ticket] = {}
         self._deadlines: list[tuple[int, Ticket]] = []  # a heap; entries of finished requests are skipped
         self._unsent_deadlines: list[tuple[int, Ticket]] = []  # a heap; so are those of requests in flight

@@ -81,7 +81,7 @@ async def run_broker(
     certificates = NodeCertificates(config)
     if config.auto_format and not await format_if_empty(config, certificates, stop):
         return
-    conflict = await check_bootstrap_servers(config, certificates.login())
+    conflict = await check_bootstrap_servers(config, certificates.client_security())
     if conflict is not None:
         raise CannotJoin(
             f"Broker {config.node_id} does not start: controller.quorum.bootstrap.servers names several quorums.",
@@ -127,7 +127,7 @@ class _Broker:
         self._bound = bound
         self._metrics = metrics
         client_id = f"broker-{config.node_id}"
-        security = certificates.login()
+        security = certificates.client_security()
         self._heartbeats = ControllerLinks(opener(f"{client_id}-heartbeat", security))
         self._forwarding = [
             ControllerLinks(opener(f"{client_id}-forwarding", security)) for _ in range(CHANNELS)
@@ -158,7 +158,7 @@ class _Broker:
             self._machine,
             is_controller=False,
             rng=rng,
-            login=security,
+            client_security=security,
         )
         self._machine.run_on(self._parts.node)
         self._server = BrokerServer(

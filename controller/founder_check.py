@@ -33,7 +33,7 @@ _INTERVAL_S: Final = 1.0
 _LOCALHOST: Final = frozenset({"127.0.0.1", "::1"})
 
 
-class FoundedTwice(FatalError):
+class BootstrappedTwice(FatalError):
     """The cluster has another quorum. The text is the evidence."""
 
 
@@ -47,18 +47,18 @@ class SecondQuorumCheck:
         self._others = [server for server in config.bootstrap_servers if server not in self._own]
 
     async def run(self) -> None:
-        """Repeats the check while it applies. Raises `FoundedTwice` if there is another quorum."""
+        """Repeats the check while it applies. Raises `BootstrappedTwice` if there is another quorum."""
         while self._applies():
             await trio.sleep(_INTERVAL_S)
             await self.check_once()
 
     async def check_once(self) -> None:
-        """Queries each other server once. Raises `FoundedTwice`, in an exception group, if there is another quorum."""
+        """Queries each other server once. Raises `BootstrappedTwice`, in an exception group, if there is another quorum."""
         if not self._applies():
             return
         client_id = f"controller-{self._key.id}"
         async with (
-            open_client(self._others, client_id=client_id, security=self._parts.login) as client,
+            open_client(self._others, client_id=client_id, security=self._parts.client_security) as client,
             trio.open_nursery() as nursery,
         ):
             for address in self._others:
@@ -87,13 +87,13 @@ class SecondQuorumCheck:
         # If a process with this node id responds, no directory was lost. `warn_of_other_quorums` reports that case.
         is_peer = identity.replica_id != self._key.id
         if is_peer and has_lost_its_log(self._key, self._parts.node.election, other, identity.log_began_ms):
-            raise FoundedTwice(
+            raise BootstrappedTwice(
                 f"it is the only voter of its log. {address} has an older log with the same cluster id, in which "
                 f"controller {self._key.id} votes with another directory: {other}"
             )
         log_end = self._parts.directory.log.summary().end.offset
         if other.supersedes(self._key, log_end):
-            raise FoundedTwice(
+            raise BootstrappedTwice(
                 f"it is the only voter of its log, which ends at offset {log_end}. {address} belongs to a quorum with "
                 f"the same cluster id at offset {other.high_watermark}: {other}"
             )
@@ -133,11 +133,11 @@ async def is_own_address(address: Address, own: Collection[Address], timeout_ms:
 
 @contextlib.contextmanager
 def explaining_second_bootstrap(directory: Path) -> Iterator[None]:
-    """Converts `FoundedTwice` into a `StorageRefused` that explains what to do."""
+    """Converts `BootstrappedTwice` into a `StorageRefused` that explains what to do."""
     try:
         yield
     except ExceptionGroup as error:
-        conflicts = error.subgroup(FoundedTwice)
+        conflicts = error.subgroup(BootstrappedTwice)
         if conflicts is None:
             raise
         raise StorageRefused(

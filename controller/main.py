@@ -232,7 +232,16 @@ async def _serve(
         await _start_listeners(nursery, services.listeners, bound)
         registration = _registration(config, bound, rng)
         withheld = services.fitness.entry.withheld
-        supervise(nursery, "registering", keep_registered, machine, registration, rng, parts.login, withheld)
+        supervise(
+            nursery,
+            "registering",
+            keep_registered,
+            machine,
+            registration,
+            rng,
+            parts.client_security,
+            withheld,
+        )
         if metrics is not None:
             samples = _start_sampling(nursery, config, services)
             await _serve_metrics(nursery, metrics, services, samples, certificates, stop)
@@ -268,7 +277,7 @@ async def _start_node(
     quorum_check = SecondQuorumCheck(config, parts, [listener.advertised for listener in bound])
     await quorum_check.check_once()
     supervise(nursery, "looking for an earlier quorum", quorum_check.run)
-    supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.login, parts.node)
+    supervise(nursery, "comparing quorums", warn_of_other_quorums, config, parts.client_security, parts.node)
 
 
 def _watch_other_voters(nursery: trio.Nursery, services: _Services) -> None:
@@ -276,15 +285,17 @@ def _watch_other_voters(nursery: trio.Nursery, services: _Services) -> None:
         nursery,
         "comparing its id with those of the Kafka voters",
         services.identity.run,
-        services.parts.login,
+        services.parts.client_security,
     )
     supervise(nursery, "comparing its settings with those of the Kafka voters", services.mixed.run)
-    supervise(nursery, "checking for configuration drift", services.fitness.run, services.parts.login)
+    supervise(
+        nursery, "checking for configuration drift", services.fitness.run, services.parts.client_security
+    )
     supervise(
         nursery,
         "testing its new addresses",
         services.fitness.entry.run,
-        services.parts.login,
+        services.parts.client_security,
         services.listeners,
     )
 
@@ -321,7 +332,7 @@ def _node_parts(
         rng=rng,
         endpoints=_voter_endpoints(config, bound),
         auto_join=config.auto_join or (directory.path / JOINS).exists(),
-        login=certificates.login(),
+        client_security=certificates.client_security(),
         limits=ReplicaLimits(observer_outlives_replay=True),
         kafka=KafkaDialect(identity.may_name_itself),
         convert_snapshot=choose_converter,
@@ -381,7 +392,7 @@ def _kafka_broker_service(
     service = KafkaBrokerService(
         parts.node, snapshots, parts.cluster_id, machine.active.recent_batches, refusal
     )
-    machine.kafkas_replicas = lambda: service.replicas
+    machine.get_kafka_replicas = lambda: service.replicas
     service.on_fetch = partial(machine.on_fetch, is_kafka_format=True)
     return service
 
@@ -410,7 +421,7 @@ def _migration(
     secrets = (config.password_encoder_secret, config.password_encoder_old_secret)
     settings = DriverSettings(
         cluster_id=directory.meta.cluster_id,
-        ask_voters=partial(voter_settings, config, machine, certificates.login()),
+        ask_voters=partial(voter_settings, config, machine, certificates.client_security()),
         secrets=tuple(secret for secret in secrets if secret is not None),
         batch_records=config.migration_min_batch_size,
         max_deleted_percent=config.migration_max_deleted_percent,
@@ -444,7 +455,7 @@ def _start_sampling(nursery: trio.Nursery, config: ControllerConfig, services: _
     isrs = IsrCounter(config, lambda: services.machine.image)
     supervise(nursery, "counting in-sync replicas", isrs.run)
     voters = VoterMetrics(config, services.machine)
-    supervise(nursery, "asking the Kafka leader about the voters", voters.run, services.parts.login)
+    supervise(nursery, "asking the Kafka leader about the voters", voters.run, services.parts.client_security)
     return lambda: chain(
         controller_samples(active),
         health_samples(services.machine.image.topics.table),

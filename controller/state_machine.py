@@ -123,7 +123,7 @@ class ControllerMachine(ImageMachine):
         self._caught_up = False
         self._unclean = UncleanElectionLog()
         self._audit = audit
-        self.kafkas_replicas: Callable[[], Collection[ReplicaKey]] = tuple
+        self.get_kafka_replicas: Callable[[], Collection[ReplicaKey]] = tuple
         """Returns the replicas that have fetched from this node in Kafka's record format."""
         self.start_probe: Callable[[Probe], None] = lambda probe: None
         """The callback that runs a port probe in the background and passes the results to `observe`."""
@@ -152,15 +152,15 @@ class ControllerMachine(ImageMachine):
         """Returns what this leader knows about the kinds of the other replicas."""
         voters = self.node.quorum_status().voters
         fetching = [voter.replica for voter in voters if voter.last_fetch_ms != UNKNOWN]
-        kafka_replicas = frozenset(self.kafkas_replicas())
+        kafka_replicas = frozenset(self.get_kafka_replicas())
         joining = self._admission.joining(kafka_replicas, self.node.now_ms())
-        return Fetchers(in_kafkas_form=kafka_replicas, in_any_form=frozenset(fetching), joining=joining)
+        return Fetchers(in_kafka_format=kafka_replicas, in_any_form=frozenset(fetching), joining=joining)
 
     def on_add_voter(self, voter: ReplicaKey, timeout_ms: int) -> RequestRejected | None:
         """Returns the rejection of a request to add a Kafka controller, or None if Raft may handle the request."""
         if not self.node.leads or self.node.voters.last.contains(voter):
             return None
-        return self._admission.on_request(voter, timeout_ms, self.kafkas_replicas(), self.node.now_ms())
+        return self._admission.on_request(voter, timeout_ms, self.get_kafka_replicas(), self.node.now_ms())
 
     def on_kafka_format_fetch(self, replica: ReplicaKey) -> str | None:
         """Returns why a replica that was to become a voter must not fetch now, or None."""

@@ -63,7 +63,7 @@ class Succession:
         # A client needs a bootstrap server, although each of these calls names its address.
         unused = [Address(listener.host, listener.port) for listener in self._config.listeners]
         async with (
-            open_client(unused, client_id=client_id, security=self._parts.login) as client,
+            open_client(unused, client_id=client_id, security=self._parts.client_security) as client,
             trio.open_nursery() as nursery,
         ):
             nursery.start_soon(self._keep_asking, client)

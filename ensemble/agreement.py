@@ -41,10 +41,12 @@ _ASK_EVERY_TIMEOUTS: Final = 5
 _ASK_AGAIN_S: Final = 0.5
 """The interval between requests while the next response may change whether the member can serve."""
 _NOT_ASKED: Final = "it has not asked the other members yet"
-_LOG_IN: Final = f"Set {ENABLE}=true and {LEARNER_REQUIRES}=true, with the JAAS file of the other members"
+_ENABLE_SASL: Final = (
+    f"Set {ENABLE}=true and {LEARNER_REQUIRES}=true, with the JAAS file of the other members"
+)
 
 
-class LoginFailure(str):
+class AuthenticationFailure(str):
     """The reason why this member could not authenticate to a peer, or a note that the peer requires SASL."""
 
 
@@ -87,7 +89,7 @@ async def ask(config: MemberConfig, member_id: NodeId, security: ClientSecurity,
             return _why_not_connected(config, error)
         if connection.version_of(SaslHandshakeRequest.api_key) is not None:
             await connection.discard()  # a member stops offering SASL once its peer has authenticated
-            return LoginFailure(f"{connection.address} requires authentication. {_LOG_IN}")
+            return AuthenticationFailure(f"{connection.address} requires authentication. {_ENABLE_SASL}")
         if connection.route.host in tried_hosts:
             await connection.discard()
             return f"no address of {connection.address} leads to it; some do not respond"
@@ -103,9 +105,9 @@ async def ask(config: MemberConfig, member_id: NodeId, security: ClientSecurity,
 
 
 def _why_not_connected(config: MemberConfig, error: ConnectFailed) -> str:
-    logs_in = config.peer_logins is not None and config.peer_logins.account is not None
+    authenticates = config.peer_sasl is not None and config.peer_sasl.account is not None
     is_refused = error.failure.kind in (FailureKind.AUTHENTICATION_FAILED, FailureKind.DISCONNECTED)
-    return LoginFailure(error) if logs_in and is_refused else str(error)
+    return AuthenticationFailure(error) if authenticates and is_refused else str(error)
 
 
 async def _call(connection: Connection, request: DescribeMemberRequest, timeout_ms: int) -> Answer:
@@ -211,10 +213,10 @@ def _differing_members(config: MemberConfig, response: DescribeMemberResponse) -
     return {member_id for member_id, _is_observer in own_roles ^ peer_roles}
 
 
-def login_failures(config: MemberConfig, answers: Answers) -> Iterator[str]:
+def authentication_failures(config: MemberConfig, answers: Answers) -> Iterator[str]:
     """Reports each running peer to which this member cannot authenticate."""
     for peer, answer in answers.items():
-        if isinstance(answer, LoginFailure):
+        if isinstance(answer, AuthenticationFailure):
             yield f"member {config.member_id} cannot authenticate to member {peer}: {answer}"
 
 
@@ -423,7 +425,7 @@ class Findings:
         warnings = [
             conflict for conflict in membership_conflicts(config, answers) if conflict not in problems
         ]
-        problems += login_failures(config, answers)
+        problems += authentication_failures(config, answers)
         problems += _format_conflicts(config, answers)
         if voters is not None:
             problems += _unlisted_voters(config, voters)

@@ -80,7 +80,7 @@ class Connections:
         self._warn = warn
         self._rng = rng
         reads = Reads(state, settings, self, rng)
-        self._logins = reads.logins
+        self._authenticator = reads.authenticator
         self.forwarder: Final = Forwarder(settings.limits, send, self.close, now_ms)
         self.serving: Final = Serving(self, reads, self.forwarder, share, settings.limits, now_ms)
         self.leases: Final = Leases(send, self.close, self._on_renewed, now_ms)
@@ -121,7 +121,7 @@ class Connections:
             last_zxid=request.last_zxid,
         )
         connection.skips_acls = self._settings.skips_acls
-        self._logins.grant_super(connection)
+        self._authenticator.grant_super(connection)
         self._by_ticket[connection.ticket] = connection
         self.leases.add(connection)
         self.forwarder.add_handshake(connection)
@@ -172,7 +172,11 @@ class Connections:
 
         It may not if the client reads nothing, because the responses would fill the memory.
         """
-        return bool(connection.session) and self._logins.admits(connection) and not connection.is_congested
+        return (
+            bool(connection.session)
+            and self._authenticator.admits(connection)
+            and not connection.is_congested
+        )
 
     def _has_too_many_requests(self, connection: Connection) -> bool:
         limits = self._limits

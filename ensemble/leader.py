@@ -56,7 +56,7 @@ from quorate.metadata.zookeeper.transactions import (
     Change,
     Created,
     DataSet,
-    EnsembleFounded,
+    EnsembleBootstrapped,
     SessionClosed,
     SessionOpened,
     SessionResumed,
@@ -151,7 +151,7 @@ class Leader:
         self._handshakes: deque[Handshake] = deque()
         self._handshakes_since_write = 0
         self._published_voters: VoterSet | None = None
-        self._is_bootstrapped = state.is_founded
+        self._is_bootstrapped = state.is_bootstrapped
         self._lifetime_check_ms = self._now_ms + settings.lifetime_check_ms
         """The next check of containers and TTL nodes begins at this time."""
         self._unchecked_paths: Iterator[str] | None = None
@@ -516,7 +516,7 @@ class Leader:
                 )
                 return
             self._is_bootstrapped = True
-            changes.append(EnsembleFounded())
+            changes.append(EnsembleBootstrapped())
         lines = lines_to_publish(self._settings, voters, self._published_lines())
         pending = self._pending_write(_NO_SESSION)
         if not self._has_published(lines) and (node := pending.find(CONFIG)) is not None:

@@ -76,7 +76,7 @@ from quorate.metadata.server.startup import (
     CannotListen,
     NodeParts,
     assemble,
-    explaining_set_back,
+    explaining_reverted_log,
     stop_listeners,
 )
 from quorate.metadata.zookeeper.sessions import TICK_MS
@@ -184,7 +184,7 @@ async def running_member(config: MemberConfig, *, files: Files | None = None) ->
         outer.enter_context(tcp_keepalive(enabled=config.tcp_keepalive))
         # These two reword the failures of the tasks, which speak of controllers.
         outer.enter_context(with_ensemble_remedies())
-        outer.enter_context(explaining_set_back(config.directory, _REJOIN))
+        outer.enter_context(explaining_reverted_log(config.directory, _REJOIN))
         nursery = await outer.enter_async_context(background_tasks())
         with with_ensemble_remedies():
             notes = await _prepare(config, files, security)
@@ -394,7 +394,7 @@ async def _refuse_duplicate(config: MemberConfig, security: PeerSecurity) -> Non
         return
     own_id = config.member_id
     address = config.address(own_id)
-    answer = await ask(config, own_id, security.login, _DUPLICATE_MS)
+    answer = await ask(config, own_id, security.client_security, _DUPLICATE_MS)
     if not isinstance(answer, str) and answer.member_id == own_id:
         raise CannotListen(
             f"Another process is member {own_id} already",
@@ -418,7 +418,7 @@ async def _with_own_name(
             config, directory.meta.cluster_id, sources, security, random.Random()
         )
         return config
-    answers = await ask_peers(config, security.login)
+    answers = await ask_peers(config, security.client_security)
     config = with_reported_host(config, answers)
     if config.has_wildcard_host:
         return config.with_own_host(logged_endpoint.host)
@@ -476,7 +476,7 @@ async def _start(
 ) -> Running:
     """Builds the member and its Raft node, starts their tasks, and connects the client ports to them."""
     # The parts need each other, so two of them get a function that finds `parts` later.
-    links = ForwardLinks(config, directory.meta.cluster_id, security.login, lambda: parts.node)
+    links = ForwardLinks(config, directory.meta.cluster_id, security.client_security, lambda: parts.node)
     member = Member(config.settings, send=links.send, warn=warnings.warn, rng=random.SystemRandom())
     parts: NodeParts = assemble(
         config.quorum,
@@ -486,7 +486,7 @@ async def _start(
         rng=random.Random(),
         endpoints=() if config.is_standalone else (config.endpoint(config.member_id),),
         auto_join=not config.is_observer,
-        login=security.login,
+        client_security=security.client_security,
         limits=REPLICA_LIMITS,
         transport=_ToPeers(config, lambda: parts.links),
     )
@@ -546,7 +546,7 @@ async def _serve_peers(
     await nursery.start(listener.serve, sources)
     poll = partial(
         findings.keep_asking,
-        security.login,
+        security.client_security,
         lambda: node.voters.last,
         running.member.allow_clients,
         running.member.formats,

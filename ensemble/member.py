@@ -145,7 +145,7 @@ class Member(StateMachine):
     @property
     def is_serving(self) -> bool:
         """Tells whether it accepts a new connection."""
-        if self._is_loading or not self.state.is_founded or not self._allows_clients:
+        if self._is_loading or not self.state.is_bootstrapped or not self._allows_clients:
             return False
         if self.why_cut_off is not None:
             return False

@@ -63,6 +63,6 @@ def _why_not_serving(member: Member, rivals: Rivals) -> str | None:
         return None
     if rivals.why_not_serving is not None:
         return rivals.why_not_serving
-    if not member.state.is_founded:
+    if not member.state.is_bootstrapped:
         return "not every member has joined yet"
     return member.why_cut_off or "it has no leader or no current tree"

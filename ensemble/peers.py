@@ -38,7 +38,7 @@ from quorate.metadata.network.authentication import Security, ServerPlaintext
 from quorate.metadata.network.call import Call, Service
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.security.client_login import ClientLogin
+from quorate.metadata.network.security.client_login import ClientAuthenticator
 from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ClientSettings, ListenerSettings
 from quorate.metadata.protocol.cluster import (
@@ -90,8 +90,10 @@ class PeerSecurity:
     def __init__(self, config: MemberConfig) -> None:
         self._tls = config.certificates.get(LISTENER)
         protocol = SecurityProtocol.PLAINTEXT if self._tls is None else SecurityProtocol.SSL
-        account = None if config.peer_logins is None else config.peer_logins.account
-        self.login: Final = ClientLogin(ClientSettings(protocol=protocol), self._tls, account=account)
+        account = None if config.peer_sasl is None else config.peer_sasl.account
+        self.client_security: Final = ClientAuthenticator(
+            ClientSettings(protocol=protocol), self._tls, account=account
+        )
         """The credentials that this member presents when it connects to a peer."""
         budget = connection_budget()
         self.connections: Final = max(1, min(MAX_CONNECTIONS, budget.connections // 4))
@@ -109,10 +111,10 @@ class PeerSecurity:
         if self._tls is not None:
             settings = ListenerSettings(name=LISTENER, protocol=SecurityProtocol.SSL)
             security = ListenerSecurity(settings, NO_USERS, wall_ms=wall_ms, tls=self._tls)
-        if config.peer_logins is not None:
+        if config.peer_sasl is not None:
             servers = config.settings.servers.values()
             hosts = {server.host.lower() for server in servers if not is_wildcard(server.host)}
-            security = QuorumPortSecurity(security, config.peer_logins, hosts)
+            security = QuorumPortSecurity(security, config.peer_sasl, hosts)
         return Listener(
             LISTENER,
             service,

@@ -33,7 +33,7 @@ from quorate.metadata.zookeeper.transactions import (
     Created,
     DataSet,
     Deleted,
-    EnsembleFounded,
+    EnsembleBootstrapped,
     SessionClosed,
     SessionOpened,
     SessionResumed,
@@ -92,7 +92,7 @@ class _ChangeType:
     SESSION_CLOSED: Final = 7
     CREATED_WITH_LIFETIME: Final = 8
     SESSION_RESUMED: Final = 9
-    ENSEMBLE_FOUNDED: Final = 10
+    ENSEMBLE_BOOTSTRAPPED: Final = 10
 
 
 def why_incompatible(oldest: int, newest: int) -> str | None:
@@ -188,8 +188,8 @@ def _write_change(writer: Writer, change: Change) -> None:
             writer.byte(_ChangeType.SESSION_RESUMED).i64(change.session).i32(change.timeout_ms)
         case SessionClosed():
             writer.byte(_ChangeType.SESSION_CLOSED).i64(change.session)
-        case EnsembleFounded():
-            writer.byte(_ChangeType.ENSEMBLE_FOUNDED)
+        case EnsembleBootstrapped():
+            writer.byte(_ChangeType.ENSEMBLE_BOOTSTRAPPED)
         case _:
             assert_never(change)
 
@@ -215,8 +215,8 @@ def _read_change(reader: Reader) -> Change:
             return SessionResumed(reader.i64(), reader.i32())
         case _ChangeType.SESSION_CLOSED:
             return SessionClosed(reader.i64())
-        case _ChangeType.ENSEMBLE_FOUNDED:
-            return EnsembleFounded()
+        case _ChangeType.ENSEMBLE_BOOTSTRAPPED:
+            return EnsembleBootstrapped()
         case other:
             raise InvariantViolated(f"the change type {other} is unknown: a later release wrote it")
 

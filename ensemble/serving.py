@@ -122,7 +122,7 @@ class Serving:
         """Answers a newly arrived short read if no other turn is due. Returns None if the read must be queued."""
         if self._turn is not None or self._is_paused or self._ready or self.share.is_used():
             return None
-        if not is_short_read(frame) or not self._reads.logins.admits(connection):
+        if not is_short_read(frame) or not self._reads.authenticator.admits(connection):
             return None
         if not self._may_answer(connection, arrived_by_ms=now_ms, now_ms=now_ms):
             return None
@@ -252,7 +252,7 @@ class Serving:
         They need no steps, and share one clock reading and one authentication check. That saves 5% of a pipelined
         write.
         """
-        if not self._reads.logins.admits(connection):
+        if not self._reads.authenticator.admits(connection):
             return 0
         queue = connection.requests
         now_ms = self._now_ms()
@@ -269,7 +269,7 @@ class Serving:
 
     def _answer_short_reads(self, connection: Connection, budget: int) -> int:
         """Answers the short reads at the head of the queue. Returns their work, or 0 if `_serve_next` must decide."""
-        if connection.is_gone or not self._reads.logins.admits(connection):
+        if connection.is_gone or not self._reads.authenticator.admits(connection):
             return 0
         if not self._may_answer(connection, connection.lease.heard_ms, self._now_ms()):
             return 0
@@ -358,7 +358,7 @@ class Serving:
                 self._owner.on_probe(connection)
             elif isinstance(request, Request) and request.kind is Kind.SASL:
                 assert isinstance(request.body, bytes)
-                self._reads.logins.prepare_sasl(connection, request.body)
+                self._reads.authenticator.prepare_sasl(connection, request.body)
 
     def _answer(self, connection: Connection, decoded: Decoded) -> Steps[None]:
         yield from self._reads.answer(connection, decoded.request)
@@ -368,7 +368,7 @@ class Serving:
 
     def _goes_to_leader(self, connection: Connection, request: Request) -> bool:
         """Tells whether the request is forwarded. A write that lacks required authentication is rejected locally."""
-        return request.kind in THROUGH_LOG and self._reads.logins.admits(connection)
+        return request.kind in THROUGH_LOG and self._reads.authenticator.admits(connection)
 
     def _must_hold_write(self, connection: Connection) -> bool:
         if len(connection.requests.forwarded) >= self._limits.client_requests:

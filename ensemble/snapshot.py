@@ -43,7 +43,7 @@ class SnapshotEncoder:
     def __init__(self, state: ServerState[Any], block_bytes: int = BLOCK_BYTES) -> None:
         check(state.tree.before_change is None, "another snapshot is in progress")
         self._zxid = state.last_zxid
-        self._is_bootstrapped = state.is_founded
+        self._is_bootstrapped = state.is_bootstrapped
         self._block_bytes = block_bytes
         self._tree: Final = state.tree
         self._paths = list(state.tree.nodes)
@@ -163,7 +163,7 @@ def _load_block(state: ServerState[Any], block: bytes) -> None:
             )
     elif kind == _HEADER and reader.byte() == FORMAT:
         state.last_zxid = reader.i64()
-        state.is_founded = reader.flag()
+        state.is_bootstrapped = reader.flag()
         state.tree.clear()  # a new tree has the root and /zookeeper, which the snapshot brings too
     else:
         raise InvariantViolated(

@@ -42,7 +42,7 @@ class Nodes:
         self.controllers: tuple[int, ...] = tuple(node.id for node in files.controllers)
         self.brokers = tuple(id for id in self.by_id if id not in self.controllers)
         self.paused: set[int] = set()
-        self._login = files.login()
+        self._client_security = files.client_security()
 
     def responsive(self, ids: tuple[int, ...]) -> list[Node]:
         return [self.by_id[id] for id in ids if self.by_id[id].running and id not in self.paused]
@@ -89,8 +89,8 @@ class Nodes:
         down = [id for id in self.by_id if not self.responsive((id,))]
         voters = [node.files for node in self.responsive(self.controllers)]
         others = [node.files for node in self.responsive(brokers)]
-        first = await poll_readiness([] if others else voters[:1], others[-1:], self._login, down)
-        return first if first.missing else await poll_readiness(voters, others, self._login, down)
+        first = await poll_readiness([] if others else voters[:1], others[-1:], self._client_security, down)
+        return first if first.missing else await poll_readiness(voters, others, self._client_security, down)
 
     def _check_running(self) -> None:
         for node in self.by_id.values():

@@ -205,8 +205,8 @@ class _ZooKeeperBroker:
         by_name = {listener.name: listener.advertised for listener in bound}
         own_endpoint = by_name[config.inter_broker_listener]
         client_id = f"broker-{config.node_id}"
-        broker_security = certificates.login(config.inter_broker_listener)
-        controller_security = certificates.login()
+        broker_security = certificates.client_security(config.inter_broker_listener)
+        controller_security = certificates.client_security()
         self._links = [
             ControllerLinks(opener(f"{client_id}-forwarding", broker_security)) for _ in range(CHANNELS)
         ]

@@ -92,7 +92,7 @@ async def command_session(
         reporter=printer,
         timeout_ms=timeout_ms(common["timeout"], settings.timeout_ms),
         client_id=settings.client_id,
-        security=settings.login(printer.warn),
+        security=settings.client_security(printer.warn),
     ) as session:
         yield CommandSession(
             **attrs.asdict(session, recurse=False),
@@ -104,7 +104,7 @@ async def command_session(
 
 def credentials_from(command_config: pathlib.Path | None) -> ClientSecurity:
     """Returns the credentials in a file of client settings, and prints its warnings."""
-    return _client_settings(command_config).login(warn)
+    return _client_settings(command_config).client_security(warn)
 
 
 def _client_settings(command_config: pathlib.Path | None) -> ClientSettings:

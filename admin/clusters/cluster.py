@@ -134,7 +134,7 @@ class Cluster(Generic[NodeOfCluster]):
     def __init__(self, files: ClusterFiles, make_node: Callable[[NodeFiles], NodeOfCluster]) -> None:
         self.files = files
         self.nodes = {node.id: make_node(node) for node in files.nodes}
-        self._login = files.login()
+        self._client_security = files.client_security()
 
     @property
     def controllers(self) -> list[NodeOfCluster]:
@@ -175,7 +175,7 @@ class Cluster(Generic[NodeOfCluster]):
 
     async def _poll(self) -> Readiness:
         readiness = await poll_readiness(
-            self._running_files(self.controllers), self._running_files(self.brokers), self._login
+            self._running_files(self.controllers), self._running_files(self.brokers), self._client_security
         )
         for (
             node

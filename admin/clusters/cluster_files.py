@@ -112,13 +112,13 @@ class ClusterFiles:
         path = self.directory / _CLIENT
         return path if path.exists() else None
 
-    def login(self) -> ClientSecurity:
+    def client_security(self) -> ClientSecurity:
         """The administrator's credentials, for every node.
 
         Raises:
             InvalidSettings, TlsConfigError: the file's settings cannot be used.
         """
-        return load_client_settings(self.client_config).login()
+        return load_client_settings(self.client_config).client_security()
 
 
 @attrs.frozen(kw_only=True)

@@ -16,7 +16,7 @@ from quorate.admin.container.kafka_variables import DIRECTORY_KEYS, controller_s
 from quorate.admin.container.variables import rejected
 from quorate.admin.errors import Refused
 from quorate.metadata.raft.log.files import failing_storage
-from quorate.metadata.raft.log.identity import is_kafkas
+from quorate.metadata.raft.log.identity import is_kafka_directory
 from quorate.metadata.server.config import files
 from quorate.metadata.server.config.settings import InvalidSettings, RawSettings, Text
 from quorate.metadata.system import mount_point
@@ -122,7 +122,7 @@ def _reject_kafka_data(settings: RawSettings, root: Path) -> None:
     ]
     defaults = [root / path for path in ("var/lib/kafka/data", "tmp/kafka-logs", "tmp/kraft-combined-logs")]
     for directory in (*configured, *defaults):
-        if is_kafkas(directory):
+        if is_kafka_directory(directory):
             raise Refused(
                 "This container has the data of an Apache Kafka node.",
                 where=str(directory),

@@ -96,7 +96,9 @@ class Writer:
         It waits `pause_s` after each change and before it retries a rejected one. With `reads_topics`, it also
         lists the topics after each change.
         """
-        async with open_client(parse_servers(files.bootstrap.split(",")), security=files.login()) as client:
+        async with open_client(
+            parse_servers(files.bootstrap.split(",")), security=files.client_security()
+        ) as client:
             writer = cls(client, retriable, pause_s, reads_topics)
             async with background_tasks() as nursery:
                 nursery.start_soon(writer._run)
@@ -200,7 +202,9 @@ async def create_topics(files: ClusterFiles) -> list[tuple[str, int]]:
         CreatableTopic(name=name, num_partitions=partitions, replication_factor=2)
         for name, partitions in TOPICS.items()
     )
-    async with open_client(parse_servers(files.bootstrap.split(",")), security=files.login()) as client:
+    async with open_client(
+        parse_servers(files.bootstrap.split(",")), security=files.client_security()
+    ) as client:
         response = await client.call_controller(CreateTopicsRequest(topics=new_topics), _TIMEOUT_MS)
     for topic in response.topics:
         if topic.error_code is not ErrorCode.none:
@@ -293,7 +297,7 @@ def _seconds(timestamp: str) -> float:
 async def controller_session(files: ClusterFiles, timeout_ms: int = _TIMEOUT_MS) -> AsyncIterator[Session]:
     servers = parse_servers(files.bootstrap_controllers.split(","))
     async with open_session(
-        servers, reporter=Printer(Form.JSON), timeout_ms=timeout_ms, security=files.login()
+        servers, reporter=Printer(Form.JSON), timeout_ms=timeout_ms, security=files.client_security()
     ) as session:
         yield session
 
@@ -348,7 +352,7 @@ async def values_at_brokers(files: ClusterFiles) -> dict[str, str | None]:
         resource_type=ResourceType.TOPIC, resource_name=TOPIC, configuration_keys=(KEY,)
     )
     values: dict[str, str | None] = {}
-    request_options = RequestOptions(timeout_ms=_TIMEOUT_MS, security=files.login())
+    request_options = RequestOptions(timeout_ms=_TIMEOUT_MS, security=files.client_security())
     for node in files.brokers:
         request = DescribeConfigsRequest(resources=(resource,))
         response = await call_node(Address(LOOPBACK, node.port), request, request_options)

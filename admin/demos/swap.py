@@ -29,7 +29,7 @@ from quorate.admin.clusters.scratch import scratch_directory
 from quorate.admin.clusters.server_process import ServerFiles
 from quorate.admin.demos.ledger import LedgerClient
 from quorate.admin.demos.runs import chapter, run_until_stopped
-from quorate.admin.directories.kraft_log import read_identity as kafkas_identity
+from quorate.admin.directories.kraft_log import read_identity as read_kafka_identity
 from quorate.admin.directories.offline_log import locate
 from quorate.admin.directories.quorate_log import read_identity as quorates_identity
 from quorate.admin.ports import HeldPorts
@@ -186,7 +186,7 @@ class _Demo:
         self._show(f"$ kafka-server-start.sh {config} &")
         await self._cluster.start_kafka(self._release, [kafka])
         _, log_directory = locate(kafka.data)
-        await self._wait_for_observer(kafkas_identity(log_directory).directory_id)
+        await self._wait_for_observer(read_kafka_identity(log_directory).directory_id)
         old_directory_id = uuid_to_text(quorates_identity(quorate.data).directory_id)
         await self._quorum_tool(
             f"remove-controller --controller-id {quorate.id} --controller-directory-id {old_directory_id}"

@@ -24,7 +24,7 @@ from quorate.metadata.raft.log.recovery import RecoveryReport
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.records.kafka_format import decoded, encode_batch
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 
 FIRST_SHOWN: Final = 20
 _UNKNOWN: Final = "UNKNOWN_RECORD"
@@ -162,7 +162,7 @@ def _equal(left: RecordBatch, right: RecordBatch) -> bool:
     """
     if type(left) is type(right) and left.wraps_kafka_batch == right.wraps_kafka_batch:
         return left.data == right.data
-    if in_kafkas_form(left) == in_kafkas_form(right):
+    if in_kafka_format(left) == in_kafka_format(right):
         return True
     # A batch that was imported from Kafka has the same records, but Kafka may have framed them differently.
     try:

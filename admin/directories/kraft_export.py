@@ -38,7 +38,7 @@ from quorate.metadata.raft.log.snapshot_files import SnapshotReader
 from quorate.metadata.records import NoOpRecord, VotersRecord, features
 from quorate.metadata.records.batch import RecordBatch, decode_batches
 from quorate.metadata.records.features import describe_level
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 
 _FILES: Final = RealFiles()
@@ -122,7 +122,7 @@ def export_dynamic(
             bootstrap=_bootstrap(source.image),
             snapshot=snapshot,
             log_start=LOG_START.offset if source.snapshot_id is None else source.snapshot_id.offset,
-            log=map(in_kafkas_form, chain(source.batches(), opening)),
+            log=map(in_kafka_format, chain(source.batches(), opening)),
             epochs=epochs,
             epoch=epoch,
             static_voters=None,
@@ -182,7 +182,7 @@ def export_static(
             node_id=node_id,
             directory_id=directory_id,
             bootstrap=_bootstrap(source.image),
-            snapshot=(snapshot_id, map(in_kafkas_form, sealed(snapshot_id, image, None))),
+            snapshot=(snapshot_id, map(in_kafka_format, sealed(snapshot_id, image, None))),
             log_start=snapshot_id.offset,
             log=(),
             epochs=((epoch, snapshot_id.offset),),
@@ -246,7 +246,7 @@ def _epochs(batches: Iterable[RecordBatch]) -> tuple[tuple[Epoch, Offset], ...]:
 def _bootstrap(image: MetadataImage) -> bytes:
     level = image.features.metadata_version
     snapshot = first_snapshot(None, features.format_records(level))
-    return b"".join(in_kafkas_form(batch) for batch in decode_batches(snapshot))
+    return b"".join(in_kafka_format(batch) for batch in decode_batches(snapshot))
 
 
 def _checked(

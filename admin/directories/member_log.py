@@ -66,7 +66,7 @@ class TreeBuilder:
     def digest(self) -> str:
         """Returns a digest of the znodes and sessions that does not depend on their order."""
         state = self.state
-        total = _hashed(repr((state.last_zxid, state.is_founded)).encode())
+        total = _hashed(repr((state.last_zxid, state.is_bootstrapped)).encode())
         for path, node in state.tree.nodes.items():
             row = Writer()
             write_node(row, path, node)

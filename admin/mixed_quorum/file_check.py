@@ -39,7 +39,7 @@ from quorate.controller.mixed.findings import (
     unreadable_log,
     worst_first,
 )
-from quorate.controller.mixed.scram_login import SCRAM_LOGIN, check_voter_authentication
+from quorate.controller.mixed.scram_login import SCRAM_RESTRICTION, check_voter_authentication
 from quorate.controller.mixed.settings_check import Handover, settings_findings, unless_accepted
 from quorate.controller.policy_loading import load_policies
 from quorate.metadata.clock import wall_ms
@@ -64,7 +64,7 @@ class ControllerFile:
     """A valid controller configuration, with the credentials and settings that were loaded from it."""
 
     config: ControllerConfig
-    login: ClientSecurity
+    client_security: ClientSecurity
     warnings: tuple[str, ...]
     settings: ComparedSettings
     certificate_findings: tuple[Incompatibility, ...]
@@ -117,7 +117,7 @@ def load_file(path: pathlib.Path, accepted: Sequence[str] = ()) -> ControllerFil
         settings = settings_with_stores(config.node_id, texts, is_kafka=False)
         return ControllerFile(
             config=config,
-            login=certificates.login(),
+            client_security=certificates.client_security(),
             warnings=tuple(map(str, warnings)),
             settings=settings,
             certificate_findings=tuple(_certificate_findings(certificates, settings)),
@@ -226,7 +226,7 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[Incompa
             remedy="keep that voter running. Write a standby's file with --node-id and --address",
         )
     if file.config.authenticates_with_scram:
-        yield SCRAM_LOGIN
+        yield SCRAM_RESTRICTION
     yield from id_and_address_findings(file.settings, file.address, report, voting=False)
     name = file.config.controller_listener_names[0]
     known_names = {endpoint.name for endpoint in report.listeners.get(report.leader_id, ())}
@@ -329,7 +329,7 @@ async def _log_findings(
     servers = file.config.bootstrap_servers
     try:
         async with open_session(
-            servers, reporter=session.reporter, timeout_ms=session.timeout_ms, security=file.login
+            servers, reporter=session.reporter, timeout_ms=session.timeout_ms, security=file.client_security
         ) as own_session:
             image = await fetched_image(session, own_session, file.config.controller_listener_names[0])
     except (ReplayError, CorruptBatch, MalformedRecord) as error:

@@ -59,12 +59,12 @@ class _Harm:
 class _Node:
     """A running node that has described its settings."""
 
-    is_kafkas: bool
+    runs_kafka: bool
     values: Mapping[str, str]
 
     @property
     def joins_again(self) -> bool:
-        return self.is_kafkas and self.values.get(AUTO_JOIN, "").strip().lower() == "true"
+        return self.runs_kafka and self.values.get(AUTO_JOIN, "").strip().lower() == "true"
 
     @property
     def servers(self) -> list[Address]:
@@ -147,7 +147,7 @@ def _rejoining(
                 remedy="remove that key from its configuration, and restart it while the other voters are a majority",
                 is_certain=True,
             )
-    elif controller is not None and controller.is_kafkas:
+    elif controller is not None and controller.runs_kafka:
         return  # a rollback
     elif any(node.joins_again for node in controllers.values()):
         yield _Harm(
@@ -224,7 +224,7 @@ async def _stranded(
             what=f"The bootstrap servers of broker {listed(ids)} name no remaining voter, only "
             f"{', '.join(map(str, servers))}. A broker looks for the leader there.",
             remedy=_ADD_SERVERS,
-            is_certain=any(brokers[id].is_kafkas for id in ids)
+            is_certain=any(brokers[id].runs_kafka for id in ids)
             and all(is_among(server, controller_addresses) for server in servers),
         )
         for servers, ids in ids_by_servers.items()
@@ -318,9 +318,9 @@ async def _ask(session: Session, addresses: Mapping[int, Address]) -> dict[int, 
         )
         for id, values in described.items():
             if not isinstance(versions[id], Failure):
-                nodes[id] = _Node(is_kafkas=_is_kafkas(versions[id]), values=values)
+                nodes[id] = _Node(runs_kafka=_is_kafka_node(versions[id]), values=values)
     return nodes
 
 
-def _is_kafkas(versions: ApiVersionsResponse) -> bool:
+def _is_kafka_node(versions: ApiVersionsResponse) -> bool:
     return versions.is_from_kafka_controller or any(api.api_key == _LIST_OFFSETS for api in versions.api_keys)

@@ -23,7 +23,7 @@ from quorate.admin.mixed_quorum.nodes import (
 )
 from quorate.controller.mixed.compared_settings import ComparedSettings
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity, denied_voters, worst_first
-from quorate.controller.mixed.scram_login import SCRAM_LOGIN
+from quorate.controller.mixed.scram_login import SCRAM_RESTRICTION
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.metadata.ids import ReplicaKey, uuid_to_text
 from quorate.metadata.network.addresses import Address
@@ -122,8 +122,8 @@ async def check_new_voter(
             _refuse(step.key.id, findings)
             obstacle = _wrong_process(survey) or _undescribed(survey) or _not_caught_up(survey)
         else:
-            if joining.report is not None and SCRAM_LOGIN in (joining.report.findings or ()):
-                _refuse(step.key.id, [SCRAM_LOGIN])
+            if joining.report is not None and SCRAM_RESTRICTION in (joining.report.findings or ()):
+                _refuse(step.key.id, [SCRAM_RESTRICTION])
             findings = [_unknown_kinds()] if survey.is_blind else []
             obstacle = _obstacle_to_removal(survey) if guards_removal else None
         if obstacle is None:
@@ -246,7 +246,7 @@ def _findings(survey: _Survey) -> Iterator[Incompatibility]:
             yield from (
                 finding
                 for finding in findings
-                if finding.severity is VoterSeverity.REFUSED or finding == SCRAM_LOGIN
+                if finding.severity is VoterSeverity.REFUSED or finding == SCRAM_RESTRICTION
             )
         yield from unasked(survey.others)
         return

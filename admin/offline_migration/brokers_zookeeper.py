@@ -32,7 +32,7 @@ class BrokersZooKeeper:
     """The broker's server.properties."""
     hosts: str | None
     """The ZooKeeper connect string, or None to use zookeeper.connect from `config`."""
-    login: pathlib.Path | None
+    connection_config: pathlib.Path | None
     """The file with the connection's security settings, or None to use the broker's configuration."""
     timeout_s: float | None = None
 
@@ -62,7 +62,7 @@ class BrokersZooKeeper:
             raise Refused("Neither --zookeeper nor zookeeper.connect is given.")
         check_hosts(hosts)
         settings = load_zookeeper_settings(
-            hosts, self.login or self.config, self.timeout_s or _CONNECT_S, warn=self.warn
+            hosts, self.connection_config or self.config, self.timeout_s or _CONNECT_S, warn=self.warn
         )
         async with connected(settings) as session:
             return await work(session)

@@ -365,8 +365,8 @@ def _listener(
     if protocol.startswith("SASL"):
         mechanism = broker.get(_MECHANISM) or "GSSAPI"
         if of is ControllersOf.QUORATE:
-            _check_login(broker, prefix, mechanism, issues)
-        return _logins(settings, prefix, mechanism)
+            _check_credentials(broker, prefix, mechanism, issues)
+        return _configure_sasl(settings, prefix, mechanism)
     client_auth = settings.get(f"{prefix}ssl.client.auth") or settings.get("ssl.client.auth") or "none"
     return _ANONYMOUS if client_auth.lower() == "none" else None
 
@@ -375,7 +375,7 @@ def _has_users(mechanism: str) -> bool:
     return mechanism == "PLAIN" or mechanism.startswith("SCRAM-")
 
 
-def _check_login(broker: Configs, prefix: str, mechanism: str, issues: FindingCollector) -> None:
+def _check_credentials(broker: Configs, prefix: str, mechanism: str, issues: FindingCollector) -> None:
     handler = f"{prefix}{mechanism.lower()}.sasl.server.callback.handler.class"
     if not _has_users(mechanism):
         how = mechanism
@@ -390,7 +390,7 @@ def _check_login(broker: Configs, prefix: str, mechanism: str, issues: FindingCo
     issues.block(Category.CLUSTER, _WHERE, "controller-login", message, remedy)
 
 
-def _logins(settings: dict[str, str | None], prefix: str, mechanism: str) -> str | None:
+def _configure_sasl(settings: dict[str, str | None], prefix: str, mechanism: str) -> str | None:
     """Adds the SASL settings with which controllers authenticate to each other. Returns their principal, if known."""
     settings.pop(f"{prefix}sasl.enabled.mechanisms", None)
     settings |= {"sasl.enabled.mechanisms": mechanism, _MECHANISM: mechanism}

@@ -39,7 +39,7 @@ _ALL_ACLS: Final = DescribeAclsRequest(
 )
 _PARTITIONS_PER_REQUEST: Final = 5000
 _TOPICS_PER_REQUEST: Final = 200
-_LOGIN: Final = "authenticate as a super user, with --command-config"
+_USE_SUPER_USER: Final = "authenticate as a super user, with --command-config"
 
 Partition = tuple[str, int]
 Entity = frozenset[tuple[str, str | None]]
@@ -157,9 +157,9 @@ async def observe_settings(session: Session, manifest: Manifest, placement: Plac
         if response.results[0].error_code is ErrorCode.none:
             of_brokers[id] = _running(response.results[0])
     users = await session.read(DescribeUserScramCredentialsRequest(users=None))
-    check_response("Could not describe the users.", users.error_code, users.error_message, _LOGIN)
+    check_response("Could not describe the users.", users.error_code, users.error_message, _USE_SUPER_USER)
     quotas = await session.read(DescribeClientQuotasRequest())
-    check_response("Could not describe the quotas.", quotas.error_code, quotas.error_message, _LOGIN)
+    check_response("Could not describe the quotas.", quotas.error_code, quotas.error_message, _USE_SUPER_USER)
     return Settings(
         topic_configs=topics,
         broker_configs=brokers,
@@ -241,7 +241,9 @@ async def _acls(session: Session) -> frozenset[Acl] | None:
     response = await session.read(_ALL_ACLS)
     if response.error_code is ErrorCode.security_disabled:
         return None
-    check_response("Could not describe the ACLs.", response.error_code, response.error_message, _LOGIN)
+    check_response(
+        "Could not describe the ACLs.", response.error_code, response.error_message, _USE_SUPER_USER
+    )
     return frozenset(
         Acl(of.resource_type, of.resource_name, of.pattern_type, *attrs.astuple(acl))
         for of in response.resources

@@ -93,7 +93,7 @@ class Return:
 
 
 @attrs.frozen(kw_only=True)
-class WayBack:
+class RevertPlan:
     """The plan of a rollback, which `go_back` executes."""
 
     is_done: bool = False
@@ -155,7 +155,7 @@ def _cluster_id(tree: Tree) -> str | None:
     return read({path: tree[path] for path in tree.keys() & {paths.CLUSTER_ID}}, ReadOptions()).cluster_id
 
 
-def plan_way_back(tree: Tree, request: Return) -> WayBack:
+def plan_zookeeper_revert(tree: Tree, request: Return) -> RevertPlan:
     """Plans and validates a rollback without changing anything.
 
     Raises:
@@ -173,7 +173,7 @@ def plan_way_back(tree: Tree, request: Return) -> WayBack:
         since_ms=request.disks.now_ms if claim is None or claim.wait is None else claim.wait.since_ms,
     )
     if request.backup is None:
-        return WayBack(is_done=True) if claim is None else WayBack(issues=issues.sorted(), wait=wait)
+        return RevertPlan(is_done=True) if claim is None else RevertPlan(issues=issues.sorted(), wait=wait)
     image, present = (
         _with_old_configs(
             request.backup.image,
@@ -187,7 +187,7 @@ def plan_way_back(tree: Tree, request: Return) -> WayBack:
     writes = _writes(tree, image, epoch, request, issues)
     if claim is None and present != request.manifest.controller_epoch:
         if not writes:
-            return WayBack(is_done=True)
+            return RevertPlan(is_done=True)
         _require_unserved(tree, request)
     check_stopped(tree, issues)
     check_no_quorum(tree, issues)
@@ -201,7 +201,7 @@ def plan_way_back(tree: Tree, request: Return) -> WayBack:
             Category.CLUSTER, op.path, "not-storable", message, "Make it smaller, and save another backup"
         )
     fence = Fence(present, tree[paths.CONTROLLER_EPOCH].stat.version)
-    return WayBack(issues=issues.sorted(), writes=writes, fence=fence, epoch=epoch, wait=wait)
+    return RevertPlan(issues=issues.sorted(), writes=writes, fence=fence, epoch=epoch, wait=wait)
 
 
 def _writes(
@@ -231,7 +231,7 @@ def _require_unserved(tree: Tree, request: Return) -> None:
 
 
 async def go_back(
-    zookeeper: ZooKeeper, tree: Tree, manifest: Manifest, way: WayBack, progress: Callable[[int], None]
+    zookeeper: ZooKeeper, tree: Tree, manifest: Manifest, way: RevertPlan, progress: Callable[[int], None]
 ) -> tuple[int, ...]:
     """Executes a rollback plan that has no blockers. Returns the brokers that the claim still waits for.
 

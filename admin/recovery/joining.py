@@ -60,7 +60,7 @@ async def find_recovered_quorum(config: ControllerConfig) -> Generation:
             quorums[address] = quorum
 
     deadline = trio.current_time() + _WAIT_S
-    async with open_client(servers, security=NodeCertificates(config).login()) as client:
+    async with open_client(servers, security=NodeCertificates(config).client_security()) as client:
         while trio.current_time() < deadline:
             async with trio.open_nursery() as nursery:
                 for address in servers:

@@ -56,7 +56,7 @@ class Comparison:
     topics: TopicChanges
     problem: StorageRefused | None = None
     """Why the topics of the other log are unknown."""
-    is_kafkas_quorum: bool = False
+    is_kafka_quorum: bool = False
     """Whether a Kafka controller may have been the last leader. Those send uncommitted records to brokers too."""
     lost_after: OffsetAndEpoch | None = None
     """The point after which the other log's records are lost, because of this recovery or an earlier one."""
@@ -66,7 +66,7 @@ class Comparison:
         """Whether all records of the other log are committed: Quorate's leader sends a broker only those."""
         if self.other.backup is not None:
             return not self.other.backup.may_have_uncommitted
-        return not self.other.is_controller and not self.is_kafkas_quorum
+        return not self.other.is_controller and not self.is_kafka_quorum
 
     def document(self) -> dict[str, Any]:
         divergence = self.divergence
@@ -273,6 +273,6 @@ def _compare(
         other=other,
         divergence=divergence,
         topics=topic_changes(image, replaced),
-        is_kafkas_quorum=other.is_kafka and bool(registered_as_kafka(replaced.cluster, other_info.voters)),
+        is_kafka_quorum=other.is_kafka and bool(registered_as_kafka(replaced.cluster, other_info.voters)),
         lost_after=lost_after,
     )

@@ -382,7 +382,7 @@ def _read_directory(directory: pathlib.Path) -> Source:
     try:
         salvaged = salvage(candidate.source)
     except StorageRefused as problem:
-        return attrs.evolve(candidate, problem=_kafkas_without_log(directory) or problem)
+        return attrs.evolve(candidate, problem=_check_kafka_directory_has_log(directory) or problem)
     if salvaged.is_member:
         candidate = attrs.evolve(candidate, is_controller=True, is_member=True)
     elif salvaged.files.is_kafka:  # Kafka formats its brokers with a bootstrap file too
@@ -392,7 +392,7 @@ def _read_directory(directory: pathlib.Path) -> Source:
     return attrs.evolve(candidate, salvage=salvaged, process=running_on(directory))
 
 
-def _kafkas_without_log(directory: pathlib.Path) -> StorageRefused | None:
+def _check_kafka_directory_has_log(directory: pathlib.Path) -> StorageRefused | None:
     names = RealFiles().names(directory) if directory.is_dir() else []
     if META_PROPERTIES not in names or kraft_log.PARTITION in names or QUORUM_STATE in names:
         return None

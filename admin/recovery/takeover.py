@@ -157,7 +157,7 @@ class TakeoverCheck:
 
     def _options(self) -> RequestOptions:
         with contextlib.suppress(TlsConfigError):  # the key stores may not be installed yet
-            security = NodeCertificates(self.node).login()
+            security = NodeCertificates(self.node).client_security()
             return RequestOptions(timeout_ms=_TIMEOUT_MS, security=security)
         return RequestOptions(timeout_ms=_TIMEOUT_MS)
 

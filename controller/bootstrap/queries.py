@@ -14,7 +14,7 @@ from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.background import background_tasks
 from quorate.metadata.network.connection import ClientSecurity, Connection, negotiate
 from quorate.metadata.network.failures import CallFailed, ConnectFailed, FailureKind
-from quorate.metadata.network.hosts import MAX_HOSTS, dial
+from quorate.metadata.network.hosts import MAX_HOSTS, connect_to_host
 from quorate.metadata.protocol.bootstrap import DescribeBootstrapRequest, DescribeBootstrapResponse
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
 from quorate.metadata.protocol.ensemble import DescribeMemberRequest
@@ -60,7 +60,9 @@ class PeerQueries:
         greet = partial(self._greet, address, accepted)
         while len(reports) < MAX_HOSTS:
             try:
-                connection, route = await dial(address, timeout_ms, greet, Connection.discard, timeout_ms)
+                connection, route = await connect_to_host(
+                    address, timeout_ms, greet, Connection.discard, timeout_ms
+                )
             except ConnectFailed as error:
                 failure = error.failure.text
                 if accepted and error.failure.kind is FailureKind.TIMED_OUT:

@@ -72,7 +72,7 @@ async def bootstrap_directory(
         own_report = attrs.evolve(own_report, state=State.VETO, reason=veto)
     bootstrap = Bootstrap(own_report, rng, config.bootstrap_servers)
     service = WaitingService(config, bootstrap)
-    peers = PeerQueries(config, certificates.login())
+    peers = PeerQueries(config, certificates.client_security())
     with DirectoryLock.held(directory.files, directory.path):
         async with _serving(config, certificates, service, bound, metrics, stop), background_tasks() as tasks:
             tasks.start_soon(_cancel_on, stop, tasks.cancel_scope)

@@ -43,7 +43,7 @@ def activate(
             records += eligible_leaders.first_records(context.image, context.config)
         level = _metadata_version(bootstrap_records)
         if level >= features.MIGRATION_SINCE:
-            may_migrate = context.config.migration_enabled and not context.kafkas_voters()
+            may_migrate = context.config.migration_enabled and not context.kafka_voter_ids()
             state = MigrationState.PRE_MIGRATION if may_migrate else MigrationState.NONE
             records.append(ZkMigrationStateRecord(zk_migration_state=state.value))
     if are_one_batch([*aborted, *records]):

@@ -69,7 +69,7 @@ class Leadership(Operations[UncommittedState]):
         self._follow(result, deltas, outcome)
         self.activated = True
         cluster = self.uncommitted.image.cluster
-        outcome.warnings += shared_ids(cluster, self.voters.last, (), context.kafkas_voters()).values()
+        outcome.warnings += shared_ids(cluster, self.voters.last, (), context.kafka_voter_ids()).values()
 
     def _handle(self, context: Context, request: Any) -> Handled:
         if isinstance(request, OwnOperation):

@@ -71,7 +71,7 @@ class EntryWatch:
                 "lasts, remove the voter and add it again.",
             )
 
-    async def run(self, login: ClientSecurity, listeners: Sequence[Listener]) -> None:
+    async def run(self, client_security: ClientSecurity, listeners: Sequence[Listener]) -> None:
         """Probes the untested addresses until cancelled."""
         config = self._node.config
         by_name = {listener.name: listener for listener in listeners}
@@ -80,7 +80,7 @@ class EntryWatch:
             for endpoint in endpoints:
                 if endpoint.name == config.listener:
                     is_reached = await probes.leads_to_process(
-                        endpoint, config.incarnation_id, login, config.request_timeout_ms
+                        endpoint, config.incarnation_id, client_security, config.request_timeout_ms
                     )
                 else:
                     is_reached = await probes.leads_to_listener(

@@ -13,7 +13,7 @@ from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.connection import CLIENT_ID, ClientSecurity, ConnectFailed, connect
 from quorate.metadata.network.failures import FailureKind
-from quorate.metadata.network.hosts import dial
+from quorate.metadata.network.hosts import connect_to_host
 from quorate.metadata.network.listener import Listener
 from quorate.metadata.network.security.settings import TLS_PROTOCOLS
 from quorate.metadata.protocol.cluster import ApiVersionsRequest, DescribeClusterRequest
@@ -131,5 +131,5 @@ async def _exchange(address: Address, data: bytes, timeout_ms: int) -> bytes:
     async def discard(_answer: bytes) -> None:
         """Its stream is closed already."""
 
-    response, _ = await dial(address, timeout_ms, greet, discard, timeout_ms)
+    response, _ = await connect_to_host(address, timeout_ms, greet, discard, timeout_ms)
     return response

@@ -48,7 +48,7 @@ class FitnessWatch:
         machine.follow(self._on_change)
         self._update()
 
-    async def run(self, login: ClientSecurity) -> None:
+    async def run(self, client_security: ClientSecurity) -> None:
         """Queries the other voters, checks for lockouts and logs findings, until cancelled."""
         interval_s = max(0.05, min(self._config.broker_session_timeout_ms / 12_000, 0.5))
         logged = FindingsLog()
@@ -57,7 +57,11 @@ class FitnessWatch:
                 self._wake = trio.Event()
                 for query in self._mixed.peers.take_due_questions():
                     nursery.start_soon(
-                        self._mixed.peers.ask, query, login, self._node.config.cluster_id, self._update
+                        self._mixed.peers.ask,
+                        query,
+                        client_security,
+                        self._node.config.cluster_id,
+                        self._update,
                     )
                 await self._check_lockouts()
                 self._update()

@@ -155,7 +155,7 @@ class Context:
             return False
         return not self.sessions.has_started_without(broker_id, directory)
 
-    def kafkas_voters(self) -> list[NodeId]:
+    def kafka_voter_ids(self) -> list[NodeId]:
         """Returns the voters that are known to be Kafka controllers, including those that are being added."""
         return of_kafka(self._voter_kinds())
 

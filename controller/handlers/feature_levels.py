@@ -211,7 +211,7 @@ def _reasons_against(context: Context, name: str, level: int) -> Iterator[str]:
                 level, f"Controller {controller_id}", controller.features.get(name, _UNSUPPORTED)
             )
     unregistered = set(context.voters.last.ids) - {*controllers, context.config.node_id}
-    for voter_id in context.kafkas_voters():
+    for voter_id in context.kafka_voter_ids():
         # A Quorate registration belongs to the controller that this voter has replaced.
         if voter_id not in controllers or controllers[voter_id].is_quorate:
             unregistered.add(voter_id)

@@ -322,7 +322,7 @@ def _check_controllers(
         context.image.cluster,
         context.voters.last,
         context.observers(),
-        context.kafkas_voters(),
+        context.kafka_voter_ids(),
     )
     if controller is None:
         return None
@@ -363,7 +363,7 @@ def _check_mode(context: Context, request: BrokerRegistrationRequest) -> None:
 
 def _check_voters(context: Context, request: BrokerRegistrationRequest) -> None:
     """Rejects a lightweight broker in a mixed quorum. A Kafka leader would neither serve it nor keep it in sync."""
-    kafka_voters = context.kafkas_voters() if _is_lightweight(request) else []
+    kafka_voters = context.kafka_voter_ids() if _is_lightweight(request) else []
     if kafka_voters:
         reject(
             ErrorCode.broker_id_not_registered,
@@ -513,7 +513,7 @@ def unregister_controller(
             ErrorCode.controller_id_not_registered if has_record else ErrorCode.unsupported_version,
             f"Controller ID {controller_id} is not currently registered.",
         )
-    if not has_record and controller_id in context.voters.last.voters and context.kafkas_voters():
+    if not has_record and controller_id in context.voters.last.voters and context.kafka_voter_ids():
         # A Kafka leader would take the empty registration as that voter's support for every level.
         reject(
             ErrorCode.unsupported_version,

@@ -211,7 +211,7 @@ def give_order(
                 ErrorCode.invalid_request,
                 f"The order {expected.name} was replaced by {current.name} in the meantime. Check the status.",
             )
-        kafka_voters = context.kafkas_voters()
+        kafka_voters = context.kafka_voter_ids()
         if (
             kafka_voters
             and order is MigrationOrder.RUN

@@ -83,11 +83,11 @@ def kafka_znodes(tree: Tree) -> frozenset[int]:
         for path, znode in tree.items()
         if path.startswith(f"{paths.BROKER_IDS}/")
         and (name := paths.name(path)).isdecimal()
-        and _is_kafkas(znode)
+        and _is_written_by_kafka(znode)
     )
 
 
-def _is_kafkas(znode: Znode) -> bool:
+def _is_written_by_kafka(znode: Znode) -> bool:
     if not znode.stat.ephemeral_owner:
         return False  # loaded from a dump: no process has a session
     try:

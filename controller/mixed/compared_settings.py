@@ -20,7 +20,7 @@ from quorate.metadata.configs.effective import NodeConfigs, topic_defaults
 from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, ConfigKey, InvalidConfigValue, base_name
 from quorate.metadata.ids import Endpoint
 from quorate.metadata.network.addresses import SecurityProtocol, parse_protocol_map
-from quorate.metadata.network.security.jaas import parse_login
+from quorate.metadata.network.security.jaas import parse_login_entry
 from quorate.metadata.network.security.principals import parse_rules
 from quorate.metadata.network.security.settings import (
     SASL_PROTOCOLS,
@@ -47,7 +47,7 @@ TOKEN_SECRET: Final = "delegation.token.secret.key"
 AUTO_JOIN: Final = "controller.quorum.auto.join.enable"
 PRINCIPAL_BUILDER: Final = "principal.builder.class"
 MECHANISMS: Final = "sasl.enabled.mechanisms"
-LOGIN_HANDLER: Final = "sasl.server.callback.handler.class"
+SASL_CALLBACK_HANDLER: Final = "sasl.server.callback.handler.class"
 PLAIN_USERS: Final = "sasl.jaas.config"
 SECRETS: Final = (TOKEN_SECRET, PLAIN_USERS)
 CLIENT_AUTH: Final = "ssl.client.auth"
@@ -67,7 +67,7 @@ REAUTHENTICATION: Final = "connections.max.reauth.ms"
 FAILURE_DELAY: Final = "connection.failed.authentication.delay.ms"
 SASL_BYTES: Final = "sasl.server.max.receive.size"
 QUOTA_CALLBACK: Final = "client.quota.callback.class"
-PLUGINS: Final = (AUTHORIZER, *POLICIES, PRINCIPAL_BUILDER, LOGIN_HANDLER, TLS_ENGINE, QUOTA_CALLBACK)
+PLUGINS: Final = (AUTHORIZER, *POLICIES, PRINCIPAL_BUILDER, SASL_CALLBACK_HANDLER, TLS_ENGINE, QUOTA_CALLBACK)
 PER_ADDRESS: Final = "max.connections.per.ip"
 ADDRESS_OVERRIDES: Final = "max.connections.per.ip.overrides"
 CREATION_RATE: Final = "max.connection.creation.rate"
@@ -347,13 +347,13 @@ def _sasl_values(prefix: str, texts: Texts, *, is_kafka: bool) -> Texts:
         MECHANISMS: _first(texts, MECHANISMS, prefix, ""),
         FAILURE_DELAY: _first(texts, FAILURE_DELAY, ""),
         SASL_BYTES: _first(texts, SASL_BYTES, prefix if is_kafka else "", ""),
-        LOGIN_HANDLER: "",
+        SASL_CALLBACK_HANDLER: "",
     }
     for mechanism in sorted(members((values[MECHANISMS] or "").lower(), ",")):
         own_prefix = f"{prefix}{mechanism}."
         values[f"{mechanism}.{REAUTHENTICATION}"] = _first(texts, REAUTHENTICATION, own_prefix, prefix, "")
-        if values[LOGIN_HANDLER] == "":
-            values[LOGIN_HANDLER] = _first(texts, LOGIN_HANDLER, own_prefix)
+        if values[SASL_CALLBACK_HANDLER] == "":
+            values[SASL_CALLBACK_HANDLER] = _first(texts, SASL_CALLBACK_HANDLER, own_prefix)
         if mechanism == "plain" and is_kafka:
             # Without the mechanism in the key, Kafka reads the users from the JAAS file of its JVM.
             values[PLAIN_USERS] = _first(texts, PLAIN_USERS, own_prefix) or None
@@ -426,7 +426,7 @@ def _users(jaas_config: str) -> str:
     have different ones.
     """
     try:
-        return json.dumps(sorted(parse_login(jaas_config).users.items()))
+        return json.dumps(sorted(parse_login_entry(jaas_config).users.items()))
     except ValueError:
         return jaas_config.strip()
 

@@ -27,7 +27,7 @@ from quorate.controller.mixed.findings import (
     worst_first,
 )
 from quorate.controller.mixed.peer_settings import PeerSettings
-from quorate.controller.mixed.scram_login import SCRAM_LOGIN
+from quorate.controller.mixed.scram_login import SCRAM_RESTRICTION
 from quorate.controller.mixed.settings_check import settings_findings
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.server.metrics.families import Sample, gauge
@@ -162,7 +162,7 @@ class MixedQuorumWatch:
         if self._is_static():
             findings.append(static_voters())
         if self._config.authenticates_with_scram:
-            findings.append(SCRAM_LOGIN)
+            findings.append(SCRAM_RESTRICTION)
         if self._is_recovered:
             findings.append(recovered_quorum())
         return findings

@@ -10,7 +10,7 @@ from quorate.controller.config import ControllerConfig
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity
 from quorate.metadata.server.config.settings import InvalidSettings, Reader
 
-SCRAM_LOGIN: Final = Incompatibility(
+SCRAM_RESTRICTION: Final = Incompatibility(
     "scram-login",
     VoterSeverity.NO_VOTE,
     "The controller logs in by SCRAM.",
@@ -25,6 +25,6 @@ def check_voter_authentication(config: ControllerConfig) -> None:
     """Raises `InvalidSettings` if a controller that is a voter, or would make itself one, authenticates with SCRAM."""
     if config.authenticates_with_scram:
         reader = Reader(config.source.raw)
-        why = f"Only a standby may use SCRAM: {SCRAM_LOGIN.why}. Use PLAIN over TLS, or certificates, between voters."
+        why = f"Only a standby may use SCRAM: {SCRAM_RESTRICTION.why}. Use PLAIN over TLS, or certificates, between voters."
         reader.problem("sasl.mechanism.controller.protocol", why)
         raise InvalidSettings(reader.problems)

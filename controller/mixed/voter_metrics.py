@@ -71,13 +71,13 @@ class VoterMetrics:
         kinds = voter_kinds(self._config.node_id, voters, cluster, machine.fetchers())
         return sum(kinds[voter_id] is VoterKind.KAFKA for voter_id in voters.ids)
 
-    async def run(self, login: ClientSecurity) -> None:
+    async def run(self, client_security: ClientSecurity) -> None:
         """Polls each Kafka leader in turn, until cancelled."""
         while True:
             await trio.sleep(_POLL_INTERVAL_S)
             endpoint = self._machine.node.leader.endpoint
             if endpoint is not None and follows_kafka(self._machine):
-                await self._poll_leader(Address(endpoint.host, endpoint.port), login)
+                await self._poll_leader(Address(endpoint.host, endpoint.port), client_security)
                 self._reported = []
 
     async def _poll_leader(self, address: Address, security: ClientSecurity) -> None:

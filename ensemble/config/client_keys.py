@@ -112,9 +112,9 @@ def read_whitelist(keys: KeyReader) -> frozenset[str]:
 def read_settings(keys: KeyReader, servers: Mapping[NodeId, Server], tick_ms: int) -> MemberSettings:
     """Returns all that the member's state machine needs. The server lines were read before."""
     min_timeout_ms, max_timeout_ms = _read_timeouts(keys, tick_ms)
-    sasl_logins = read_client_sasl_settings(keys)
+    client_sasl = read_client_sasl_settings(keys)
     super_users = _read_super_users(keys)
-    schemes = _read_schemes(keys, has_users=sasl_logins.are_offered)
+    schemes = _read_schemes(keys, has_users=client_sasl.are_offered)
     return MemberSettings(
         servers=servers,
         min_timeout_ms=min_timeout_ms,
@@ -122,13 +122,13 @@ def read_settings(keys: KeyReader, servers: Mapping[NodeId, Server], tick_ms: in
         lifetime_check_ms=keys.read_number("znode.container.checkIntervalMs", 60_000, lowest=1),
         super_digest=keys.read("DigestAuthenticationProvider.superDigest", parse_super_digest, None),
         super_users=super_users,
-        sasl_users=sasl_logins.users,
-        kerberos=sasl_logins.kerberos,
+        sasl_users=client_sasl.users,
+        kerberos=client_sasl.kerberos,
         any_sasl_user=keys.read("letAnySaslUserDoX", str, None),
         allows_failed_sasl=keys.read_switch("allowSaslFailedClients"),
         ensemble_names=_read_ensemble_names(keys),
         schemes=schemes,
-        required_schemes=_read_required_schemes(keys, schemes, has_users=sasl_logins.are_offered),
+        required_schemes=_read_required_schemes(keys, schemes, has_users=client_sasl.are_offered),
         skips_acls=_read_skip_acl(keys),
         limits=ServerLimits(request_bytes=_read_request_bytes(keys), **keys.read_fields(LIMIT_KEYS)),
     )

@@ -56,7 +56,7 @@ class MemberConfig:
     admin: AdminSettings | None = None
     certificates: Mapping[str, TlsContexts] = attrs.Factory(dict)
     """The certificates by the name of their listener. If `LISTENER` is among them, members use mutual TLS."""
-    peer_logins: PeerSaslSettings | None = None
+    peer_sasl: PeerSaslSettings | None = None
     """The SASL settings between members, or None if they do not use SASL."""
     max_connections_per_host: int = 0
     """The limit of connections from one client address, or 0 for none."""

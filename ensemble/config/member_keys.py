@@ -133,7 +133,7 @@ def warn_of_quorum_port(keys: KeyReader, config: MemberConfig, *, has_tls: bool)
     if apache_ignores_single_line and len(config.settings.servers) == 1:
         key = keys.matching(_SERVER_KEYS)[0]
         who = "has a certificate of a member" if has_tls else "reaches it"
-        if config.peer_logins is not None and config.peer_logins.is_required:
+        if config.peer_sasl is not None and config.peer_sasl.is_required:
             who = "can authenticate as a member"
         keys.warn(
             key,

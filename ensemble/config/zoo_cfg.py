@@ -72,7 +72,7 @@ def read_zoo_cfg(
         unifies_client_port=is_unified,
         metrics_address=_read_metrics_address(keys),
         admin=admin_keys.read_admin_server(keys),
-        peer_logins=peer_sasl_keys.read_peer_sasl_settings(keys, has_peers=bool(servers)),
+        peer_sasl=peer_sasl_keys.read_peer_sasl_settings(keys, has_peers=bool(servers)),
         max_connections_per_host=keys.read_number("maxClientCnxns", 60, lowest=0),
         max_connections=keys.read_number("maxCnxns", 0, lowest=-MAX_INT),
         tcp_keepalive=keys.read("tcpKeepAlive", parse_switch, True, on_error=keys.ignore),

@@ -84,7 +84,7 @@ class Connection:
     """The identities against which ACLs are checked."""
     skips_acls: bool = False
     """The member has skipACL=yes. That concerns only reads and events, because the leader checks writes."""
-    login: SaslExchange | None = None
+    sasl_exchange: SaslExchange | None = None
     """The SASL exchange in progress, if any."""
 
     opened_ms: int = 0

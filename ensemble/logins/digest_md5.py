@@ -32,7 +32,7 @@ class AuthenticationFailed(Exception):
     """The client failed to authenticate. The message is for the member's log, and is not sent to the client."""
 
 
-class DigestLogin:
+class DigestChallenge:
     """One DIGEST-MD5 exchange: the member calls `challenge`, and then `verify` with the client's response."""
 
     def __init__(self, nonce: bytes, realm: bytes = REALM, uri: bytes = _URI) -> None:
@@ -85,19 +85,19 @@ class DigestLogin:
 
 
 class DigestExchange:
-    """A `DigestLogin` as a connection's `SaslExchange`: the first token gets the challenge, whatever it holds."""
+    """A `DigestChallenge` as a connection's `SaslExchange`: the first token gets the challenge, whatever it holds."""
 
     def __init__(self, nonce: bytes, users: Mapping[str, str]) -> None:
         self.user: str | None = None
-        self._login = DigestLogin(nonce)
+        self._digest = DigestChallenge(nonce)
         self._users = users
         self._has_challenged = False
 
     def respond(self, token: bytes) -> bytes:
         if not self._has_challenged:
             self._has_challenged = True
-            return self._login.challenge()
-        self.user, proof = self._login.verify(token, self._users)
+            return self._digest.challenge()
+        self.user, proof = self._digest.verify(token, self._users)
         return proof
 
 

@@ -7,7 +7,7 @@ process with that lock would stop every session of the member. The later message
 from typing import Final
 
 from quorate.ensemble.settings import KerberosSettings
-from quorate.metadata.network.security.kerberos.sasl import KerberosError, ServerLogin
+from quorate.metadata.network.security.kerberos.sasl import GssapiServer, KerberosError
 
 _MAX_TICKET_BYTES: Final = 64 * 1024
 """The size limit of a ticket. It equals that of Active Directory, which issues the largest tickets."""
@@ -21,7 +21,7 @@ class KerberosExchange:
         self.is_being_checked = False
         """Whether a `check` is pending. The caller that schedules the check sets it."""
         self._context = settings.new_context()
-        self._login = ServerLogin(self._context, settings.names)
+        self._gssapi = GssapiServer(self._context, settings.names)
         self._outcome: bytes | KerberosError | None = None
         """The result of the last check, until `respond` takes it."""
 
@@ -35,7 +35,7 @@ class KerberosExchange:
             self._outcome = KerberosError(f"the ticket has more than {_MAX_TICKET_BYTES} bytes")
         else:
             try:
-                self._outcome = self._login.respond(token)
+                self._outcome = self._gssapi.respond(token)
             except KerberosError as error:
                 self._outcome = KerberosError(str(error))  # Its traceback would make a reference cycle.
         self.is_being_checked = False
@@ -50,6 +50,6 @@ class KerberosExchange:
             raise KerberosError(str(outcome))
         if outcome is not None:
             return outcome
-        reply = self._login.respond(token)
-        self.user = self._login.user
+        reply = self._gssapi.respond(token)
+        self.user = self._gssapi.user
         return reply

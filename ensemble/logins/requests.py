@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from quorate.ensemble.connection import Connection, SaslExchange
-from quorate.ensemble.logins.digest_md5 import DigestExchange, AuthenticationFailed
+from quorate.ensemble.logins.digest_md5 import AuthenticationFailed, DigestExchange
 from quorate.ensemble.logins.kerberos import KerberosExchange
 from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.network.security.kerberos.sasl import KerberosError
@@ -90,8 +90,8 @@ class Authenticator:
         """Starts checking the Kerberos ticket, if any, in the SASL message that is the connection's next request."""
         if self._settings.kerberos is None or connection.is_gone or _has_scheme(connection, ["sasl"]):
             return
-        exchange = connection.login or self._begin_sasl()
-        connection.login = exchange
+        exchange = connection.sasl_exchange or self._begin_sasl()
+        connection.sasl_exchange = exchange
         if isinstance(exchange, KerberosExchange) and exchange.needs_ticket:
             exchange.is_being_checked = True
             connection.link.run_aside(partial(exchange.check, token))
@@ -102,8 +102,8 @@ class Authenticator:
             # As with ZooKeeper, the client decides whether it continues unauthenticated.
             self._output.warn(_NO_SASL, connection)
             return [messages.write_token(xid, 0, None)]
-        exchange = connection.login or self._begin_sasl()
-        connection.login = None  # A challenge is good for one attempt.
+        exchange = connection.sasl_exchange or self._begin_sasl()
+        connection.sasl_exchange = None  # A challenge is good for one attempt.
         try:
             if _has_scheme(connection, ["sasl"]):
                 raise AuthenticationFailed("it has already authenticated")
@@ -115,7 +115,7 @@ class Authenticator:
             self._output.warn(_AUTH_FAILED, connection, why=str(error))
             return self._refuse_sasl(connection, xid)
         if exchange.user is None:
-            connection.login = exchange
+            connection.sasl_exchange = exchange
         elif not self._add_identity(connection, Identity("sasl", exchange.user)):
             return self._refuse_sasl(connection, xid)
         return [messages.write_token(xid, 0, reply)]
@@ -161,7 +161,9 @@ class Authenticator:
 
 def awaits_ticket_check(connection: Connection) -> bool:
     """Tells whether the connection's next request is a ticket that cannot be answered yet."""
-    return isinstance(connection.login, KerberosExchange) and connection.login.is_being_checked
+    return (
+        isinstance(connection.sasl_exchange, KerberosExchange) and connection.sasl_exchange.is_being_checked
+    )
 
 
 def _has_scheme(connection: Connection, schemes: Collection[str]) -> bool:

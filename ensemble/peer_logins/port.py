@@ -16,7 +16,7 @@ from quorate.metadata.network.authentication import AuthenticatedStream, Securit
 from quorate.metadata.network.call import Service
 from quorate.metadata.network.listener import host_of
 from quorate.metadata.network.security.credentials import CredentialStore
-from quorate.metadata.network.security.listener_security import ListenerSecurity, NotLoggedIn
+from quorate.metadata.network.security.listener_security import ListenerSecurity, NotAuthenticated
 from quorate.metadata.network.security.settings import ListenerSettings, SaslServerSettings
 from quorate.metadata.protocol.framing import FrameBuffer
 from quorate.metadata.protocol.sasl import SaslHandshakeRequest
@@ -42,7 +42,7 @@ class QuorumPortSecurity:
     def __init__(self, transport: Security, settings: PeerSaslSettings, hosts: Set[str]) -> None:
         """`transport` is TLS or plaintext. `hosts` are those of the server lines, in lower case."""
         self._transport = transport
-        self._logins = settings
+        self._sasl_settings = settings
         self._warnings = RateLimitedWarnings(LISTENER)
         sasl = SaslServerSettings(mechanisms=(), max_token_bytes=_MAX_TOKEN_BYTES)
         self._sasl = ListenerSecurity(
@@ -63,19 +63,19 @@ class QuorumPortSecurity:
         """
         client = host_of(stream)
         secured = await self._transport.authenticate(stream, buffer, service)
-        if not self._logins.is_required:
+        if not self._sasl_settings.is_required:
             head = await _read_head(secured.stream)
             buffer.feed(head)
             if not head.endswith(_HANDSHAKE_KEY):
                 return secured
         try:
             authenticated = await self._sasl.authenticate(secured.stream, buffer, service)
-        except NotLoggedIn as error:
+        except NotAuthenticated as error:
             self._warnings.warn(
                 "a peer has not authenticated", client=client, why=f"{error}. {_NO_SASL_ADVICE}"
             )
         except RemoteProtocolError as error:
-            why = f"{error}. {self._logins.admission.advice}"
+            why = f"{error}. {self._sasl_settings.admission.advice}"
             self._warnings.warn("a peer failed to authenticate", client=client, why=why)
         else:
             # Without renewals, the port stops advertising SASL. A peer that still sees it knows that it must

@@ -17,7 +17,7 @@ from quorate.metadata.network.security.kerberos.quorum_port import KerberosServe
 from quorate.metadata.network.security.kerberos.renewal import SHORT_WAIT_S
 from quorate.metadata.network.security.sasl_mechanisms import (
     ServerMechanism,
-    TokenLogin,
+    TokenCredential,
     scram_credential,
     server_mechanism,
 )
@@ -103,7 +103,7 @@ class _Users:
     def password_of(self, user: str) -> str | None:
         return None
 
-    def token(self, token_id: str, mechanism: int) -> TokenLogin | None:
+    def token(self, token_id: str, mechanism: int) -> TokenCredential | None:
         return None
 
     def is_loaded(self) -> bool:

@@ -11,7 +11,7 @@ from quorate.ensemble.settings import MemberSettings
 from quorate.metadata.steps import STEP_ZNODES, Steps, is_step_end
 from quorate.metadata.zookeeper import lease_probe, messages
 from quorate.metadata.zookeeper.messages import (
-    LOGINS,
+    AUTHENTICATION_KINDS,
     Auth,
     InvalidRequest,
     Kind,
@@ -46,7 +46,7 @@ class Reads:
     def __init__(
         self, state: ServerState[Connection], settings: MemberSettings, output: Output, rng: random.Random
     ) -> None:
-        self.logins: Final = Authenticator(settings, output, rng)
+        self.authenticator: Final = Authenticator(settings, output, rng)
         self._state = state
         self._limits = settings.limits
         self._output = output
@@ -55,8 +55,8 @@ class Reads:
 
     def answer(self, connection: Connection, request: Request | InvalidRequest) -> Steps[None]:
         """Answers a request that is not forwarded to the leader. One whose client is gone is dropped."""
-        is_authentication = isinstance(request, Request) and request.kind in LOGINS
-        if not is_authentication and not self.logins.admits(connection):
+        is_authentication = isinstance(request, Request) and request.kind in AUTHENTICATION_KINDS
+        if not is_authentication and not self.authenticator.admits(connection):
             self._output.warn(_NOT_AUTHENTICATED, connection)
             refusal = messages.write_error(request.xid, 0, ErrorCode.SESSION_CLOSED_REQUIRE_SASL)
             self._output.close(connection, refusal)
@@ -116,9 +116,9 @@ class Reads:
             case SetWatches():
                 return (yield from self._set_watches(connection, xid, request.body))
             case Auth():
-                return self.logins.add_auth(connection, xid, request.body)
+                return self.authenticator.add_auth(connection, xid, request.body)
             case bytes(token):
-                return self.logins.continue_sasl(connection, xid, token)
+                return self.authenticator.continue_sasl(connection, xid, token)
             case str(path) if kind is Kind.GET_ACL:
                 return [messages.write_acl(xid, zxid, *state.acl(path, connection.read_identities))]
             case str(prefix) if kind is Kind.GET_EPHEMERALS:

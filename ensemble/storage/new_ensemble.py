@@ -75,7 +75,7 @@ def take_over(state: ServerState[Any], zxid: int) -> None:
     timeout has passed, so the session stays until the new leader expires it.
     """
     state.last_zxid = zxid
-    state.is_founded = True
+    state.is_bootstrapped = True
     for session in state.sessions.values():
         session.password = b""
     _end_queues_together(state)

@@ -27,7 +27,7 @@ _OPS: Final = {
     transactions.SessionOpened: "OPEN_SESSION",
     transactions.SessionResumed: "RESUME_SESSION",
     transactions.SessionClosed: "CLOSE_SESSION",
-    transactions.EnsembleFounded: "FOUND_ENSEMBLE",
+    transactions.EnsembleBootstrapped: "FOUND_ENSEMBLE",
 }
 KINDS: Final = (*_OPS.values(), "MULTI", "REFUSED", "SYNC", "TREE", "SESSIONS", "ZNODES", "UNREADABLE")
 """The kinds of records and blocks. A record with a single operation has that operation's name as its kind."""
@@ -94,7 +94,7 @@ def _change_fields(change: transactions.Change, reveal: bool) -> Fields:
             return {"session": _session_id_text(session), "timeout_ms": timeout_ms}
         case transactions.SessionClosed(session):
             return {"session": _session_id_text(session)}
-        case transactions.EnsembleFounded():
+        case transactions.EnsembleBootstrapped():
             return {}
 
 
@@ -103,7 +103,7 @@ def _block_fields(data: bytes, reveal: bool) -> Fields:
     if isinstance(block, list):
         return {"kind": "ZNODES", "ops": [_znode(path, node, reveal) for path, node in block]}
     if not block.sessions:  # a block of sessions is never empty, so this is the header
-        return {"kind": "TREE", "zxid": f"{block.last_zxid:#x}", "founded": block.is_founded, "ops": []}
+        return {"kind": "TREE", "zxid": f"{block.last_zxid:#x}", "founded": block.is_bootstrapped, "ops": []}
     ops = [
         {"op": "SESSION", **_session(session_id, session.timeout_ms, session.password, reveal)}
         for session_id, session in block.sessions.items()

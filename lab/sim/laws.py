@@ -36,9 +36,9 @@ def _are_equal(batch: RecordBatch, other: RecordBatch) -> bool:
         return True
     if batch.wraps_kafka_batch == other.wraps_kafka_batch:
         return False
-    from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form  # its schemas load slowly
+    from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format  # its schemas load slowly
 
-    return in_kafkas_form(batch) == in_kafkas_form(other)
+    return in_kafka_format(batch) == in_kafka_format(other)
 
 
 class RaftInvariants:
@@ -62,7 +62,7 @@ class RaftInvariants:
         self._voters_seen: dict[SimNode, tuple[object, object]] = {}
         self.images: ImageInvariants | None = None
         """None in a bare quorum."""
-        self.kafkas: set[ReplicaKey] = set()
+        self.kafka_replicas: set[ReplicaKey] = set()
         """The replicas that behave like Apache Kafka's."""
         self._network = network
         self._marks = marks
@@ -173,7 +173,7 @@ class RaftInvariants:
         self._epoch_at[batch.end_offset] = batch.epoch
         if self.images is not None:
             self.images.on_extended(batch)
-            if not self.kafkas.isdisjoint(self.members.voters):
+            if not self.kafka_replicas.isdisjoint(self.members.voters):
                 check_nothing_is_left_to_repair(self.images.image)
 
     def _counted(self, node: "SimNode", batch: RecordBatch) -> Iterator[Voters]:

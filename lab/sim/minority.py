@@ -48,8 +48,8 @@ class LastingFault:
         self._world = world
         self._rng = random.Random(f"lasting fault {world.seed}")
         self._faults: dict[str, Callable[[SimNode], None]] = {
-            "leader_cannot_dial": self._leader_cannot_dial,
-            "leader_cannot_be_dialled": self._leader_cannot_be_dialled,
+            "leader_cannot_dial": self._leader_cannot_connect,
+            "leader_cannot_be_dialled": self._leader_accepts_no_connections,
             "low_disk": self._low_disk,
             "slow_lookups": self._slow_lookups,
             "leader_dies": self._leader_dies,
@@ -70,7 +70,7 @@ class LastingFault:
 
     # ---- the faults --------------------------------------------------------------------------------------
 
-    def _leader_cannot_dial(self, leader: SimNode) -> None:
+    def _leader_cannot_connect(self, leader: SimNode) -> None:
         """Blocks the leader's outgoing connections, and sometimes crashes a follower.
 
         With a follower down, no other leader could commit, because this node could not fetch from it.
@@ -81,7 +81,7 @@ class LastingFault:
             self._rng.choice(others).crash()
         self._check_service("while the leader cannot connect to its followers")
 
-    def _leader_cannot_be_dialled(self, leader: SimNode) -> None:
+    def _leader_accepts_no_connections(self, leader: SimNode) -> None:
         self._block([(node, leader) for node in self._other_voters(leader)])
         self._check_service("while a voter accepts no connections")
 

@@ -34,9 +34,11 @@ class SlowLookups:
         if cache.begin(target.id, schedule.now_ms):
             schedule.after(_LOOKUP_MS, lambda: cache.on_found(target.id, (target.id,)))
 
-        def dial() -> None:
+        def attempt_connection() -> None:
             if source.up and source.incarnation == incarnation and cache.answer(target.id).found:
                 self._connected.add((caller, callee))
                 send()
 
-        schedule.after(cache.wait_ms(target.id, schedule.now_ms, source.config.request_timeout_ms), dial)
+        schedule.after(
+            cache.wait_ms(target.id, schedule.now_ms, source.config.request_timeout_ms), attempt_connection
+        )

@@ -310,7 +310,7 @@ class World:
         else:
             node.is_kafka = node.is_broker or self.rng.random() < 0.5
         if node.is_kafka:
-            self.laws.kafkas.add(node.key)
+            self.laws.kafka_replicas.add(node.key)
 
     def _config(self, key: ReplicaKey, *, durable: bool) -> QuorumConfig:
         return QuorumConfig(

@@ -25,7 +25,9 @@ class ClientSettings:
     client_id: str = CLIENT_ID
     security: "SecuritySettings | None" = None
 
-    def login(self, warn: Warn = ignore, *, renewals: logging.Logger | None = None) -> ClientSecurity:
+    def client_security(
+        self, warn: Warn = ignore, *, renewals: logging.Logger | None = None
+    ) -> ClientSecurity:
         """Returns the credentials for connections. Warns of a client certificate that is not valid now.
 
         `renewals` is told when certificates are read again. By default structlog is.
@@ -36,7 +38,7 @@ class ClientSettings:
         if self.security is None:
             return Plaintext()
         # Imports TLS and SCRAM only where they are used.
-        from quorate.metadata.network.security.client_login import ClientLogin
+        from quorate.metadata.network.security.client_login import ClientAuthenticator
         from quorate.metadata.records.mechanism_names import GSSAPI
 
         account = None
@@ -44,7 +46,7 @@ class ClientSettings:
             from quorate.metadata.network.security.kerberos.quorum_port import client_account
 
             account = client_account(self.security.sasl)
-        credentials = ClientLogin(self.security, logger=renewals, account=account)
+        credentials = ClientAuthenticator(self.security, logger=renewals, account=account)
         if (
             credentials.tls is not None
             and self.security.tls is not None

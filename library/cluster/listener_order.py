@@ -26,7 +26,7 @@ async def with_used_listener_first(
     if (
         bootstrap_listener is not None
         and bootstrap_listener != used
-        and await _is_kafkas(session, bootstrap_listener)
+        and await _is_kafka_controller(session, bootstrap_listener)
     ):
         used = bootstrap_listener
     return attrs.evolve(response, nodes=tuple(_beginning_with(node, used.name) for node in response.nodes))
@@ -45,7 +45,7 @@ def _given_listener(
     return next((listener for listener in leader.listeners if listener.name in names), None)
 
 
-async def _is_kafkas(session: Access, listener: Listener) -> bool:
+async def _is_kafka_controller(session: Access, listener: Listener) -> bool:
     versions = await call_node(Address(listener.host, listener.port), API_VERSIONS, session.request_options)
     return not isinstance(versions, Failure) and versions.is_from_kafka_controller
 

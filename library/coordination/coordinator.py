@@ -116,7 +116,7 @@ class Coordinator:
             zookeeper = self._thread.require_open().session.zookeeper
         except Closed:
             return "closed"
-        if zookeeper.has_failed_auth or zookeeper.why_set_back is not None:
+        if zookeeper.has_failed_auth or zookeeper.revert_evidence is not None:
             return "failed"
         return "connected" if zookeeper.state is SessionState.CONNECTED else "reconnecting"
 

@@ -34,8 +34,8 @@ async def report_outages(session: Session, hosts: str) -> None:
 def _why(session: Session) -> str:
     if session.zookeeper.has_failed_auth:
         return "a server has rejected its credentials, so it has given up"
-    if session.zookeeper.why_set_back is not None:
-        return f"it has given up, because {session.zookeeper.why_set_back}"
+    if session.zookeeper.revert_evidence is not None:
+        return f"it has given up, because {session.zookeeper.revert_evidence}"
     return "; ".join(session.zookeeper.connection_problems) or "no server responds"
 
 

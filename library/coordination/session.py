@@ -87,8 +87,8 @@ class Session:
         while self.zookeeper.state is not SessionState.CONNECTED:
             if self.zookeeper.has_failed_auth:
                 raise ZooKeeperError(ErrorCode.AUTH_FAILED)
-            if self.zookeeper.why_set_back is not None:
-                raise TokensWentBack(self.zookeeper.why_set_back)
+            if self.zookeeper.revert_evidence is not None:
+                raise TokensWentBack(self.zookeeper.revert_evidence)
             alarm = self.alarms.new()
             with trio.move_on_after(self.timeout_s):  # an auth failure need not change the state
                 await alarm.rung.wait()

@@ -163,7 +163,7 @@ def _read_config(config: Config) -> tuple[ClientSettings, ClientSecurity]:
 
     try:
         settings = client_settings_from(raw_settings(config), log_warnings)
-        return settings, settings.login(log_warnings, renewals=log)
+        return settings, settings.client_security(log_warnings, renewals=log)
     except ExplainedError as error:
         raise public_error(error) from None
 

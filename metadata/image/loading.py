@@ -109,7 +109,7 @@ class SnapshotLoad:
         """The block reader, or None for a snapshot in format 1."""
         self._topics: TopicsBuilder | None = None
         """The builder of the topics image, which exists from the first block to the last."""
-        self._kafkas: PageReader | None = None
+        self._kafka_page_reader: PageReader | None = None
 
     def steps(self, batches: Iterable[RecordBatch]) -> Iterator[None]:
         """Replays one batch per step. A batch written by Kafka has up to 8 MiB, and takes many steps.
@@ -125,7 +125,7 @@ class SnapshotLoad:
                     yield
                 else:
                     yield  # reading and hashing such a batch is a step of its own
-                    yield from self._take_kafkas(batch, position)
+                    yield from self._load_kafka_batch(batch, position)
             if self._packed is not None:
                 self._packed.finish()
         except (MalformedRecord, ReplayError) as problem:
@@ -162,13 +162,13 @@ class SnapshotLoad:
         else:
             self._take_packed(self._packed, batch)
 
-    def _take_kafkas(self, batch: RecordBatch, position: int) -> Iterator[None]:
+    def _load_kafka_batch(self, batch: RecordBatch, position: int) -> Iterator[None]:
         """Replays a batch in Kafka's record format in steps, using the fast path of `kafka_pages` where it applies."""
         # These imports are slow, and most processes never need them.
         from quorate.metadata.image.kafka_pages import PageReader, read_plainly
         from quorate.metadata.records.kafka_records import check_end
 
-        self._kafkas = reader = self._kafkas or PageReader()
+        self._kafka_page_reader = reader = self._kafka_page_reader or PageReader()
         index = 0
         try:
             while index < batch.record_count:

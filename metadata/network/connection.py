@@ -32,7 +32,7 @@ from quorate.metadata.network.arrival import Arrival
 from quorate.metadata.network.direct_socket import DirectSocket
 from quorate.metadata.network.failures import CallFailed, ConnectFailed, Failure, FailureKind
 from quorate.metadata.network.handshakes import explain_handshake, is_tls_refusal
-from quorate.metadata.network.hosts import Route, dial
+from quorate.metadata.network.hosts import Route, connect_to_host
 from quorate.metadata.network.progress import Progress
 from quorate.metadata.network.versions import common_versions, learn_versions, versions_request
 from quorate.metadata.protocol.cluster import ApiVersionsResponse
@@ -95,7 +95,7 @@ class SecuredStream:
     stream: trio.abc.Stream
     renew_after_ms: int = 0
     """The delay before reauthentication, or 0 if the session never expires."""
-    logged_in: bool = False
+    is_authenticated: bool = False
 
 
 class ClientSecurity(Protocol):
@@ -161,7 +161,9 @@ async def connect(
             raise problem.copy()
         return connection
 
-    connection, route = await dial(address, timeout_ms, greet, Connection.discard, lookup_ms or timeout_ms)
+    connection, route = await connect_to_host(
+        address, timeout_ms, greet, Connection.discard, lookup_ms or timeout_ms
+    )
     connection.route = route
     return connection
 
@@ -264,7 +266,7 @@ class Connection:
         offers_sasl = any(api.api_key == _SASL_HANDSHAKE for api in peer.api_keys)
         self._hint = (
             ". The listener may require SASL authentication (security.protocol, sasl.mechanism)"
-            if offers_sasl and not secured.logged_in
+            if offers_sasl and not secured.is_authenticated
             else ""
         )
         self._stream = secured.stream

@@ -71,7 +71,7 @@ class Route:
         _try_last(self._address, self.host)
 
 
-async def dial(
+async def connect_to_host(
     address: Address,
     timeout_ms: int,
     greet: Callable[[trio.abc.Stream], Awaitable[T]],

@@ -501,7 +501,7 @@ class _Connection:
             self._ready.unpark()
             return None
         self._limiter.request_started(self)
-        if self._renewals is not None and self._take_login(call, self._renewals):
+        if self._renewals is not None and self._handle_sasl_request(call, self._renewals):
             return call
         if call.api_key == API_VERSIONS:
             self._pending.append(call)
@@ -527,7 +527,7 @@ class _Connection:
         self._identified_for = APIS.keys() if kind is ConnectionKind.PEER else _CLIENT_API_KEYS
         return True
 
-    def _take_login(self, call: Call, renewals: Renewals) -> bool:
+    def _handle_sasl_request(self, call: Call, renewals: Renewals) -> bool:
         """Handles a reauthentication request, and returns whether it was one. Others need an unexpired session."""
         if call.api_key in renewals.keys:
             self._pending.append(call)

@@ -25,7 +25,7 @@ class OwnCluster:
         it.
         """
         self._bootstrap: Final = bootstrap
-        self._strangers: Final[set[Address]] = set()
+        self._foreign_addresses: Final[set[Address]] = set()
         self._tried: Final[set[Address]] = set()
         self._doubted_since_s: float | None = None
 
@@ -43,16 +43,16 @@ class OwnCluster:
     ) -> None:
         """Records a node's cluster id. Afterwards `id` equals it, unless the client must skip this node."""
         if cluster_id != self.id:
-            self._strangers.add(address)
+            self._foreign_addresses.add(address)
             self._tried.add(address)
             if self._doubted_since_s is None:
                 self._doubted_since_s = now_s
-            unresponsive = [server for server in self._bootstrap if server not in self._strangers]
+            unresponsive = [server for server in self._bootstrap if server not in self._foreign_addresses]
             wait_s = SILENT_WAIT_S if unresponsive else REPLACED_WAIT_S
             if now_s - self._doubted_since_s < wait_s or not self._tried.issuperset(known_addresses):
                 return
             self.left = (self.id, unresponsive)
             self.id = cluster_id
         self._doubted_since_s = None
-        self._strangers.clear()
+        self._foreign_addresses.clear()
         self._tried.clear()

@@ -169,14 +169,14 @@ def without_own_tags(plan: StructPlan) -> StructPlan:
     """Returns the plan without Quorate's own tagged fields at any depth, or the same object if it has none."""
     attributes = attrs.fields_dict(plan.value_class)
 
-    def kafkas(fields: tuple[WireField, ...]) -> tuple[WireField, ...]:
+    def kafka_fields(fields: tuple[WireField, ...]) -> tuple[WireField, ...]:
         return tuple(
             field if field.nested is None else attrs.evolve(field, nested=without_own_tags(field.nested))
             for field in fields
             if OWN_TAG not in attributes[field.name].metadata
         )
 
-    fields, tagged = kafkas(plan.fields), kafkas(plan.tagged)
+    fields, tagged = kafka_fields(plan.fields), kafka_fields(plan.tagged)
     if (fields, tagged) == (plan.fields, plan.tagged):
         return plan
     return attrs.evolve(plan, fields=fields, tagged=tagged)

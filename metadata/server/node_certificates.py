@@ -18,7 +18,7 @@ from quorate.metadata.configs.keys import base_name
 from quorate.metadata.image.configs import BROKER
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import SecurityProtocol
-from quorate.metadata.network.security.client_login import ClientLogin
+from quorate.metadata.network.security.client_login import ClientAuthenticator
 from quorate.metadata.network.security.settings import (
     STORE_KEYS,
     ClientSettings,
@@ -91,10 +91,10 @@ class NodeCertificates:
         self._needs_restart: list[str] = []
         self._ignored: dict[int, dict[str, str]] = {}
 
-    def login(self, listener: str | None = None) -> ClientLogin:
+    def client_security(self, listener: str | None = None) -> ClientAuthenticator:
         """Returns the client security for a listener of other nodes, by default that of the controllers."""
         name = self._controller_listener if listener is None else listener
-        return ClientLogin(self._clients[name], self.by_listener.get(name))
+        return ClientAuthenticator(self._clients[name], self.by_listener.get(name))
 
     def expiring(self, now_s: float) -> "Iterator[tuple[str, str, Certificate]]":
         """Yields each listener and store, with the certificate whose expiry makes that store stop working."""

@@ -37,10 +37,10 @@ def controller_with(
     cluster: ClusterImage,
     voters: VoterSet,
     observers: Collection[ReplicaKey],
-    kafkas_voters: Collection[int],
+    kafka_voter_ids: Collection[int],
 ) -> str | None:
     """Describes the Quorate controller that shares this broker's id, or returns None if there is none."""
-    if node_id in kafkas_voters:
+    if node_id in kafka_voter_ids:
         return None
     if node_id in voters.voters:
         return f"voter {node_id} at {voters.endpoint(NodeId(node_id))}"
@@ -56,12 +56,15 @@ def controller_with(
 
 
 def shared_ids(
-    cluster: ClusterImage, voters: VoterSet, observers: Collection[ReplicaKey], kafkas_voters: Collection[int]
+    cluster: ClusterImage,
+    voters: VoterSet,
+    observers: Collection[ReplicaKey],
+    kafka_voter_ids: Collection[int],
 ) -> dict[int, str]:
     """The problem and its remedy for each shared node id."""
     problems: dict[int, str] = {}
     for broker_id, broker in sorted(cluster.brokers.items()):
-        controller = controller_with(broker_id, broker.log_dirs, cluster, voters, observers, kafkas_voters)
+        controller = controller_with(broker_id, broker.log_dirs, cluster, voters, observers, kafka_voter_ids)
         if controller is not None:
             problems[broker_id] = describe_shared_id(broker, controller)
     return problems

@@ -29,7 +29,7 @@ from quorate.metadata.network.binding import listen, remedy_for, warn_if_only_lo
 from quorate.metadata.network.call import Service
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.security.client_login import ClientLogin
+from quorate.metadata.network.security.client_login import ClientAuthenticator
 from quorate.metadata.network.security.credentials import CredentialStore
 from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import ListenerSettings
@@ -100,7 +100,7 @@ class NodeParts:
     directory: OpenDirectory
     node: RaftNode
     links: PeerLinks
-    login: ClientLogin
+    client_security: ClientAuthenticator
     """How the node authenticates to the controllers."""
 
     @property
@@ -146,7 +146,7 @@ async def restart_after_recovery(
     while True:
         superseded: BaseException | None = None
         try:
-            with explaining_set_back(config.metadata_log_dir, _REJOIN):
+            with explaining_reverted_log(config.metadata_log_dir, _REJOIN):
                 await run_once(report_started)
         except* Superseded as group:
             superseded = first_error(group)
@@ -165,7 +165,7 @@ async def restart_after_recovery(
 
 
 @contextlib.contextmanager
-def explaining_set_back(directory: Path, rejoin: str) -> Iterator[None]:
+def explaining_reverted_log(directory: Path, rejoin: str) -> Iterator[None]:
     """Turns the core's `LogReverted` into an error for operators. `rejoin`: how this node gets the quorum's log.
 
     Raises:
@@ -219,7 +219,7 @@ def assemble(
     rng: random.Random,
     endpoints: tuple[Endpoint, ...] = (),
     auto_join: bool = False,
-    login: ClientLogin,
+    client_security: ClientAuthenticator,
     limits: ReplicaLimits | None = None,
     transport: Transport | None = None,
     kafka: Dialect | None = None,
@@ -235,7 +235,7 @@ def assemble(
         cluster_id=quorum_name(meta.cluster_id, meta.recovery_id),
         listener=quorum.listener,
         request_timeout_ms=config.request_timeout_ms,
-        security=login,
+        security=client_security,
         kafka=kafka,
         remedies=quorum.remedies,
     )
@@ -254,7 +254,7 @@ def assemble(
         check_files=directory.check_files,
         convert_snapshot=convert_snapshot,
     )
-    return NodeParts(directory=directory, node=node, links=links, login=login)
+    return NodeParts(directory=directory, node=node, links=links, client_security=client_security)
 
 
 def _quorum_config(

@@ -26,7 +26,7 @@ class VoterKind(enum.Enum):
 class Fetchers:
     """What a leader has seen of the replicas that fetch from it."""
 
-    in_kafkas_form: frozenset[ReplicaKey] = frozenset()
+    in_kafka_format: frozenset[ReplicaKey] = frozenset()
     in_any_form: frozenset[ReplicaKey] = frozenset()
     joining: frozenset[NodeId] = frozenset()
     """The Kafka controllers that may become voters at any moment, because a request to add them is in progress."""
@@ -40,7 +40,7 @@ def voter_kinds(
 ) -> dict[NodeId, VoterKind]:
     """Returns the kind of each voter, and of each controller that is joining them."""
     registered = cluster.registered_controllers
-    kafka_ids = {key.id for key in fetchers.in_kafkas_form if voters.contains(key)}
+    kafka_ids = {key.id for key in fetchers.in_kafka_format if voters.contains(key)}
     fetching = {key.id for key in fetchers.in_any_form if voters.contains(key)}
 
     def kind_of(voter_id: NodeId) -> VoterKind:

@@ -92,7 +92,7 @@ _CREATES: Final = _CREATES_WITH_STAT | {Kind.CREATE}
 _IN_MULTI: Final = {kind.value: kind for kind in (*_CREATES, Kind.DELETE, Kind.SET_DATA, Kind.CHECK)}
 SINGLE_WRITES: Final = _CREATES | {Kind.DELETE, Kind.SET_DATA, Kind.SET_ACL}
 """Each of these requests changes one znode."""
-LOGINS: Final = frozenset({Kind.AUTH, Kind.SASL})
+AUTHENTICATION_KINDS: Final = frozenset({Kind.AUTH, Kind.SASL})
 THROUGH_LOG: Final = SINGLE_WRITES | {Kind.MULTI, Kind.SYNC, Kind.CLOSE}
 """The requests that an ensemble's leader turns into records."""
 _ERROR: Final = -1
@@ -237,7 +237,7 @@ def read_request(data: bytes) -> Steps[Request]:
     try:
         return Request(xid, kind, (yield from _body(kind, reader)))
     except RemoteProtocolError as e:
-        if kind in LOGINS:
+        if kind in AUTHENTICATION_KINDS:
             raise
         code = ErrorCode.MARSHALLING_ERROR
         why = str(e)

@@ -21,7 +21,7 @@ _HIDDEN: Final = ":x"
 class QueueAcls:
     """Chooses the ACLs of the lock znodes that one client creates."""
 
-    has_login: bool = False
+    has_credentials: bool = False
     """Whether the client authenticates. If not, its znodes are entirely open wherever everybody may create znodes."""
     digest_user: str | None = None
     """The user name in the client's digest credentials."""
@@ -30,7 +30,7 @@ class QueueAcls:
 
     def of_path(self, parent: tuple[Acl, ...]) -> tuple[Acl, ...]:
         """Returns the ACL of a queue's path, or of one of its ancestors."""
-        is_open = OPEN[0] in parent if self.has_login else permits(parent, Permission.CREATE, ())
+        is_open = OPEN[0] in parent if self.has_credentials else permits(parent, Permission.CREATE, ())
         if is_open and not self.set_acl:
             return OPEN
         inherited = [self._inherited(entry) for entry in parent if not _is_hidden(entry)]

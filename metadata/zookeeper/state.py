@@ -22,7 +22,7 @@ from quorate.metadata.zookeeper.transactions import (
     Created,
     DataSet,
     Deleted,
-    EnsembleFounded,
+    EnsembleBootstrapped,
     SessionClosed,
     SessionOpened,
     SessionResumed,
@@ -66,7 +66,7 @@ class ServerState(Generic[W]):
         self.sessions: Final[dict[int, Session]] = {}
         self.watches: Final[WatchTable[W]] = WatchTable()
         self.last_zxid = last_zxid
-        self.is_founded = False
+        self.is_bootstrapped = False
         """Whether all voters of the new ensemble have joined, so that it serves clients."""
 
     # -- writes that are applied at once
@@ -177,8 +177,8 @@ class ServerState(Generic[W]):
                 )
             case SessionClosed(session):
                 self.sessions.pop(session, None)
-            case EnsembleFounded():
-                self.is_founded = True
+            case EnsembleBootstrapped():
+                self.is_bootstrapped = True
             case _:
                 self.tree.apply(change, transaction)
 

@@ -75,7 +75,7 @@ class SessionClosed:
 
 
 @attrs.frozen
-class EnsembleFounded:
+class EnsembleBootstrapped:
     """All voters of a new ensemble have joined: it serves clients from here on."""
 
 
@@ -88,7 +88,7 @@ Change = (
     | SessionOpened
     | SessionResumed
     | SessionClosed
-    | EnsembleFounded
+    | EnsembleBootstrapped
 )
 
 

@@ -562,15 +562,15 @@ def test_clients_that_disconnect_cannot_exceed_the_limit_of_envelopes_in_flight(
 # ---- several principals ----------------------------------------------------------------------------------
 
 
-def _flooded(lanes: int) -> tuple[Forwarding, list[Send]]:
+def _flooded(channel_count: int) -> tuple[Forwarding, list[Send]]:
     """Returns a forwarder with 300 requests of a guest, and those of them that are in flight."""
-    forwarder = Forwarding(lanes)
+    forwarder = Forwarding(channel_count)
     forwarder.step(ControllerChanged(ONE), 0)
     return forwarder, [send for ticket in range(300) for send in forwarder.step(_submit(ticket), 0)]
 
 
 def test_a_principal_is_not_sent_behind_the_envelopes_of_a_busy_one() -> None:
-    forwarder, in_flight = _flooded(lanes=2)
+    forwarder, in_flight = _flooded(channel_count=2)
 
     send = _send(forwarder.step(_submit(300, principal="alice"), 0))
 
@@ -579,7 +579,7 @@ def test_a_principal_is_not_sent_behind_the_envelopes_of_a_busy_one() -> None:
 
 
 def test_principals_that_share_a_lane_take_turns_and_keep_their_order() -> None:
-    forwarder, in_flight = _flooded(lanes=1)
+    forwarder, in_flight = _flooded(channel_count=1)
     for ticket in (300, 301):
         assert not forwarder.step(_submit(ticket, principal="alice"), 0)
 

@@ -25,7 +25,7 @@ OTHER_KEY = ReplicaKey(OTHER, uuid.UUID(int=1_001))
 VOTERS = VoterHistory(
     ((Offset(0), VoterSet.of(voter_entry(key, (), (0, 1)) for key in (OWN_KEY, OTHER_KEY))),)
 )
-KAFKA_FETCHES = Fetchers(in_kafkas_form=frozenset([OTHER_KEY]), in_any_form=frozenset([OTHER_KEY]))
+KAFKA_FETCHES = Fetchers(in_kafka_format=frozenset([OTHER_KEY]), in_any_form=frozenset([OTHER_KEY]))
 QUORATE_FETCHES = Fetchers(in_any_form=frozenset([OTHER_KEY]))
 SMALL = EngineLimits(partitions_per_slice=2, record_group=BatchLimit(1, 2_000), batch_records=1)
 

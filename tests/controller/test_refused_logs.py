@@ -33,7 +33,7 @@ def leader(directory, *, kafkas=(), log_start=0):
         now_ms=lambda: 0,
         confirm_read=lambda done, needs_state: done(False),
     )
-    fetchers = Fetchers(in_kafkas_form=frozenset(map(history.last.key, kafkas)))
+    fetchers = Fetchers(in_kafka_format=frozenset(map(history.last.key, kafkas)))
     machine = SimpleNamespace(image=image, caught_up_image=image, fetchers=lambda: fetchers)
     return RefusedLogs(node, machine, directory)
 

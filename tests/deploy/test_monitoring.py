@@ -39,7 +39,7 @@ class Monitored(MixedCluster):
 
     def settings(self, node: Node) -> dict[str, str]:
         settings = super().settings(node) | self.further_settings
-        if not node.kind.is_kafkas:
+        if not node.kind.runs_kafka:
             target = self.targets.setdefault(node.id, Address(LOOPBACK, self.new_port()))
             settings["quorate.metrics.listener"] = str(target)
         return settings

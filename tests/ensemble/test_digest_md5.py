@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.ensemble.logins.digest_md5 import DigestLogin, AuthenticationFailed
+from quorate.ensemble.logins.digest_md5 import AuthenticationFailed, DigestChallenge
 from quorate.ensemble.settings import MemberSettings
 from tests.ensemble.memory_rig import MemoryRig
 from tests.rigs.zookeeper_requests import sasl
@@ -18,7 +18,7 @@ USERS = {"chris": "secret"}
 
 
 def test_example_of_the_rfc_is_accepted_and_answered() -> None:
-    assert DigestLogin(NONCE, *SERVER).verify(RESPONSE, USERS) == (
+    assert DigestChallenge(NONCE, *SERVER).verify(RESPONSE, USERS) == (
         "chris",
         b"rspauth=ea40f60335c427b5527b84dbabcdfffd",
     )
@@ -41,13 +41,13 @@ def test_example_of_the_rfc_is_accepted_and_answered() -> None:
 )
 def test_bad_response_is_refused_with_its_reason(right: bytes, wrong: bytes, why: str) -> None:
     with pytest.raises(AuthenticationFailed, match=why):
-        DigestLogin(NONCE, *SERVER).verify(RESPONSE.replace(right, wrong), USERS)
+        DigestChallenge(NONCE, *SERVER).verify(RESPONSE.replace(right, wrong), USERS)
 
 
 def test_every_cut_response_is_refused() -> None:
     for end in range(len(RESPONSE) - len(b",qop=auth")):
         with pytest.raises(AuthenticationFailed):
-            DigestLogin(NONCE, *SERVER).verify(RESPONSE[:end], USERS)
+            DigestChallenge(NONCE, *SERVER).verify(RESPONSE[:end], USERS)
 
 
 def test_each_login_gets_another_nonce() -> None:

@@ -89,10 +89,10 @@ def read(directory, keys):
 def test_the_keys_decide_the_identity_of_a_principal(realm, tmp_path, keys, identity):
     config, _ = read(tmp_path, {JAAS_FILE: realm.jaas_file("Server", SERVER), **keys})
     kerberos = config.settings.kerberos
-    server = sasl.ServerLogin(kerberos.new_context(), kerberos.names)
+    server = sasl.GssapiServer(kerberos.new_context(), kerberos.names)
     client = ClientKey(keytab=str(realm.keytab("hbase/node")), principal="hbase/node")
 
-    sasl.log_in(client.new_context("127.0.0.1"), server.respond)
+    sasl.authenticate(client.new_context("127.0.0.1"), server.respond)
 
     assert server.user == identity
     assert "sasl" in config.settings.schemes
@@ -157,7 +157,7 @@ def both_sides(realm):
     """Returns a function that begins a login at the server, and the context of a client."""
     server_key = ServerKey(str(realm.keytab(SERVER)), SERVER)
     client = ClientKey(keytab=str(realm.keytab("alice")), principal="alice").new_context("127.0.0.1")
-    return lambda: sasl.ServerLogin(server_key.new_context(), NameMapping(default_realm=REALM)), client
+    return lambda: sasl.GssapiServer(server_key.new_context(), NameMapping(default_realm=REALM)), client
 
 
 def test_the_refusal_of_a_cut_ticket_has_a_reason(realm):
@@ -333,16 +333,16 @@ async def test_a_new_key_of_the_member_costs_a_client_one_login(realm, tmp_path,
         jaas = realm.jaas_file("Server", principal)
         await m.start_all({JAAS_FILE: jaas, "allowSaslFailedClients": allows_failures}, 1)
 
-        async def log_in():
+        async def authenticate():
             async with session(str(m.running[1].address), keys):
                 pass
 
-        await log_in()
+        await authenticate()
         run("kadmin.local", given=f"ktadd -k {tmp_path}/new.keytab {principal}\n")
         (tmp_path / "new.keytab").replace(realm.keytab(principal))
         with pytest.raises(CannotConnect, match=r"authentication failed|has not accepted the ticket"):
-            await log_in()
-        await log_in()
+            await authenticate()
+        await authenticate()
 
 
 async def test_a_session_outlasts_a_new_key_of_its_member(realm, tmp_path):

@@ -23,13 +23,13 @@ class Dialling:
         self.connections = {}
         connect = ForwardLinks._connect
 
-        async def dial(links, destination, timeout_ms):
+        async def connect_to_host(links, destination, timeout_ms):
             if not self.works:
                 raise ConnectFailed(FailureKind.AUTHENTICATION_FAILED, "the ticket has expired")
             self.connections[destination.kind] = await connect(links, destination, timeout_ms)
             return self.connections[destination.kind]
 
-        monkeypatch.setattr(ForwardLinks, "_connect", dial)
+        monkeypatch.setattr(ForwardLinks, "_connect", connect_to_host)
 
 
 @contextlib.asynccontextmanager

@@ -5,12 +5,12 @@ import threading
 import pytest
 import structlog.testing
 
-from quorate.ensemble.agreement import LoginFailure, ask
+from quorate.ensemble.agreement import AuthenticationFailure, ask
 from quorate.ensemble.config.zoo_cfg import read_zoo_cfg
 from quorate.ensemble.peers import PeerSecurity
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.network.connection import AuthenticationFailed
-from quorate.metadata.network.security.jaas import KERBEROS, parse_login
+from quorate.metadata.network.security.jaas import KERBEROS, parse_login_entry
 from quorate.metadata.network.security.kerberos.quorum_port import KerberosServer, client_account
 from quorate.metadata.network.security.settings import SaslClientSettings
 from quorate.metadata.server.config.settings import InvalidSettings
@@ -149,7 +149,7 @@ async def test_a_member_without_a_ticket_reports_the_kdc_as_a_failed_login(realm
         with realm.outage(outage):
             answer = await ask(config, 1, PeerSecurity(config).login, 15_000)
 
-    assert isinstance(answer, LoginFailure)
+    assert isinstance(answer, AuthenticationFailure)
     assert "that the KDC runs" in answer
 
 
@@ -190,7 +190,7 @@ async def test_a_command_logs_in_with_a_principal_of_a_members_host(realm, tmp_p
 )
 async def test_a_command_is_told_what_is_wrong_with_its_keytab(realm, tmp_path, has_file, why):
     keytab = realm.keytab(SECOND) if has_file else tmp_path / "missing.keytab"
-    login = parse_login(entry(realm, FIRST, keytab), [KERBEROS])
+    login = parse_login_entry(entry(realm, FIRST, keytab), [KERBEROS])
     account = client_account(SaslClientSettings(mechanism="GSSAPI", login=login, server_principal=FIRST))
 
     with pytest.raises(AuthenticationFailed, match=why):

@@ -101,7 +101,7 @@ def test_the_sections_can_have_other_names_and_need_no_section_for_clients(tmp_p
     config, warnings = read(tmp_path, sasl_keys(tmp_path, jaas) | names)
 
     assert warnings == []
-    assert config.peer_logins.account.user == "zk"
+    assert config.peer_sasl.account.user == "zk"
     assert "sasl" not in config.settings.schemes
     assert PASSWORD not in repr(config)
 
@@ -151,7 +151,7 @@ def test_the_switches_are_not_read_from_the_flags(tmp_path, monkeypatch):
 
     config, (warning,) = read(tmp_path, sasl_keys(tmp_path, passwords(), step=0))
 
-    assert config.peer_logins is None
+    assert config.peer_sasl is None
     assert "only from zoo.cfg" in warning.why
 
 

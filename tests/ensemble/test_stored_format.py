@@ -36,7 +36,7 @@ CHANGES = {
     changes.SessionClosed(7): "07 0000000000000007",
     changes.Created("/a", b"", OPEN, 0, CONTAINER): f"08 {_PATH} 00000000 {_OPEN} ffffffffffffffff",
     changes.SessionResumed(7, 4000): "09 0000000000000007 00000fa0",
-    changes.EnsembleFounded(): "0a",
+    changes.EnsembleBootstrapped(): "0a",
 }
 RECORD = (
     "01 0000000000000004 0000000000000005 ffffff9b 00000006"
@@ -93,7 +93,7 @@ def test_a_batch_wraps_a_record_in_the_released_bytes() -> None:
 
 def test_a_snapshot_has_the_released_bytes() -> None:
     state: ServerState[Any] = ServerState(last_zxid=0x1_0000_0002)
-    state.is_founded, state.sessions[7] = True, Session(4000, b"pw", 4, 5)
+    state.is_bootstrapped, state.sessions[7] = True, Session(4000, b"pw", 4, 5)
     node = Node(b"x", _BY_IP, 7, 0x11, 0x14)
     node.mzxid, node.pzxid, node.mtime = 0x12, 0x13, 0x15
     node.version, node.aversion, node.creates, node.lifetime = 0x16, 0x17, 0x18, 0x19

@@ -51,7 +51,7 @@ async def until_replaced(m: Members, member: int) -> None:
     config = read_zoo_cfg(m.directory(member).with_suffix(".cfg"))[0]
     with trio.fail_after(PATIENCE_S):
         while True:
-            answer = await ask(config, member, PeerSecurity(config).login, 1000)
+            answer = await ask(config, member, PeerSecurity(config).client_security, 1000)
             if not isinstance(answer, str) and answer.successor_id:
                 return
             await trio.sleep(0.02)

@@ -26,10 +26,10 @@ def key_of(realm, user, **more):
     return ClientKey(keytab=str(realm.keytab(user)), principal=user, **more)
 
 
-def log_in(realm, key, server_key=None):
+def authenticate(realm, key, server_key=None):
     context = (server_key or ServerKey(str(realm.keytab(SERVER)), SERVER)).new_context()
-    server = sasl.ServerLogin(context, NameMapping(default_realm=REALM))
-    sasl.log_in(key.new_context("127.0.0.1"), server.respond)
+    server = sasl.GssapiServer(context, NameMapping(default_realm=REALM))
+    sasl.authenticate(key.new_context("127.0.0.1"), server.respond)
     assert server.user == f"{key.principal}@{REALM}"
 
 
@@ -37,11 +37,11 @@ def log_in(realm, key, server_key=None):
 def test_a_valid_ticket_serves_every_session_while_its_renewal_fails(realm, outage):
     warnings = []
     key = key_of(realm, outage, warn=warnings.append)
-    log_in(realm, key)
+    authenticate(realm, key)
     with realm.outage(outage):
         key.drop_server_tickets()
-        log_in(realm, key)
-        log_in(realm, key_of(realm, outage, warn=warnings.append))
+        authenticate(realm, key)
+        authenticate(realm, key_of(realm, outage, warn=warnings.append))
         if outage == "silent":
             assert not warnings, "the logins have waited for the end of the renewal"
 
@@ -49,7 +49,7 @@ def test_a_valid_ticket_serves_every_session_while_its_renewal_fails(realm, outa
 def test_a_renewal_that_the_kdc_denies_is_a_warning(realm):
     warnings = []
     key = key_of(realm, "disabled", warn=warnings.append)
-    log_in(realm, key)
+    authenticate(realm, key)
     run("kadmin.local", given="modprinc -allow_tix disabled\n")
 
     key.drop_server_tickets()
@@ -57,7 +57,7 @@ def test_a_renewal_that_the_kdc_denies_is_a_warning(realm):
     (warning,) = wait_until(lambda: warnings)
     assert "new connections work for another" in warning
     assert "revoked" in warning
-    log_in(realm, key)
+    authenticate(realm, key)
 
 
 @pytest.mark.parametrize("written", [0, 5, 40])
@@ -68,18 +68,18 @@ def test_logins_go_on_while_keytabs_are_written_but_not_with_a_removed_key(realm
     keytab.write_bytes(content)
     server_key = ServerKey(str(keytab), SERVER, warnings.append)
     key = key_of(realm, f"user-{written}")
-    log_in(realm, key, server_key)
+    authenticate(realm, key, server_key)
 
     keytab.write_bytes(content[:written])
     realm.keytab(key.principal).write_bytes(b"")
     key.check()
     for _ in range(2):
-        log_in(realm, key, server_key)
+        authenticate(realm, key, server_key)
     assert len(warnings) == 1
 
     keytab.write_bytes(realm.keytab("another").read_bytes())
     with pytest.raises(sasl.KerberosError, match="not accepted"):
-        log_in(realm, key, server_key)
+        authenticate(realm, key, server_key)
 
 
 def test_an_idle_key_renews_its_ticket_and_leaves_no_cache_or_thread(realm, monkeypatch):

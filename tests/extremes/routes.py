@@ -22,7 +22,7 @@ from quorate.metadata.raft.snapshot_writer import snapshot_batches
 from quorate.metadata.records import kafka_format
 from quorate.metadata.records.batch import MAX_BATCH_BYTES
 from quorate.metadata.server.image_machine import snapshot_source_of
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from quorate.metadata.server.snapshot_formats import in_format_1
 from tests.admin.disks import CLUSTER
@@ -84,7 +84,7 @@ def older_nodes_snapshot(directory):
 
 
 def kafkas_log(batches):
-    return _as_a_kafka_broker_reads(map(in_kafkas_form, batches))
+    return _as_a_kafka_broker_reads(map(in_kafka_format, batches))
 
 
 def kafkas_snapshot(directory):

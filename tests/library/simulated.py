@@ -25,7 +25,7 @@ class SlowZooKeeper(FaultyZooKeeper):
 
     granted_timeout_ms = TIMEOUT_S * 1000
     has_failed_auth = False
-    why_set_back = None
+    revert_evidence = None
     connection_problems = ()
     silence_ended_s = -math.inf
     delay_s = 0.0

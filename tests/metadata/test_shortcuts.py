@@ -39,7 +39,7 @@ from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.segments import LogConfig, SegmentedLog
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records.cbor_rows import FORMS
-from quorate.metadata.server.kafka_brokers.fetch import KafkaBatches, in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import KafkaBatches, in_kafka_format
 from tests import ROOT
 from tests.controller.stepped_controller import SteppedController, codes, create, set_config
 from tests.metadata import plain_codecs
@@ -107,7 +107,7 @@ def busy_leader():
 
 def written_bytes():
     leader, response = busy_leader()
-    return response, [(written.data, in_kafkas_form(written)) for written in leader.log]
+    return response, [(written.data, in_kafka_format(written)) for written in leader.log]
 
 
 @contextmanager
@@ -139,7 +139,7 @@ def test_cached_batches_in_kafkas_form_equal_new_conversions():
     cache = KafkaBatches()
     fetched = leader.log * 2
 
-    assert [*map(cache.bytes_of, fetched)] == [*map(in_kafkas_form, fetched)]
+    assert [*map(cache.bytes_of, fetched)] == [*map(in_kafka_format, fetched)]
     assert cache.translated == len(leader.log)
 
 

@@ -88,7 +88,7 @@ changes = st.one_of(
     st.builds(transactions.SessionOpened, i64, i32, st.binary(max_size=16)),
     st.builds(transactions.SessionResumed, i64, i32),
     st.builds(transactions.SessionClosed, i64),
-    st.just(transactions.EnsembleFounded()),
+    st.just(transactions.EnsembleBootstrapped()),
 )
 any_transactions = st.builds(Transaction, i64, i64, i64, st.lists(changes, max_size=5).map(tuple))
 
@@ -127,7 +127,7 @@ def picture(state: State) -> object:
     }
     owned = {owner: set(mine) for owner, mine in state.tree.owned.items()}
     tree = (znodes(state), owned, set(state.tree.with_lifetime), state.tree.size_bytes)
-    return tree, sessions, state.last_zxid, state.is_founded
+    return tree, sessions, state.last_zxid, state.is_bootstrapped
 
 
 def znodes(state: State) -> dict[str, object]:
@@ -230,14 +230,14 @@ def test_zxids_are_consecutive_and_count_only_successful_writes(script: Sequence
 
 @given(i64, scripts, st.sampled_from([1, 200, 10_000]), st.booleans())
 def test_a_snapshot_shows_the_state_at_the_time_it_began(
-    seed: int, script: Sequence[Any], block_bytes: int, is_founded: bool
+    seed: int, script: Sequence[Any], block_bytes: int, is_bootstrapped: bool
 ) -> None:
     state, rng = begun(), random.Random(seed)
     play(state, [*busy_script(rng), *script])
-    state.is_founded, state.sessions[1].number = is_founded, 3
+    state.is_bootstrapped, state.sessions[1].number = is_bootstrapped, 3
     expected, records = picture(state), []
     with contextlib.closing(SnapshotEncoder(state, block_bytes)) as encoder:
-        state.is_founded, state.sessions[1].number = True, 4
+        state.is_bootstrapped, state.sessions[1].number = True, 4
         for record in encoder.records():
             records.append(record)
             play(state, busy_script(rng, 6))

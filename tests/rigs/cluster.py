@@ -161,7 +161,7 @@ class Cluster:
         home = self.directory / f"{kind.value}-{location.id}"
         if home.exists():
             home = home.with_suffix(f".{len(self.all_nodes)}")
-        if not kind.is_kafkas:
+        if not kind.runs_kafka:
             node = Node(kind, location, home)
             node.use_quorate(self.quorate_launcher)
         elif self._host is None:
@@ -185,11 +185,11 @@ class Cluster:
     def settings(self, node: Node) -> dict[str, str]:
         """Returns the node's settings, before those of the layout override them."""
         settings = node_settings(node.kind.role, node.files)
-        if node.kind.is_kafkas:
+        if node.kind.runs_kafka:
             settings["log.dirs"] = ",".join(map(str, self._log_dirs(node)))
         else:
             settings["metadata.log.dir"] = str(node.files.data)
-        if self.is_static and node.kind.is_kafkas:
+        if self.is_static and node.kind.runs_kafka:
             voters = (f"{id}@{location.advertised}" for id, location in self.places.items())
             settings["controller.quorum.voters"] = ",".join(voters)
         else:
@@ -210,7 +210,7 @@ class Cluster:
     async def format(self, node: Node, *options: str) -> None:
         """Formats the node's directories. Under Quorate's controllers, a broker needs none of Kafka's tools."""
         config, options = str(node.files.config), ("--cluster-id", self.cluster_id, *options)
-        if not node.kind.is_kafkas:
+        if not node.kind.runs_kafka:
             await self.quorate("storage", "format", config, *options)
         elif node.kind is Kind.BROKER and self.layout.controller_kind is Kind.QUORATE:
             for directory in self._log_dirs(node):

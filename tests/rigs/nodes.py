@@ -42,7 +42,7 @@ class Kind(enum.Enum):
         return "controller" if self in (Kind.KAFKA, Kind.QUORATE) else "broker"
 
     @property
-    def is_kafkas(self) -> bool:
+    def runs_kafka(self) -> bool:
         return self in (Kind.KAFKA, Kind.BROKER)
 
 

@@ -23,7 +23,7 @@ from quorate.metadata.raft.core.log_interface import StorageFailed
 from quorate.metadata.raft.log.directory import describe_directory
 from quorate.metadata.raft.log.errors import StorageRefused
 from quorate.metadata.raft.log.files import RealFiles
-from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, FORMAT, is_kafkas, read_meta
+from quorate.metadata.raft.log.identity import ENSEMBLE_FORMAT, FORMAT, is_kafka_directory, read_meta
 from quorate.metadata.raft.log.layout import SETTING_ASIDE, SUCCESSOR
 from quorate.metadata.raft.log.successors import forget_successors
 from quorate.metadata.zookeeper.lineage import is_successor
@@ -159,9 +159,11 @@ def _read_node(config: pathlib.Path) -> _Node:
     roles = {role.strip() for role in settings.get("process.roles", "").split(",")}
     if named and roles == {"controller"}:
         identities = (directory, directory / SETTING_ASIDE, *kept_folders(directory)[-1:])
-        if next((is_kafka for path in identities if (is_kafka := is_kafkas(path)) is not None), False):
+        if next(
+            (is_kafka for path in identities if (is_kafka := is_kafka_directory(path)) is not None), False
+        ):
             return _Node(_Kind.KAFKA_CONTROLLER, directory)
-    elif named and is_kafkas(directory):
+    elif named and is_kafka_directory(directory):
         if roles != {"broker"}:
             raise Refused(
                 "This Kafka configuration does not have process.roles=broker.",

@@ -37,7 +37,7 @@ class MixedController(SimController):
     def attach(self, replica: Replica) -> None:
         super().attach(replica)
         self._fetch_in_kafka_format: set[ReplicaKey] = set()
-        self.kafkas_replicas = lambda: self._fetch_in_kafka_format
+        self.get_kafka_replicas = lambda: self._fetch_in_kafka_format
 
     def take_turn(self, log_end: Offset, now_ms: int) -> Sequence[RecordBatch]:
         if self._node.core.fitness in (Fitness.UNFIT, Fitness.UNDECIDED):

@@ -22,7 +22,7 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch, Request, Respons
 from quorate.metadata.server.kafka_brokers.fetch import (
     KafkaBatches,
     fetched_to_kafka,
-    in_kafkas_form,
+    in_kafka_format,
     snapshot_to_kafka,
 )
 from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect, wrapped_batches
@@ -191,4 +191,4 @@ def _from_kafka(call: Call, response: Response) -> Response:
         call.target.marks["observer gets uncommitted records"] += batches[-1].end_offset > (
             core.high_watermark or 0
         )
-    return attrs.evolve(response, batches=tuple(wrapped_batches(b"".join(map(in_kafkas_form, batches)))))
+    return attrs.evolve(response, batches=tuple(wrapped_batches(b"".join(map(in_kafka_format, batches)))))

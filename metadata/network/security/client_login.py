@@ -73,7 +73,7 @@ _CLIENT_ADVICE: Final = AuthenticationAdvice(
 )
 
 
-class ClientLogin:
+class ClientAuthenticator:
     """Secures and authenticates outgoing connections with TLS and SASL. All connections share one instance."""
 
     def __init__(
@@ -117,16 +117,16 @@ class ClientLogin:
             return await _ask(stream, buffer, request, correlation_id)
 
         try:
-            lifetime_ms = await _log_in(account, ask, address)
+            lifetime_ms = await _authenticate(account, ask, address)
         except trio.BrokenResourceError as error:
             raise _broken(error, address, account.advice) from None
-        return SecuredStream(stream, _renew_after_ms(lifetime_ms), logged_in=True)
+        return SecuredStream(stream, _renew_after_ms(lifetime_ms), is_authenticated=True)
 
     async def renew(self, call: _Ask, address: Address) -> int:
         """Reauthenticates, and returns the delay in ms until the next reauthentication (0: never)."""
         if self._account is None:
             return 0
-        return _renew_after_ms(await _log_in(self._account, call, address))
+        return _renew_after_ms(await _authenticate(self._account, call, address))
 
 
 def _renew_after_ms(lifetime_ms: int) -> int:
@@ -160,7 +160,7 @@ def _broken(error: BaseException, address: Address, advice: AuthenticationAdvice
     return Disconnected(summary, why=why, remedy=advice.closed)
 
 
-async def _log_in(account: Account, send_request: _Ask, address: Address) -> int:
+async def _authenticate(account: Account, send_request: _Ask, address: Address) -> int:
     """Runs the SASL exchange, and returns the session's lifetime in ms, or 0 if it does not expire."""
     handshake = await send_request(SaslHandshakeRequest(mechanism=account.mechanism))
     if handshake.error_code is not ErrorCode.none:

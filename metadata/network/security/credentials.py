@@ -14,7 +14,7 @@ import attrs
 
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.security import ScramCredential, token_hmac
-from quorate.metadata.network.security.sasl_mechanisms import TokenLogin, scram_credential
+from quorate.metadata.network.security.sasl_mechanisms import TokenCredential, scram_credential
 
 _TOKEN_ITERATIONS: Final = 4096
 
@@ -36,12 +36,12 @@ class CredentialStore:
     def credential_of(self, user: str, mechanism: int) -> ScramCredential | None:
         return self.image().credentials.of(user, mechanism)
 
-    def token(self, token_id: str, mechanism: int) -> TokenLogin | None:
+    def token(self, token_id: str, mechanism: int) -> TokenCredential | None:
         token = self.image().tokens.by_id.get(token_id)
         if token is None or self.token_secret is None or token.expiration_timestamp <= self.wall_ms():
             return None
         password = token_password(token_id, self.token_secret)
-        return TokenLogin(
+        return TokenCredential(
             owner=token.owner,
             expires_ms=token.expiration_timestamp,
             credential=_token_credential(mechanism, token_id, password),

@@ -81,7 +81,7 @@ class LoginEntry:
         }
 
 
-def parse_login(text: str, modules: Sequence[str] = MODULES) -> LoginEntry:
+def parse_login_entry(text: str, modules: Sequence[str] = MODULES) -> LoginEntry:
     """Parses exactly one entry. Errors never quote the text, which contains passwords.
 
     Raises:

@@ -50,7 +50,7 @@ _Response = TypeVar("_Response")
 _log = structlog.get_logger("tls")
 
 
-class NotLoggedIn(RemoteProtocolError):
+class NotAuthenticated(RemoteProtocolError):
     """The client has sent an ordinary request before authenticating, on a listener that requires SASL."""
 
 
@@ -96,7 +96,7 @@ class ListenerSecurity:
             await trio.lowlevel.checkpoint()
         if self._settings.sasl is None:
             return AuthenticatedStream(stream, principal)
-        return await self._log_in(stream, buffer, service, self._settings.sasl)
+        return await self._authenticate(stream, buffer, service, self._settings.sasl)
 
     async def _secure(self, stream: trio.abc.Stream, tls: TlsContexts) -> tuple[trio.abc.Stream, str]:
         secured = TlsStream(stream, tls.server(), server_side=True)
@@ -140,10 +140,10 @@ class ListenerSecurity:
             )
         return principal
 
-    async def _log_in(
+    async def _authenticate(
         self, stream: trio.abc.Stream, buffer: FrameBuffer, service: Service, settings: SaslServerSettings
     ) -> AuthenticatedStream:
-        exchange = self._login(settings, None)
+        exchange = self._sasl_server(settings, None)
         frames = FrameBuffer(settings.max_token_bytes)
         frames.feed(buffer.rest())
         while exchange.session is None:
@@ -163,11 +163,11 @@ class ListenerSecurity:
         return AuthenticatedStream(
             stream,
             exchange.session.identity.principal,
-            _Renewals(partial(self._login, settings), exchange.session),
+            _Renewals(partial(self._sasl_server, settings), exchange.session),
             by_token=exchange.session.identity.by_token,
         )
 
-    def _login(self, settings: SaslServerSettings, before: SaslSession | None) -> SaslServer:
+    def _sasl_server(self, settings: SaslServerSettings, before: SaslSession | None) -> SaslServer:
         begin = {
             name: partial(server_mechanism, name, self._credentials, lambda: secrets.token_hex(16))
             for name in settings.mechanisms
@@ -204,7 +204,7 @@ class ListenerSecurity:
         elif request.api_key in SASL_KEYS:
             response = await self._check(partial(_step, exchange, request))
         else:
-            raise NotLoggedIn(f"the client sent {APIS[request.api_key].name} before it authenticated")
+            raise NotAuthenticated(f"the client sent {APIS[request.api_key].name} before it authenticated")
         return encode_response(
             request.api_key, request.api_version, request.correlation_id, response, own_tags=own_tags
         )
@@ -216,7 +216,7 @@ class _Renewals:
     def __init__(self, begin: Callable[[SaslSession], SaslServer], session: SaslSession) -> None:
         self._begin = begin
         self._session = session
-        self._login: SaslServer | None = None
+        self._sasl_server: SaslServer | None = None
         self.keys = SASL_KEYS
         self.ends_ms = self._end_of(session)
 
@@ -227,21 +227,21 @@ class _Renewals:
         return offering_sasl(response)
 
     def step(self, call: Call) -> str | None:
-        if self._login is None:
+        if self._sasl_server is None:
             if self._session.lifetime_ms == 0:
                 call.reject(ErrorCode.illegal_sasl_state)
                 return "the client reauthenticated, but its session has no expiry"
-            self._login = self._begin(self._session)
+            self._sasl_server = self._begin(self._session)
         request = call.request
         if isinstance(request, sasl.SaslHandshakeRequest) and call.api_version == 0:
             raise RemoteProtocolError(
                 "the client tried to reauthenticate with SaslHandshake v0, which is not supported"
             )
-        response = _step(self._login, call)
+        response = _step(self._sasl_server, call)
         call.respond(response)
-        failure = self._login.failure
-        if self._login.session is not None:
-            self._session, self._login = self._login.session, None
+        failure = self._sasl_server.failure
+        if self._sasl_server.session is not None:
+            self._session, self._sasl_server = self._sasl_server.session, None
             self.ends_ms = self._end_of(self._session)
         return failure
 

@@ -65,7 +65,7 @@ class Identity:
 
 
 @attrs.frozen(kw_only=True)
-class TokenLogin:
+class TokenCredential:
     """The principal of a delegation token, and the credential from its HMAC."""
 
     owner: str
@@ -82,7 +82,7 @@ class Credentials(Protocol):
 
     def credential_of(self, user: str, mechanism: int) -> ScramCredential | None: ...
 
-    def token(self, token_id: str, mechanism: int) -> TokenLogin | None:
+    def token(self, token_id: str, mechanism: int) -> TokenCredential | None:
         """Returns a delegation token's owner and credential, or None if the token is unknown or expired."""
         ...
 

@@ -21,7 +21,7 @@ from quorate.metadata.configs.validators import ConfigValue
 from quorate.metadata.network.addresses import SecurityProtocol
 from quorate.metadata.network.security.file_names import parse_path
 from quorate.metadata.network.security.jaas import KERBEROS as KERBEROS_MODULE
-from quorate.metadata.network.security.jaas import MODULES, LoginEntry, parse_login
+from quorate.metadata.network.security.jaas import MODULES, LoginEntry, parse_login_entry
 from quorate.metadata.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.metadata.network.security.jaas import SCRAM as SCRAM_MODULE
 from quorate.metadata.network.security.principals import PrincipalRules, parse_rules
@@ -528,7 +528,7 @@ def _max_session(config: SecurityValues, mechanism: str) -> int:
 
 def _plain_users(config: SecurityValues) -> Mapping[str, str]:
     mechanism_config = config.within("plain.")
-    entry = _login(mechanism_config, PLAIN_MODULE)
+    entry = _read_jaas_entry(mechanism_config, PLAIN_MODULE)
     if entry is not None and not entry.users:
         mechanism_config.problem(
             "sasl.jaas.config",
@@ -539,7 +539,7 @@ def _plain_users(config: SecurityValues) -> Mapping[str, str]:
 
 def _sasl_client(config: SecurityValues, mechanism: str) -> SaslClientSettings | None:
     mechanism_config = config.within(f"{mechanism.lower()}.")
-    entry = _login(mechanism_config, PLAIN_MODULE if mechanism == PLAIN else SCRAM_MODULE)
+    entry = _read_jaas_entry(mechanism_config, PLAIN_MODULE if mechanism == PLAIN else SCRAM_MODULE)
     if entry is None:
         return None
     if not entry.username or entry.password is None:
@@ -550,7 +550,7 @@ def _sasl_client(config: SecurityValues, mechanism: str) -> SaslClientSettings |
 
 def _kerberos_client(config: SecurityValues) -> SaslClientSettings | None:
     key = "sasl.kerberos.service.name"
-    entry = _login(config, KERBEROS_MODULE)
+    entry = _read_jaas_entry(config, KERBEROS_MODULE)
     service = config.text(key)
     if service is None:
         config.problem(
@@ -565,7 +565,7 @@ def _kerberos_client(config: SecurityValues) -> SaslClientSettings | None:
     return SaslClientSettings(mechanism=GSSAPI, login=entry, server_principal=server_principal)
 
 
-def _login(config: SecurityValues, module: str) -> LoginEntry | None:
+def _read_jaas_entry(config: SecurityValues, module: str) -> LoginEntry | None:
     key = "sasl.jaas.config"
     text = config.text(key)
     if text is None:
@@ -576,7 +576,7 @@ def _login(config: SecurityValues, module: str) -> LoginEntry | None:
         )
         return None
     try:
-        entry = parse_login(text, MODULES if module in MODULES else (module,))
+        entry = parse_login_entry(text, MODULES if module in MODULES else (module,))
     except ValueError as error:
         config.problem(key, f"{error}.")
         return None

@@ -112,7 +112,7 @@ def read_meta(files: Files, directory: Path, form: str = FORMAT) -> MetaProperti
         return _parse(read_whole(files, path), path, form)
 
 
-def is_kafkas(directory: Path) -> bool | None:
+def is_kafka_directory(directory: Path) -> bool | None:
     """Tells whether an Apache Kafka node owns the directory. Returns None if it has no meta.properties."""
     path = directory / META_PROPERTIES
     with failing_storage("Reading the directory", directory):

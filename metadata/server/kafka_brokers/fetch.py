@@ -146,7 +146,7 @@ class KafkaBatches:
             self._size -= len(dropped)
 
 
-def in_kafkas_form(batch: RecordBatch) -> bytes:
+def in_kafka_format(batch: RecordBatch) -> bytes:
     """Returns any batch in Kafka's record format, with the same offsets, epoch and time."""
     if isinstance(batch, KafkaRecordBatch):
         return batch.data

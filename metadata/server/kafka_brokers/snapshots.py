@@ -25,7 +25,7 @@ from quorate.metadata.records.features import record_version
 from quorate.metadata.records.kafka_format import seal_entries
 from quorate.metadata.records.kafka_records import encode_entries, encode_record
 from quorate.metadata.server.converted_snapshots import ConvertedSnapshots
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 from quorate.metadata.server.snapshot_formats import PackedContent, stored_format
 
 
@@ -42,17 +42,17 @@ def snapshot_in_kafka_format(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
     first = [*islice(rest, 2)]
     if stored_format(first) == RECORDS_FORMAT:
         yield from (
-            in_kafkas_form(part) for batch in chain(first, rest) for part in cut_snapshot_batch(batch)
+            in_kafka_format(part) for batch in chain(first, rest) for part in cut_snapshot_batch(batch)
         )
         return
     header, data = first
-    yield in_kafkas_form(header)
+    yield in_kafka_format(header)
     content, offset = PackedContent(stored_format(first)), header.end_offset
     for values in _in_batches(map(_Values(content).of, chain([data], rest))):
         yield seal_entries(attrs.evolve(data, base_offset=offset), len(values), _as_entries(values))
         offset = Offset(offset + len(values))
     if content.footer is not None:
-        yield in_kafkas_form(attrs.evolve(content.footer, base_offset=offset))
+        yield in_kafka_format(attrs.evolve(content.footer, base_offset=offset))
 
 
 class _Values:

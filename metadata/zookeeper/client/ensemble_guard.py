@@ -17,7 +17,7 @@ from kazoo.protocol.serialization import CloseInstance, GetData, Sync
 from quorate.metadata import system
 from quorate.metadata.network.addresses import Address
 from quorate.metadata.zookeeper.client.own_ensemble import (
-    STRANGERS,
+    FOREIGN_ENSEMBLE,
     Marks,
     OnLowerZxid,
     ProbeOutcome,
@@ -140,7 +140,7 @@ class EnsembleGuard:
     def _admit(self, server: Server, connect: _Connect) -> ProbeOutcome:
         """Examines a server and adopts its ensemble as the client's own, or raises ConnectionDropped."""
         last_attempt = self._visits.get(server)
-        if last_attempt is not None and last_attempt.finding in STRANGERS:
+        if last_attempt is not None and last_attempt.finding in FOREIGN_ENSEMBLE:
             is_recent = system.elapsed_s() - last_attempt.at_s < _EXAMINE_EVERY_S
             if is_recent and not self._is_own_gone(last_attempt.finding):
                 raise ConnectionDropped(f"the server {last_attempt.finding.value}")
@@ -150,13 +150,13 @@ class EnsembleGuard:
             seen = self._examine(server, connect)
             finding = compare(own, seen, previous)
         except AuthFailedError:
-            finding = ProbeOutcome.OTHER_LOGINS
+            finding = ProbeOutcome.OTHER_CREDENTIALS
         except Exception:
             self._note_failure(server)
             raise
         self._visits[server] = _Visit(finding, system.elapsed_s())
-        if finding in STRANGERS:
-            self._meet_stranger(server, finding, seen, is_new=finding is not previous)
+        if finding in FOREIGN_ENSEMBLE:
+            self._on_foreign_server(server, finding, seen, is_new=finding is not previous)
         self._members = seen.members
         self._zxid = self._client.last_zxid = min(self._zxid, seen.zxid)
         return finding
@@ -169,7 +169,7 @@ class EnsembleGuard:
             foreign_outcome, [*findings, *[ProbeOutcome.NO_SERVER] * self._unresolved], self._waited_s()
         )
 
-    def _meet_stranger(self, server: Server, finding: ProbeOutcome, seen: Marks, *, is_new: bool) -> None:
+    def _on_foreign_server(self, server: Server, finding: ProbeOutcome, seen: Marks, *, is_new: bool) -> None:
         """Handles a server of another ensemble. Raises ConnectionDropped unless the client moves to it."""
         name, _, port = server
         description = f"ZooKeeper server {Address(name, port)} {finding.value}"

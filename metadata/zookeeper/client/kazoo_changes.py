@@ -29,7 +29,7 @@ from quorate.metadata.network.security.kerberos.sasl import KdcUnreachable, Kerb
 from quorate.metadata.zookeeper.client.ensemble_guard import EnsembleGuard
 from quorate.metadata.zookeeper.client.handover import Response
 from quorate.metadata.zookeeper.client.kazoo_sockets import BufferedSocket, WakeUp, connect, shake_hands
-from quorate.metadata.zookeeper.client.kerberos_login import KerberosLogins, client_key
+from quorate.metadata.zookeeper.client.kerberos_login import KerberosAuthenticator, client_key
 from quorate.metadata.zookeeper.client.server_addresses import ServerAddresses
 from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.kafka_znodes.paths import TOKENS
@@ -219,10 +219,12 @@ class Client(KazooClient):  # type: ignore[misc]
         connection._send_request = partial(self._send_unless_outdated, connection._send_request)
         connection._invoke = partial(self._invoke_in_time, connection._invoke)
         if self.kerberos_key is not None:
-            connection._authenticate_with_sasl = KerberosLogins(self.kerberos_key, connection).log_in
-        connection._authenticate_with_sasl = partial(self._log_in, connection._authenticate_with_sasl)
+            connection._authenticate_with_sasl = KerberosAuthenticator(
+                self.kerberos_key, connection
+            ).authenticate
+        connection._authenticate_with_sasl = partial(self._authenticate, connection._authenticate_with_sasl)
         connection._submit = partial(self._note_silence, connection._submit)
-        connection._submit = partial(self._limit_login, connection._submit)
+        connection._submit = partial(self._submit_with_sasl_timeout, connection._submit)
 
     def start_thread(self, on_end: Callable[[], None]) -> None:
         """Starts the connection thread, in place of kazoo's `start`. The thread calls `on_end` last."""
@@ -359,7 +361,7 @@ class Client(KazooClient):  # type: ignore[misc]
         is_handshake = xid is None
         return invoke(self._own_handler.limit_attempt(timeout) if is_handshake else timeout, request, xid)
 
-    def _log_in(self, log_in: Callable[..., None], *arguments: Any) -> None:
+    def _authenticate(self, authenticate: Callable[..., None], *arguments: Any) -> None:
         """Runs SASL authentication, and decides whether a failure is retried.
 
         Some servers reject credentials by closing the connection, but a network failure looks the same, and kazoo
@@ -370,7 +372,7 @@ class Client(KazooClient):  # type: ignore[misc]
         self.is_logging_in = True
         self._sasl_steps = 0
         try:
-            log_in(*arguments)
+            authenticate(*arguments)
         except SessionClosedRequireSaslError as error:  # the server requires authentication
             raise AuthFailedError(str(error)) from error
         except AuthFailedError as error:
@@ -388,7 +390,7 @@ class Client(KazooClient):  # type: ignore[misc]
             self.is_logging_in = False
         self._has_authenticated = True
 
-    def _limit_login(self, submit: Callable[..., None], *arguments: Any) -> None:
+    def _submit_with_sasl_timeout(self, submit: Callable[..., None], *arguments: Any) -> None:
         if self.is_logging_in:
             self._sasl_steps += 1
             if self._sasl_steps > _MAX_SASL_STEPS:

@@ -26,7 +26,7 @@ def client_key(options: Mapping[str, str] | None) -> ClientKey | None:
     )
 
 
-class KerberosLogins:
+class KerberosAuthenticator:
     """Authenticates each connection of one kazoo client with Kerberos."""
 
     def __init__(self, key: ClientKey, connection: Any) -> None:
@@ -36,7 +36,7 @@ class KerberosLogins:
         self._retries = 0
         """How many more rejections are retried. The server may have a new key, which a new ticket fixes."""
 
-    def log_in(self, host: str, timeout_s: float) -> None:
+    def authenticate(self, host: str, timeout_s: float) -> None:
         """Takes the place of kazoo's `_authenticate_with_sasl`.
 
         Raises:
@@ -79,4 +79,4 @@ def _exchange_tokens(
             key.drop_server_tickets()
         return response
 
-    sasl.log_in(context, exchange)
+    sasl.authenticate(context, exchange)

@@ -40,11 +40,13 @@ class ProbeOutcome(enum.Enum):
     NO_SERVER = "accepts no connection"
     NOT_SERVING = "gives no session"
     OTHER_MEMBERS = "shares no member with the ensemble of this client"
-    OTHER_LOGINS = "rejects the credentials of this client"
+    OTHER_CREDENTIALS = "rejects the credentials of this client"
     LOWER_ZXID = "has a zxid below one that this client has seen"
 
 
-STRANGERS: Final = frozenset({ProbeOutcome.OTHER_MEMBERS, ProbeOutcome.OTHER_LOGINS, ProbeOutcome.LOWER_ZXID})
+FOREIGN_ENSEMBLE: Final = frozenset(
+    {ProbeOutcome.OTHER_MEMBERS, ProbeOutcome.OTHER_CREDENTIALS, ProbeOutcome.LOWER_ZXID}
+)
 
 
 class Marks(NamedTuple):
@@ -84,7 +86,7 @@ def is_own_gone(
 
     `findings` has one entry for each address, which is None if it has not been tried in this outage.
     """
-    foreign_count = sum(finding in STRANGERS for finding in findings)
+    foreign_count = sum(finding in FOREIGN_ENSEMBLE for finding in findings)
     if foreign_count == len(findings):
         return True
     if None in findings or ProbeOutcome.OWN in findings:

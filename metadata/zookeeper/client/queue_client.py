@@ -47,7 +47,7 @@ class QueueClient(KazooZooKeeper):
         )
         self._is_for_one_lock: Final = is_for_one_lock
         self._rules: Final = QueueAcls(
-            has_login=authenticates(settings),
+            has_credentials=authenticates(settings),
             digest_user=None if settings.digest is None else settings.digest.partition(":")[0],
             set_acl=settings.acl == KafkaAcls(set_acl=True),
         )
@@ -87,7 +87,7 @@ class QueueClient(KazooZooKeeper):
         return self._client.granted_timeout_ms or self._settings.session_timeout_ms
 
     @property
-    def why_set_back(self) -> str | None:
+    def revert_evidence(self) -> str | None:
         """Why the client has given up because of `requires_rising_zxids`, if it has."""
         return self._client.guard.failure
 
@@ -148,5 +148,5 @@ class QueueClient(KazooZooKeeper):
     def _on_thread_end(self, ended: trio.Event) -> None:
         """Reports a permanent failure to the listeners so that they stop waiting, even if the session was lost."""
         super()._on_thread_end(ended)
-        if self.has_failed_auth or self.why_set_back is not None:
+        if self.has_failed_auth or self.revert_evidence is not None:
             self._tell_listeners(SessionState.LOST)

@@ -11,7 +11,7 @@ from quorate.admin.directories.backup import Backup, read_backup
 from quorate.admin.kafka_disks.inventory import Inventory, Replica
 from quorate.admin.offline_migration.convert import converted, publish
 from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest
-from quorate.admin.offline_migration.way_back import Return, WayBack, go_back, plan_way_back
+from quorate.admin.offline_migration.way_back import Return, RevertPlan, go_back, plan_zookeeper_revert
 from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.metadata.ids import uuid_from_text
 from quorate.metadata.image.delta import MetadataDelta
@@ -53,15 +53,15 @@ def returning(
     lost=(),
     local=None,
     **changes,
-) -> WayBack:
+) -> RevertPlan:
     taken = (now(1), now(2)) if inventories is None else inventories
     local = [one.broker_id for one in taken] if local is None else local
     disks = Disks(inventories=taken, local=local, lost=lost, now_ms=NOW_MS)
 
-    async def run() -> WayBack:
+    async def run() -> RevertPlan:
         session = server.connect()
         znodes = await read_tree(session)
-        way = plan_way_back(
+        way = plan_zookeeper_revert(
             znodes, Return(manifest=manifest, disks=disks, backup=backup, entropy=os.urandom, **changes)
         )
         if not way.is_blocked:

@@ -26,7 +26,7 @@ from quorate.admin.offline_migration.inspection import inspect_broker
 from quorate.admin.offline_migration.way_back import (
     Return,
     go_back,
-    plan_way_back,
+    plan_zookeeper_revert,
     require_claim,
     withdraw_report,
 )
@@ -161,7 +161,7 @@ class Site:
                 if id not in local and age is not None
             ]
             disks = Disks(inventories=taken, local=local, now_ms=self.server.wall_ms)
-            way = plan_way_back(
+            way = plan_zookeeper_revert(
                 znodes, Return(manifest=attempt.manifest, disks=disks, backup=backup, entropy=os.urandom)
             )
             if not way.is_blocked:

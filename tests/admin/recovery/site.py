@@ -19,7 +19,7 @@ from quorate.controller.recovery_guard import RecoveryGuard
 from quorate.metadata.ids import OffsetAndEpoch, ReplicaKey, uuid_to_text
 from quorate.metadata.raft.core.messages import FetchRequest
 from quorate.metadata.records import ConfigRecord
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 from tests.admin.offline_migration.hosts import CLUSTER, FIRST, batch, id_of
 from tests.controller.cluster_state import ClusterState, directory
 from tests.controller.stepped_controller import SteppedController, registration
@@ -124,7 +124,7 @@ class Site:
             node_id=broker,
             directory_id=directory(broker),
             bootstrap=b"",
-            snapshot=(end, map(in_kafkas_form, sealed(end, image, None))),
+            snapshot=(end, map(in_kafka_format, sealed(end, image, None))),
             log_start=end.offset,
             log=(),
             epochs=((end.epoch, end.offset),),

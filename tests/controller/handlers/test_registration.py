@@ -143,18 +143,18 @@ VOTERS = VoterHistory(
 )  # fmt: skip
 
 
-def controller(controller_id: int, *, is_kafkas: bool = False) -> ControllerRegistrationRequest:
+def controller(controller_id: int, *, runs_kafka: bool = False) -> ControllerRegistrationRequest:
     mark = Feature(name=SNAPSHOT_FORMAT, min_supported_version=0, max_supported_version=1)
     return ControllerRegistrationRequest(
         controller_id=controller_id,
         incarnation_id=incarnation(controller_id, 9),
         listeners=(LISTENER,),
-        features=() if is_kafkas else (mark,),
+        features=() if runs_kafka else (mark,),
     )
 
 
 def test_the_broker_of_a_voter_in_combined_mode_registers_without_a_warning(cluster: ClusterState) -> None:
-    cluster.run(register_controller, controller(1, is_kafkas=True))
+    cluster.run(register_controller, controller(1, runs_kafka=True))
     cluster.voters = VOTERS
 
     assert cluster.decide(register_broker, registration()).warning is None
@@ -174,10 +174,10 @@ def test_the_controller_of_a_node_in_combined_mode_registers_without_a_vote(clus
     cluster.add_broker(2, lightweight=True)
     cluster.voters = NO_VOTERS
 
-    cluster.run(register_controller, controller(1, is_kafkas=True))
+    cluster.run(register_controller, controller(1, runs_kafka=True))
 
     assert 1 in cluster.image.cluster.controllers
-    code = rejection_code(cluster, register_controller, controller(2, is_kafkas=True))
+    code = rejection_code(cluster, register_controller, controller(2, runs_kafka=True))
     assert code is ErrorCode.duplicate_broker_registration
 
 

@@ -11,7 +11,7 @@ from quorate.metadata.protocol import brokers
 from quorate.metadata.protocol.cluster import ApiVersionsRequest
 from quorate.metadata.records import NoOpRecord
 from quorate.metadata.records.control import KRAFT_VERSION
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 from quorate.metadata.server.reported_quorums import DESCRIBE_QUORUM
 from tests.admin.standby_directories import append, append_unknown, make_static
 from tests.controller.recorded_kafka import RecordedKafka, caught_up, fetches, standby_of
@@ -36,7 +36,7 @@ async def test_a_standby_stores_kafkas_bytes_and_writes_nothing(tmp_path, releas
     files = LogFiles.at(tmp_path / "standby")
     start = kafka.snapshot_id.offset if offers_snapshot else 0
     kafkas = [batch.data for batch in kafka.batches if batch.base_offset >= start]
-    assert [in_kafkas_form(batch) for batch in files.batches(start)] == kafkas
+    assert [in_kafka_format(batch) for batch in files.batches(start)] == kafkas
     replayed = load(ARTEFACTS / f"log-{release}" / f"{0:020}.log", kafka.end.offset)
     assert files.image().topics.topic_count == replayed.topics.topic_count > 0
     assert offers_snapshot or digest(files.image()) == digest(replayed)
@@ -82,7 +82,7 @@ async def test_a_standby_copies_past_an_unknown_record_reports_it_and_cannot_be_
     assert "api key 127" in remarks
     assert KRAFT_VERSION not in [feature.name for feature in versions.supported_features]
     stored = LogFiles.at(tmp_path / "standby").batches(unknown_at)
-    assert [in_kafkas_form(batch) for batch in stored] == [batch.data for batch in kafka.batches[-2:]]
+    assert [in_kafka_format(batch) for batch in stored] == [batch.data for batch in kafka.batches[-2:]]
 
 
 async def test_a_standby_of_a_static_quorum_asks_a_leader_that_its_log_does_not_name(tmp_path, monkeypatch):

@@ -11,7 +11,7 @@ from quorate.metadata.image.writer import packed_snapshot_records, snapshot_reco
 from quorate.metadata.raft.log.layout import segment_name, snapshot_name
 from quorate.metadata.raft.log.snapshot_format import SnapshotComposer
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_format
 from tests.controller.model import histories
 
@@ -50,7 +50,7 @@ def save(batches: Sequence[RecordBatch], folder: pathlib.Path) -> None:
 
 def save_log(batches: Iterable[RecordBatch], folder: pathlib.Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / segment_name(FIRST_OFFSET)).write_bytes(b"".join(map(in_kafkas_form, batches)))
+    (folder / segment_name(FIRST_OFFSET)).write_bytes(b"".join(map(in_kafka_format, batches)))
 
 
 def save_snapshot(snapshot_id: OffsetAndEpoch, batches: Iterable[RecordBatch], folder: pathlib.Path) -> None:

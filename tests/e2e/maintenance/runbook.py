@@ -58,5 +58,5 @@ class Operator:
 
     async def _stop(self, node: Node) -> None:
         code = await node.stop(self._cluster.within_s)
-        assert code == (_JVM_AFTER_SIGTERM if node.kind.is_kafkas else 0), node.last_output()
+        assert code == (_JVM_AFTER_SIGTERM if node.kind.runs_kafka else 0), node.last_output()
         assert not node.has_logged("shutdown timed out"), node.last_output()

@@ -11,7 +11,7 @@ from quorate.admin.directories.offline_log import LogFiles
 from quorate.metadata.ids import Offset
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 from tests.e2e.mixed.cluster import MixedCluster
 from tests.e2e.mixed.writes import Writes
 from tests.rigs.nodes import Kind, Node
@@ -50,7 +50,7 @@ class CommittedLog:
                 break
             assert position in (None, batch.base_offset), f"the log of {node} has a gap at offset {position}"
             position = batch.end_offset
-            seen = _Seen(digest=hashlib.sha256(in_kafkas_form(batch)).digest(), node=node)
+            seen = _Seen(digest=hashlib.sha256(in_kafka_format(batch)).digest(), node=node)
             first = self._batches.setdefault(batch.base_offset, seen)
             assert first.digest == seen.digest, (
                 f"{node} and {first.node} differ at offset {batch.base_offset}"

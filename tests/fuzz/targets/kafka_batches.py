@@ -14,7 +14,7 @@ from quorate.metadata.records import FeatureLevelRecord, kafka_format
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.records.codec import MalformedRecord, encode_records
 from quorate.metadata.records.kafka_records import encode_entries, encode_record
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 from quorate.metadata.server.kafka_controllers.dialect import wrapped_batches
 from quorate.metadata.steps import finish
 from tests.fuzz.target import SEPARATOR, Parser, Target, outcome
@@ -33,7 +33,7 @@ def fetch_response(data: bytes, _: Path) -> None:
 def raw_fetch_response(data: bytes, _: Path) -> None:
     """What is accepted can be read from the log again, and Kafka's nodes get their own bytes back."""
     batches = wrapped_batches(data)
-    assert data.startswith(b"".join(map(in_kafkas_form, batches)))
+    assert data.startswith(b"".join(map(in_kafka_format, batches)))
     for batch in batches:
         assert RecordBatch.decode(batch.data) == batch
         with contextlib.suppress(MalformedRecord):

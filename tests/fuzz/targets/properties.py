@@ -17,7 +17,7 @@ _TOML: Final = 'a.b = 1\n"c.d" = [1.5, true,\n  "x"]\n[t.u]\nv = """two\nlines""
 
 
 class InvalidLogin(Exception):
-    """The ValueError of `parse_login` itself; its subclasses are accidents."""
+    """The ValueError of `parse_login_entry` itself; its subclasses are accidents."""
 
 
 def properties(data: bytes, directory: Path) -> None:
@@ -39,7 +39,7 @@ def toml(data: bytes, directory: Path) -> None:
 def login(data: bytes, _: Path) -> None:
     entry = _login(data.decode(errors="replace"))
     options = " ".join(f"{_quoted(name)}={_quoted(value)}" for name, value in entry.options.items())
-    assert jaas.parse_login(f"{entry.module} required {options};") == entry
+    assert jaas.parse_login_entry(f"{entry.module} required {options};") == entry
 
 
 def _read(path: Path, data: bytes) -> dict[str, str]:
@@ -58,7 +58,7 @@ def _escaped(text: str) -> str:
 
 def _login(text: str) -> jaas.LoginEntry:
     try:
-        return jaas.parse_login(text)
+        return jaas.parse_login_entry(text)
     except ValueError as error:
         if type(error) is ValueError and "unpack" not in str(error):
             raise InvalidLogin(error) from error

@@ -11,7 +11,7 @@ from quorate.metadata.records import OpaqueRecord
 from quorate.metadata.server.snapshot_formats import in_format_1
 from tests.fuzz.target import SEPARATOR, Parser, Target
 from tests.metadata.image.format_2 import blocks_of_format_2
-from tests.metadata.image.snapshots import LEVEL, in_kafkas_form, loaded, snapshot, topic
+from tests.metadata.image.snapshots import LEVEL, in_kafka_format, loaded, snapshot, topic
 from tests.metadata.records.building import image_of
 
 
@@ -29,7 +29,7 @@ def blocks(data: bytes, _: Path) -> None:
         converted = loaded(plain).image()
         assert (converted.topics, digest(converted)) == (image.topics, digest(image))
         assert loaded(snapshot(packed_snapshot_records(image))).image() == image
-        assert in_kafkas_form(batches) == in_kafkas_form(plain)
+        assert in_kafka_format(batches) == in_kafka_format(plain)
     except InvariantViolated as error:
         raise AssertionError("the loader accepted what it rejects in another form") from error
 

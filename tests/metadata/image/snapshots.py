@@ -36,7 +36,7 @@ def loaded(batches):
     return load
 
 
-def in_kafkas_form(batches):
+def in_kafka_format(batches):
     """(offset, epoch, record) as a Kafka broker reads them."""
     return [
         (offset, batch.epoch, one)

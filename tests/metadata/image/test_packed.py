@@ -20,7 +20,7 @@ from quorate.metadata.server.kafka_brokers.snapshots import snapshot_in_kafka_fo
 from quorate.metadata.server.snapshot_formats import in_format_1, stored_format
 from tests.metadata.image.format_2 import blocks_of_format_2, in_format_2
 from tests.metadata.image.sample_records import everything
-from tests.metadata.image.snapshots import LEVEL, SMALL, in_kafkas_form, loaded, snapshot, topic
+from tests.metadata.image.snapshots import LEVEL, SMALL, in_kafka_format, loaded, snapshot, topic
 from tests.metadata.records.building import image_of, partitions_on
 
 
@@ -36,7 +36,7 @@ def check_round_trip(image, block_bytes):
         assert load.record_count == loaded(plain).record_count
         assert (stored_format(packed), stored_format(plain)) == (number, 1)
         assert [*in_format_1(packed)] == plain == [*in_format_1(plain)]
-        assert in_kafkas_form(packed) == in_kafkas_form(plain)
+        assert in_kafka_format(packed) == in_kafka_format(plain)
 
 
 @pytest.mark.parametrize("block_bytes", [1, 100, BLOCK_BYTES])
@@ -71,7 +71,7 @@ def test_batches_for_kafkas_brokers_are_bounded(partitions):
     data = [*snapshot_in_kafka_format(packed)][1:-1]
     assert len(data) >= 3
     assert max(map(len, data)) <= SNAPSHOT_BATCH.max_bytes
-    assert in_kafkas_form(packed) == in_kafkas_form(snapshot(snapshot_records(image)))
+    assert in_kafka_format(packed) == in_kafka_format(snapshot(snapshot_records(image)))
 
 
 def test_a_loaded_image_takes_further_records():

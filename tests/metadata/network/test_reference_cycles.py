@@ -15,7 +15,7 @@ from quorate.metadata.network.cluster_client import NoResponse, open_client
 from quorate.metadata.network.connection import CallFailed, ConnectFailed, FailureKind, connect, negotiate
 from quorate.metadata.network.connection_limits import ConnectionLimiter, Limits
 from quorate.metadata.network.listener import Listener
-from quorate.metadata.network.security.client_login import ClientLogin
+from quorate.metadata.network.security.client_login import ClientAuthenticator
 from quorate.metadata.network.security.jaas import PLAIN, LoginEntry
 from quorate.metadata.network.security.listener_security import ListenerSecurity
 from quorate.metadata.network.security.settings import (
@@ -65,7 +65,7 @@ class Server:
 
     def _client_security(self, trusted, password):
         entry = LoginEntry(PLAIN, {"username": "alice", "password": password})
-        return ClientLogin(
+        return ClientAuthenticator(
             ClientSettings(
                 tls=TlsSettings(trusted=trusted) if self.has_tls else None,
                 sasl=SaslClientSettings(mechanism="PLAIN", login=entry) if self.has_sasl else None,

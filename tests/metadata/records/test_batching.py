@@ -18,7 +18,7 @@ from quorate.metadata.records.batching import (
 )
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 from quorate.metadata.records.kafka_records import encode_record
-from quorate.metadata.server.kafka_brokers.fetch import in_kafkas_form
+from quorate.metadata.server.kafka_brokers.fetch import in_kafka_format
 from tests.controller.cluster_state import directory
 from tests.properties.strategies import records
 
@@ -117,10 +117,10 @@ def test_a_batch_stays_whole_until_it_does_not_fit(size, fitting):
 
 def test_a_stored_batch_that_is_too_large_in_kafkas_form_is_cut():
     stored = RecordBatch.seal([config(32_753)] * 256, base_offset=3, epoch=1, append_time_ms=5)
-    assert len(in_kafkas_form(stored)) > MAX_BATCH_BYTES
+    assert len(in_kafka_format(stored)) > MAX_BATCH_BYTES
 
     parts = list(cut_snapshot_batch(stored))
 
-    assert max(len(in_kafkas_form(part)) for part in parts) <= SNAPSHOT_BATCH.max_bytes
+    assert max(len(in_kafka_format(part)) for part in parts) <= SNAPSHOT_BATCH.max_bytes
     assert [part.base_offset for part in parts] == [3, *(part.end_offset for part in parts[:-1])]
     assert tuple(record for part in parts for record in part.records()) == stored.records()

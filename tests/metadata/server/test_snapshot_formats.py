@@ -36,7 +36,7 @@ from quorate.metadata.server.snapshot_formats import stored_format
 from tests.compatibility.releases import RELEASES, archive, since
 from tests.completeness.sample_log import ADDITIONS
 from tests.metadata.image.format_2 import in_format_2
-from tests.metadata.image.snapshots import ID, LEVEL, SMALL, in_kafkas_form, snapshot
+from tests.metadata.image.snapshots import ID, LEVEL, SMALL, in_kafka_format, snapshot
 from tests.metadata.records.building import image_of
 from tests.metadata.records.kafka_logs import ARTEFACTS, load
 from tests.metadata.server.kafka_brokers.fetch_rig import BROKER, Node, Sent, decided
@@ -141,7 +141,7 @@ def test_kafkas_recorded_registrations_allow_format_3_also_after_a_restart(clust
 
     assert voters
     assert stored_format(first) == stored_format(second) == 3
-    assert in_kafkas_form(second) == in_kafkas_form(in_format_1)
+    assert in_kafka_format(second) == in_kafka_format(in_format_1)
 
 
 def test_kafka_gets_the_voters_and_every_type_of_record_from_format_3():
@@ -152,7 +152,7 @@ def test_kafka_gets_the_voters_and_every_type_of_record_from_format_3():
     def converted(records):
         composer = SnapshotComposer(ID, wall_ms=5)
         header = composer.header(last_contained_log_timestamp=5, kraft_version=version, voters=voters)
-        return in_kafkas_form([header, *composer.data(records), composer.footer()])
+        return in_kafka_format([header, *composer.data(records), composer.footer()])
 
     from_format_3 = converted(packed_snapshot_records(image))
 
@@ -230,7 +230,7 @@ async def test_an_older_reader_fetches_kafkas_records_without_kafkas_batches(tmp
 
     log.install_snapshot(ID)
     assert not any(batch.wraps_kafka_batch for batch in log.snapshot_records(ID))
-    assert in_kafkas_form(log.snapshot_records(ID)) == in_kafkas_form(stored)
+    assert in_kafka_format(log.snapshot_records(ID)) == in_kafka_format(stored)
 
 
 async def fetch_as_older_reader(batches, directory):

@@ -123,7 +123,7 @@ async def test_an_idle_leader_responds_to_a_fetch_before_it_times_out(
     )
     format_directory(plan, rng)
     with contextlib.closing(open_node_directory(made, is_controller=True)) as directory:
-        node = assemble(made.quorum, directory, None, is_controller=True, rng=rng, login=None).node
+        node = assemble(made.quorum, directory, None, is_controller=True, rng=rng, client_security=None).node
 
         assert node.config.fetch_max_wait_ms == wait_ms
 

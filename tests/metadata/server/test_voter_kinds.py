@@ -32,7 +32,7 @@ def registered_with(feature: str) -> ClusterImage:
 
 
 def as_kafka(key: ReplicaKey) -> Fetchers:
-    return Fetchers(in_kafkas_form=frozenset([key]), in_any_form=frozenset([key]))
+    return Fetchers(in_kafka_format=frozenset([key]), in_any_form=frozenset([key]))
 
 
 @pytest.mark.parametrize(

@@ -114,7 +114,10 @@ def _passwords(
 ) -> Configs | None:
     if backup is not None:
         return passwords_in_backup(backup, manifest, broker_id)
-    secrets = (*secrets_of(config, ensemble.warn), *encoder_secrets(ensemble.login, ensemble.warn))
+    secrets = (
+        *secrets_of(config, ensemble.warn),
+        *encoder_secrets(ensemble.connection_config, ensemble.warn),
+    )
     return ensemble.ask(
         "The dynamic passwords cannot be read from ZooKeeper",
         lambda session: passwords_in_zookeeper(session, manifest, broker_id, secrets),

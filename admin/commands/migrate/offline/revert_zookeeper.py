@@ -28,7 +28,13 @@ from quorate.admin.offline_migration.claims import Claim, claim_in
 from quorate.admin.offline_migration.formats import Manifest, read_manifest
 from quorate.admin.offline_migration.inspection import inspect_broker, local_brokers
 from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
-from quorate.admin.offline_migration.way_back import Return, WayBack, go_back, plan_way_back, read_claim
+from quorate.admin.offline_migration.way_back import (
+    Return,
+    RevertPlan,
+    go_back,
+    plan_zookeeper_revert,
+    read_claim,
+)
 from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -126,12 +132,12 @@ def _disks(printer: Printer, manifest: Manifest, paths: Sequence[pathlib.Path], 
 
 async def _run(
     printer: Printer, settings: ConnectSettings, request: Return, access: QuorumAccess, dry_run: bool
-) -> tuple[WayBack, Sequence[int]]:
+) -> tuple[RevertPlan, Sequence[int]]:
     """Runs the rollback in ZooKeeper. Returns its plan, and the brokers that the claim still waits for."""
     async with connected(settings) as session:
         tree = await (read_claim(session) if request.backup is None else read_with_progress(printer, session))
         with printer.progress("Comparing"):
-            rollback = plan_way_back(tree, request)
+            rollback = plan_zookeeper_revert(tree, request)
         if request.backup is None and not rollback.is_done:
             await _require_unstarted(request.manifest)
         if request.backup is not None and not rollback.is_done and not rollback.is_blocked:
@@ -152,7 +158,7 @@ async def _require_unstarted(manifest: Manifest) -> None:
         )
 
 
-def _lines(rollback: WayBack, waits_for: Sequence[int], dry_run: bool) -> Iterator[str | Table]:
+def _lines(rollback: RevertPlan, waits_for: Sequence[int], dry_run: bool) -> Iterator[str | Table]:
     if rollback.issues:
         yield from issue_lines(rollback.issues)
     if rollback.is_blocked:

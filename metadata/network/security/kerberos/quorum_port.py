@@ -39,15 +39,15 @@ class KerberosServer:
     def __init__(self, context: sasl.SecurityContext, hosts: Set[str]) -> None:
         """`hosts` are the hosts of the `server.N` settings, in lower case."""
         self.identity: Identity | None = None
-        self._login = sasl.ServerLogin(context, _WHOLE_NAMES)
+        self._gssapi = sasl.GssapiServer(context, _WHOLE_NAMES)
         self._hosts = hosts
 
     def respond(self, token: bytes) -> bytes:
         try:
-            response = self._login.respond(token)
+            response = self._gssapi.respond(token)
         except sasl.KerberosError as error:
             raise SaslAuthenticationError(str(error)) from None
-        principal = self._login.user
+        principal = self._gssapi.user
         if principal is not None:
             self._check_host(principal)
             self.identity = Identity(principal=f"User:{principal}")
@@ -67,17 +67,17 @@ class _KerberosClient:
     """The `ClientMechanism` of one Kerberos exchange. Creating it may wait for the KDC, and raises KerberosError."""
 
     def __init__(self, key: ClientKey, host: str, patience_s: float) -> None:
-        self._login = sasl.ClientLogin(key.new_context(host, patience_s))
-        self._ticket = self._login.ticket()
+        self._gssapi = sasl.GssapiClient(key.new_context(host, patience_s))
+        self._ticket = self._gssapi.ticket()
 
     def first(self) -> bytes:
         return self._ticket
 
     def next(self, token: bytes) -> bytes | None:
-        if self._login.has_chosen:
+        if self._gssapi.has_chosen:
             return None
         try:
-            return self._login.respond(token)
+            return self._gssapi.respond(token)
         except sasl.KerberosError as error:
             raise SaslAuthenticationError(str(error)) from None
 

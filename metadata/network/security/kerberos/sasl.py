@@ -51,7 +51,7 @@ class SecurityContext(Protocol):
         ...
 
 
-class ServerLogin:
+class GssapiServer:
     """The server's side of one GSSAPI authentication. Call `respond` with each token, until `user` is known."""
 
     def __init__(self, context: SecurityContext, names: NameMapping) -> None:
@@ -94,7 +94,7 @@ class ServerLogin:
         return self._context.wrap(_WITHOUT_LAYER)
 
 
-class ClientLogin:
+class GssapiClient:
     """The client's side of one GSSAPI authentication. It has made its last token when `has_chosen` is true."""
 
     def __init__(self, context: SecurityContext) -> None:
@@ -128,13 +128,13 @@ class ClientLogin:
         return self._context.wrap(_WITHOUT_LAYER)
 
 
-def log_in(context: SecurityContext, exchange: Callable[[bytes], bytes | None]) -> None:
+def authenticate(context: SecurityContext, exchange: Callable[[bytes], bytes | None]) -> None:
     """Authenticates as the client. `exchange` sends a token to the server, and returns the server's token.
 
     Raises:
         KerberosError: there is no ticket, or the server has not proved who it is.
     """
-    client = ClientLogin(context)
+    client = GssapiClient(context)
     challenge = exchange(client.ticket())
     while not client.has_chosen:
         challenge = exchange(client.respond(challenge))

@@ -11,7 +11,7 @@ import random
 
 import pytest
 
-from quorate.metadata.network.security.jaas import parse_login
+from quorate.metadata.network.security.jaas import parse_login_entry
 from quorate.metadata.network.security.principals import ClientName, parse_rules
 from tests.e2e.conftest import needs
 from tests.e2e.java.security import handshakes
@@ -136,7 +136,7 @@ def test_login_entry_has_no_options_but_kafkas(java):
     counters = Counters()
     for seed in range(size(500, full=20_000)):
         text, quoted = drawn_login(random.Random(seed))
-        entry, words = _or_none(parse_login, text), _or_none(java.ask, "jaas", text)
+        entry, words = _or_none(parse_login_entry, text), _or_none(java.ask, "jaas", text)
         if entry and not words:
             counters.counts["settings with which only Quorate starts"] += 1
             words = _or_none(java.ask, "jaas", quoted)

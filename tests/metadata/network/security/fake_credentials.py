@@ -1,7 +1,7 @@
 """Users and a token for tests of authentication."""
 
 from quorate.metadata.image.security import ScramCredential
-from quorate.metadata.network.security.sasl_mechanisms import TokenLogin, scram_credential
+from quorate.metadata.network.security.sasl_mechanisms import TokenCredential, scram_credential
 from quorate.metadata.records.mechanism_names import SCRAM
 
 CREDENTIALS = {
@@ -25,10 +25,10 @@ class FakeCredentials:
     def credential_of(self, user: str, mechanism: int) -> ScramCredential | None:
         return self.scram[mechanism] if user == self.scram_user else None
 
-    def token(self, token_id: str, mechanism: int) -> TokenLogin | None:
+    def token(self, token_id: str, mechanism: int) -> TokenCredential | None:
         if token_id != "token-1":
             return None
-        return TokenLogin(
+        return TokenCredential(
             owner="User:bob", expires_ms=self.token_expires_ms, credential=CREDENTIALS[mechanism]
         )
 

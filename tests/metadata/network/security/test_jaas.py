@@ -2,11 +2,11 @@
 
 import pytest
 
-from quorate.metadata.network.security.jaas import PLAIN, SCRAM, parse_login
+from quorate.metadata.network.security.jaas import PLAIN, SCRAM, parse_login_entry
 
 
 def test_parse_login_reads_module_and_options() -> None:
-    entry = parse_login(
+    entry = parse_login_entry(
         f'  {PLAIN} required\n  username="alice"\n  password="a;b=c" user_bob=\'x y\' user_eve=z ; '
     )
 
@@ -16,25 +16,27 @@ def test_parse_login_reads_module_and_options() -> None:
 
 
 def test_parse_login_unescapes_quotes_and_backslashes() -> None:
-    assert parse_login(rf'{PLAIN} required password="a\"b\\c";').password == 'a"b\\c'
+    assert parse_login_entry(rf'{PLAIN} required password="a\"b\\c";').password == 'a"b\\c'
 
 
 def test_parse_login_reads_javas_escapes() -> None:
-    assert parse_login(rf'{PLAIN} required password="a\tb\101\q";').password == "a\tbAq"
+    assert parse_login_entry(rf'{PLAIN} required password="a\tb\101\q";').password == "a\tbAq"
 
 
 def test_user_in_a_comment_is_no_user() -> None:
-    entry = parse_login(f'{PLAIN} required /*user_a="a" user_b=b*/ user_c="//" // user_d="d"\n; // done')
+    entry = parse_login_entry(
+        f'{PLAIN} required /*user_a="a" user_b=b*/ user_c="//" // user_d="d"\n; // done'
+    )
 
     assert entry.users == {"c": "//"}
 
 
 def test_tokenauth_option_marks_a_token_login() -> None:
-    assert parse_login(f'{SCRAM} required username="id" password="hmac" tokenauth="true";').by_token
+    assert parse_login_entry(f'{SCRAM} required username="id" password="hmac" tokenauth="true";').by_token
 
 
 def test_repr_of_a_login_entry_hides_passwords() -> None:
-    assert "hush" not in repr(parse_login(f'{PLAIN} required password="hush";'))
+    assert "hush" not in repr(parse_login_entry(f'{PLAIN} required password="hush";'))
 
 
 @pytest.mark.parametrize(
@@ -52,5 +54,5 @@ def test_repr_of_a_login_entry_hides_passwords() -> None:
 )
 def test_parse_login_rejects_malformed_entries_without_quoting_them(text: str, why: str) -> None:
     with pytest.raises(ValueError, match=why) as refusal:
-        parse_login(text)
+        parse_login_entry(text)
     assert 'username="a' not in str(refusal.value)

@@ -18,7 +18,7 @@ from quorate.metadata.acls.spellings import FORMER_SPELLING_KEY
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.network.addresses import Address, SecurityProtocol
 from quorate.metadata.network.connection import CallFailed, ConnectFailed, Connection, FailureKind, negotiate
-from quorate.metadata.network.security.client_login import ClientLogin
+from quorate.metadata.network.security.client_login import ClientAuthenticator
 from quorate.metadata.network.security.jaas import PLAIN as PLAIN_MODULE
 from quorate.metadata.network.security.jaas import LoginEntry
 from quorate.metadata.network.security.principals import parse_rules
@@ -284,7 +284,7 @@ async def test_session_of_a_token_expires_with_the_token(autojump_clock: trio.te
 async def connected(
     served: RunningListener, *, tls: TlsSettings | None = None, login: SaslClientSettings | None = None
 ) -> AsyncIterator[Connection]:
-    security = ClientLogin(ClientSettings(tls=tls, sasl=login))
+    security = ClientAuthenticator(ClientSettings(tls=tls, sasl=login))
     stream = served.connect().stream
     connection = await negotiate(stream, HERE, security=security)
     async with trio.open_nursery() as nursery:
@@ -506,7 +506,9 @@ async def test_client_checks_the_host_name_of_the_server_certificate(
     way = TlsSettings(trusted=StoreSource(path=certificates.authority), check_host=check_host)
     async with serving(tls_listener(node)) as served:
         stream = served.connect().stream
-        greeting = negotiate(stream, Address(address, 1), security=ClientLogin(ClientSettings(tls=way)))
+        greeting = negotiate(
+            stream, Address(address, 1), security=ClientAuthenticator(ClientSettings(tls=way))
+        )
         if why is None:
             await greeting
         else:
@@ -557,7 +559,9 @@ async def test_port_probe_is_not_a_failed_authentication(
 async def test_tls_client_fails_at_a_plaintext_listener(
     autojump_clock: trio.testing.MockClock, certificates: Certificates
 ) -> None:
-    way = ClientLogin(ClientSettings(tls=TlsSettings(trusted=StoreSource(path=certificates.authority))))
+    way = ClientAuthenticator(
+        ClientSettings(tls=TlsSettings(trusted=StoreSource(path=certificates.authority)))
+    )
     async with serving(sasl()) as served:
         with pytest.raises(ConnectFailed, match="over TLS") as failed:
             await negotiate(served.connect().stream, HERE, security=way)

@@ -34,7 +34,7 @@ from quorate.metadata.server.kafka_brokers.fetch import (
     fetch_from_kafka,
     fetch_snapshot_from_kafka,
     fetched_to_kafka,
-    in_kafkas_form,
+    in_kafka_format,
     snapshot_to_kafka,
 )
 from tests.metadata.raft.log.building import batch, control, point
@@ -126,7 +126,7 @@ def test_a_leader_change_is_written_as_kafka_reads_it() -> None:
     voter = LeaderChangeVoter(voter_id=NodeId(2), voter_directory_id=KEYS[2].directory_id)  # type: ignore[arg-type]
     record = LeaderChangeRecord(version=1, leader_id=NodeId(2), voters=(voter,), granting_voters=(voter,))
 
-    (found,) = decode_batches(in_kafkas_form(control(0, 1, record)))
+    (found,) = decode_batches(in_kafka_format(control(0, 1, record)))
 
     plain = LeaderChangeVoter(voter_id=NodeId(2))
     assert found.records == (
@@ -156,7 +156,7 @@ def test_a_quorate_only_record_converts_to_a_no_op_at_its_offset() -> None:
         epoch=Epoch(2),
         append_time_ms=0,
     )
-    (found,) = decode_batches(in_kafkas_form(sealed))
+    (found,) = decode_batches(in_kafka_format(sealed))
     assert found.base_offset == 5
     assert found.records == (AbortTransactionRecord(reason="why"), NoOpRecord(), level)
 
@@ -233,7 +233,7 @@ def test_a_batch_is_translated_once() -> None:
 
 def test_the_translation_cache_evicts_the_oldest_batches_and_keeps_the_last() -> None:
     one, two, three = batch(10, 3), batch(12, 3), batch(14, 3)
-    kept = KafkaBatches(limit=2 * len(in_kafkas_form(one)) + 1)
+    kept = KafkaBatches(limit=2 * len(in_kafka_format(one)) + 1)
     for each in (one, two, one, three):  # the second was looked at last
         kept.bytes_of(each)
     kept.bytes_of(one)

@@ -244,7 +244,7 @@ async def test_a_limited_number_of_records_is_converted_for_the_next_fetch(tmp_p
             await trio.testing.wait_all_tasks_blocked()
             records = fetch_from(served, log, at).answer.responses[0].partitions[0].records
 
-            assert records == b"".join(map(fetch.in_kafkas_form, log.batches[at : at + ahead]))
+            assert records == b"".join(map(fetch.in_kafka_format, log.batches[at : at + ahead]))
 
 
 async def test_a_waiting_fetch_goes_before_the_conversion_ahead(
@@ -283,7 +283,7 @@ async def test_brokers_keep_up_with_a_leader_whose_turns_are_long(
     """A turn appends 2,000 records in 60 ms, and their conversion takes 20 ms."""
     log, steps, turn = long_log(2_000, 60), itertools.count(step=0.00001), 0
     monkeypatch.setattr("time.thread_time", lambda: next(steps) + 0.06 * turn)
-    batch_bytes, received, fetches = len(fetch.in_kafkas_form(log.batches[0])), [0] * brokers, {}
+    batch_bytes, received, fetches = len(fetch.in_kafka_format(log.batches[0])), [0] * brokers, {}
     async with serving(tmp_path) as served:
         for turn in range(1, 61):
             for broker in range(brokers):
