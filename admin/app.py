@@ -11,7 +11,7 @@ import typer.main
 
 from quorate.admin.cli.alias_group import Unparsable, UsageError, wants_json
 from quorate.admin.cli.lazy import Entry, lazy_group
-from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.output import OutputFormat, Printer
 
 
 def _group(name: str, summary: str) -> Entry:
@@ -62,7 +62,7 @@ _SECTIONS: Final = {
 }
 """The headings of `quorate --help`, each with the commands below it."""
 GROUPS: Final = tuple(entry for entries in _SECTIONS.values() for entry in entries)
-_WHERE_THE_MANUAL_IS: Final = (
+_MANUAL_HINT: Final = (
     "Some messages name a page of the manual, such as docs/recovery.md. "
     "Read it with `quorate docs docs/recovery.md`."
 )
@@ -74,7 +74,7 @@ def root() -> Any:
         GROUPS,
         sections=_SECTIONS,
         name="quorate",
-        epilog=_WHERE_THE_MANUAL_IS,
+        epilog=_MANUAL_HINT,
         pretty_exceptions_enable=False,
         context_settings={"help_option_names": ["-h", "--help"]},
     )
@@ -105,6 +105,6 @@ def run(args: Sequence[str]) -> int:
         if wants_json(args):
             from quorate.admin.cli.explain import translate  # only a failure needs it
 
-            Printer(Form.JSON).show({"error": translate(error).document()})
+            Printer(OutputFormat.JSON).show({"error": translate(error).document()})
         raise
     return code if isinstance(code, int) else 0

@@ -17,7 +17,7 @@ DEBUG: Final = "--debug"
 _YOUNG_OBJECTS: Final = 10_000
 _YOUNG_COLLECTIONS_OF_START: Final = 100
 """No older generation is collected while a node imports its modules. `serve` then sets the node's own thresholds."""
-_NODES: Final = (["controller", "start"], ["broker", "start"], ["zookeeper", "start"])
+_NODE_COMMANDS: Final = (["controller", "start"], ["broker", "start"], ["zookeeper", "start"])
 _OTHER_SERVERS: Final = (["dev"], ["console"], ["lab"], ["kafka", "up"])
 
 
@@ -54,7 +54,7 @@ def main(arguments: Sequence[str] | None = None, *, in_container: bool = False) 
         return run(args)
     except (KeyboardInterrupt, BaseExceptionGroup, Exception) as error:  # noqa: BLE001 - the outermost handler
         try:
-            return _end_with(error, debug=debug, is_node=args[:2] in _NODES)
+            return _report_error(error, debug=debug, is_node=args[:2] in _NODE_COMMANDS)
         except KeyboardInterrupt:  # pressed twice
             return INTERRUPTED
 
@@ -108,7 +108,7 @@ def _die_by_sigint_if_wrapper(args: list[str]) -> None:
 
 
 def _prepare_if_long_running(args: list[str]) -> None:
-    if is_node := args[:2] in _NODES:
+    if is_node := args[:2] in _NODE_COMMANDS:
         gc.set_threshold(gc.get_threshold()[0], _YOUNG_COLLECTIONS_OF_START)
     serves = is_node or any(args[: len(command)] == command for command in _OTHER_SERVERS)
     if serves and {"--help", "-h"}.isdisjoint(args) and args[:2] != ["lab", "export"]:
@@ -128,7 +128,7 @@ def _import_structlog_without_rich() -> None:
             del sys.modules["rich"]
 
 
-def _end_with(error: BaseException, *, debug: bool, is_node: bool = False) -> int:
+def _report_error(error: BaseException, *, debug: bool, is_node: bool = False) -> int:
     """Prints the error that ended the command, and returns the exit code."""
     if isinstance(error, BrokenPipeError):
         # The reader closed the pipe (`| head`). Prevents Python's second message at exit.

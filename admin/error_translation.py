@@ -22,11 +22,11 @@ def as_explained(error: BaseException) -> ExplainedError:
         case KeyboardInterrupt():
             return Interrupted()
         case OSError():
-            return _system(error)
+            return _explain_os_error(error)
         case RuntimeError():
-            return _runtime(error)
+            return _explain_runtime_error(error)
         case UnicodeEncodeError():
-            return _encoding(error)
+            return _explain_encoding_error(error)
         case MemoryError():
             return Refused("The process is out of memory.", remedy=_MORE_MEMORY)
         case _:
@@ -50,7 +50,7 @@ def first_cause(group: BaseExceptionGroup[BaseException]) -> BaseException:
     return cause
 
 
-def _system(error: OSError) -> ExplainedError:
+def _explain_os_error(error: OSError) -> ExplainedError:
     """Explains an operating system error from a file, a socket or a process."""
     where = " -> ".join(str(name) for name in (error.filename, error.filename2) if name is not None)
     return Refused(
@@ -63,7 +63,7 @@ def _system(error: OSError) -> ExplainedError:
     )
 
 
-def _runtime(error: RuntimeError) -> ExplainedError:
+def _explain_runtime_error(error: RuntimeError) -> ExplainedError:
     """Explains a failure to start a thread, for which Python has no exception class. Any other `RuntimeError` is a
     bug.
     """
@@ -76,7 +76,7 @@ def _runtime(error: RuntimeError) -> ExplainedError:
     )
 
 
-def _encoding(error: UnicodeEncodeError) -> ExplainedError:
+def _explain_encoding_error(error: UnicodeEncodeError) -> ExplainedError:
     if error.encoding == "utf-8" or sys.getfilesystemencoding() == "utf-8":
         return _bug(error)
     return Refused(

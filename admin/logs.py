@@ -17,7 +17,7 @@ from quorate.metadata.server.log_levels import LOG_LEVELS, ROOT
 from quorate.metadata.server.log_sink import LINE_BYTES, LogSink
 
 _LEVELS: Final = {"debug": "DEBUG", "info": "INFO", "warning": "WARN", "error": "ERROR"}
-_WEIGHTS: Final = {
+_NUMERIC_LEVELS: Final = {
     "debug": logging.DEBUG,
     "info": logging.INFO,
     "warning": logging.WARNING,
@@ -30,7 +30,7 @@ _ENTRY_BYTES: Final = LINE_BYTES // 2
 _DROPPED: Final = "log lines were dropped, because the output was closed, full or not read"
 
 
-class LogForm(enum.StrEnum):
+class LogFormat(enum.StrEnum):
     """The choices of quorate.log.format."""
 
     CONSOLE = "console"
@@ -39,16 +39,16 @@ class LogForm(enum.StrEnum):
 
 def configure_logs(config: NodeConfig, stream: TextIO | None = None) -> None:
     """Configures the whole process. With several nodes in one process, the last one's format and level apply."""
-    configure_process_logs(LogForm(config.log_format), config.log_level, stream)
+    configure_process_logs(LogFormat(config.log_format), config.log_level, stream)
 
 
-def configure_process_logs(form: LogForm, level: str = "info", stream: TextIO | None = None) -> None:
+def configure_process_logs(form: LogFormat, level: str = "info", stream: TextIO | None = None) -> None:
     """Configures logging for the process from a format and a level, without a node configuration."""
     stream = stream or sys.stderr
     LOG_LEVELS.reset(_LEVELS[level])
     stamp = structlog.processors.TimeStamper(fmt="iso", utc=True)
     render: Any = structlog.processors.JSONRenderer()
-    if form is not LogForm.JSON:
+    if form is not LogFormat.JSON:
         render = _console_renderer(colors=stream is not None and stream.isatty())
     if isinstance(stream, LogSink):
         stream.notice = lambda count: render(
@@ -80,7 +80,7 @@ class _NamedLogger(structlog.WriteLogger):
 
 
 def _filter_by_level(logger: _NamedLogger, method: str, event: Any) -> Any:
-    if not LOG_LEVELS.is_enabled(logger.name, _WEIGHTS[method]):
+    if not LOG_LEVELS.is_enabled(logger.name, _NUMERIC_LEVELS[method]):
         raise structlog.DropEvent
     return event
 

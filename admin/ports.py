@@ -19,8 +19,8 @@ from quorate.admin.errors import Refused
 from quorate.metadata import system
 
 LOOPBACK: Final = "127.0.0.1"
-_FIRST: Final = 20_000
-_END: Final = 32_000
+_FIRST_PORT: Final = 20_000
+_END_PORT: Final = 32_000
 _TRIES: Final = 1_000
 
 
@@ -43,7 +43,7 @@ class HeldPorts:
             Refused: there is none.
         """
         for _ in range(_TRIES):
-            port = rng.randrange(_FIRST, _END)
+            port = rng.randrange(_FIRST_PORT, _END_PORT)
             holder = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
             try:
                 # Exclusive while binding, so that two launchers never get the same one; shared afterwards.
@@ -56,7 +56,7 @@ class HeldPorts:
             return port
         raise Refused(
             "No free port was found.",
-            where=f"{LOOPBACK}, ports {_FIRST} to {_END - 1}",
+            where=f"{LOOPBACK}, ports {_FIRST_PORT} to {_END_PORT - 1}",
             why=f"{_TRIES} randomly chosen ports are all in use",
             remedy="stop some of the processes that use these ports",
         )

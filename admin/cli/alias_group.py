@@ -18,7 +18,7 @@ import typer.core
 from quorate.admin.cli.help_text import PlainHelp, usage
 from quorate.metadata.explained import ExplainedError, Kind
 
-_SAME_VERBS: Final = (
+_VERB_SYNONYMS: Final = (
     ("list", "ls", "get"),
     ("describe", "show", "info", "get"),
     ("create", "add", "new"),
@@ -26,8 +26,8 @@ _SAME_VERBS: Final = (
     ("delete", "remove", "unregister", "rm", "del", "drop"),
 )
 """Rows of synonyms. If a group lacks the typed verb, the first verb of the row that it has is used."""
-_VERBS: Final = frozenset(itertools.chain(*_SAME_VERBS))
-_PHRASES: Final[Mapping[tuple[str, ...], tuple[str, ...]]] = {
+_VERBS: Final = frozenset(itertools.chain(*_VERB_SYNONYMS))
+_COMMAND_ALIASES: Final[Mapping[tuple[str, ...], tuple[str, ...]]] = {
     ("kafka-topics",): ("topics",),
     ("kafka-configs",): ("configs",),
     ("kafka-acls",): ("acls",),
@@ -50,7 +50,7 @@ _PHRASES: Final[Mapping[tuple[str, ...], tuple[str, ...]]] = {
     ("status",): ("quorum", "status"),
 }
 """Maps the first arguments of another tool's command line to the Quorate command."""
-_NO_COMMANDS: Final = {
+_UNSUPPORTED_COMMANDS: Final = {
     "kafka-server-stop": "send SIGTERM to the node; `quorate storage info CONFIG` shows its process id",
     "zookeeper-server-start": "run `quorate zookeeper start --directory DATA_DIR --listen HOST:PORT`",
     "zookeeper-server-stop": "send SIGTERM to the process of `quorate zookeeper start`",
@@ -76,7 +76,7 @@ _SUBJECTS: Final = {
     "features": "--feature",
 }
 """For each group, the option that takes a value given without an option name."""
-_HAVE_CONFIGS: Final = ("topics", "configs")
+_GROUPS_WITH_CONFIGS: Final = ("topics", "configs")
 """The groups in which --config is a KEY=VALUE."""
 _ALIASES: Final = {"--endpoints": "--bootstrap", "--write-out": "--output", "-w": "--output"}
 """etcdctl's global options, which may come before the command."""
@@ -161,7 +161,7 @@ class _Token:
     """
 
     name: str
-    words: tuple[str, ...]
+    argv: tuple[str, ...]
     typed: tuple[str, ...] = ()
 
 
@@ -192,7 +192,9 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
         if not ctx.resilient_parsing and args[0] not in self.commands and not args[0].startswith("-"):
             from quorate.admin.cli.suggestions import unknown_command_remedy
 
-            remedy = unknown_command_remedy(ctx, [_script_name(args[0]), *_bare_words(args[1:])], _SAME_VERBS)
+            remedy = unknown_command_remedy(
+                ctx, [_script_name(args[0]), *_positional_args(args[1:])], _VERB_SYNONYMS
+            )
             raise Unparsable(f"No such command {args[0]!r}.", remedy=remedy)
         name, command, rest = super().resolve_command(ctx, args)
         if command is not None:
@@ -209,16 +211,16 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
         others = tokens[len(own_options) :]
         at = next((at for at, token in enumerate(others) if token.name not in (*common, _JSON)), None)
         if at is not None and others[at].name:
-            named = [at for at, token in enumerate(others) if self._named(token.words[0].lstrip("-"))]
+            named = [at for at, token in enumerate(others) if self._find_command(token.argv[0].lstrip("-"))]
             at = next(iter(sorted(named, key=lambda at: not others[at].name)), None)
         if at is None:
             return args
-        first, *rest = self._renamed(
-            others[at].words[0].lstrip("-"), _typed(others[at + 1 :]), is_root=is_root
+        first, *rest = self._translate_command(
+            others[at].argv[0].lstrip("-"), _original_args(others[at + 1 :]), is_root=is_root
         )
-        return [*_typed(own_options), first, *_typed(others[:at]), *rest]
+        return [*_original_args(own_options), first, *_original_args(others[:at]), *rest]
 
-    def _renamed(self, first: str, rest: list[str], *, is_root: bool) -> list[str]:
+    def _translate_command(self, first: str, rest: list[str], *, is_root: bool) -> list[str]:
         """Returns the command line with the command translated to its Quorate name."""
         if first == "help":
             return [*rest, "--help"]
@@ -226,35 +228,35 @@ class AliasGroup(PlainHelp, typer.core.TyperGroup):
             typed = (_script_name(first), *rest)
             if _removes_throttles(typed):
                 typed = (*typed, "--remove-throttles")
-            for phrase, replacement in _PHRASES.items():
+            for phrase, replacement in _COMMAND_ALIASES.items():
                 if typed[: len(phrase)] == phrase:
                     return [*replacement, *typed[len(phrase) :]]
             if first in _VERBS and rest:
-                group = f"{rest[0]}s" if f"{rest[0]}s" in self.commands else self._named(rest[0])
+                group = f"{rest[0]}s" if f"{rest[0]}s" in self.commands else self._find_command(rest[0])
                 if group is not None:
                     return [group, first, *rest[1:]]
-        return [self._named(first) or first, *rest]
+        return [self._find_command(first) or first, *rest]
 
-    def _named(self, arg: str) -> str | None:
+    def _find_command(self, arg: str) -> str | None:
         """Returns the command that matches an argument exactly, in the singular or plural, or as a synonymous verb."""
         for candidate in (arg, f"{arg}s", arg.removesuffix("s")):
             if candidate in self.commands:
                 return candidate
-        same = (verb for row in _SAME_VERBS if arg in row for verb in row if verb in self.commands)
+        same = (verb for row in _VERB_SYNONYMS if arg in row for verb in row if verb in self.commands)
         return next(same, None)
 
 
 def wants_json(args: Sequence[str]) -> bool:
     """Tells whether a command line that could not be parsed asks for JSON output."""
     tokens = _tokens(args, dict.fromkeys((*COMMON, *_OUTPUT), True))
-    formats = [token.words for token in tokens if token.name in (*_OUTPUT, _JSON)]
+    formats = [token.argv for token in tokens if token.name in (*_OUTPUT, _JSON)]
     return bool(formats) and "".join(formats[-1]).endswith("json")
 
 
-def _bare_words(args: Sequence[str]) -> list[str]:
+def _positional_args(args: Sequence[str]) -> list[str]:
     """Drops the options, and the values of the common options."""
     return [
-        token.words[0] for token in _tokens(args, dict.fromkeys((*COMMON, *_ALIASES), True)) if not token.name
+        token.argv[0] for token in _tokens(args, dict.fromkeys((*COMMON, *_ALIASES), True)) if not token.name
     ]
 
 
@@ -287,7 +289,7 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     for token in _tokens(args, {**takes_value, **aliases}):
         if token.name in takes_value or token.name in ("", "--"):
             tokens.append(token)
-        elif token.words == (_JSON,) and "--output" in takes_value:
+        elif token.argv == (_JSON,) and "--output" in takes_value:
             tokens.append(_Token("--output", ("--output", "json")))
         elif token.name == _JSON and "--output" in takes_value:
             raise Unparsable(
@@ -298,18 +300,18 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
             remedy = f"the usage is `{line}`; add --help for the options"
             raise Unparsable(f"No such option: {token.name}", remedy=remedy)
         elif token.name in argument_options:
-            tokens.insert(0, _Token("", _value(token)))
+            tokens.insert(0, _Token("", _option_value(token)))
         elif token.name == "--override" and command.name == "start" and first_argument == "CONFIG":
             raise Unparsable("No such option: --override", remedy=_start_remedy(args, ctx.info_name))
         elif (
             token.name in _CONFIG_OPTIONS
             and "--command-config" in takes_value
-            and ctx.info_name not in _HAVE_CONFIGS
+            and ctx.info_name not in _GROUPS_WITH_CONFIGS
         ):
             raise Unparsable(f"No such option: {token.name}", remedy="use --command-config FILE")
         elif token.name in aliases:
             name = _OPTION_SYNONYMS[token.name]
-            tokens.append(_Token(name, (name, *_value(token))))
+            tokens.append(_Token(name, (name, *_option_value(token))))
         elif token.name in _YES_OPTIONS or token.name == f"--{command.name}":
             continue
         elif token.name in _UNSUPPORTED_OPTIONS:
@@ -319,7 +321,7 @@ def _normalized(ctx: Any, command: Any, args: Sequence[str]) -> list[str]:
     are_all_known = all(token.name in ("", "--", *takes_value) for token in tokens)
     if are_all_known and not _arguments(command):
         tokens = _with_subject(ctx, command, tokens)
-    return [arg for token in tokens for arg in token.words]
+    return [arg for token in tokens for arg in token.argv]
 
 
 def _reject_options_of_program(
@@ -348,10 +350,10 @@ def _arguments(command: Any) -> list[Any]:
     return [param for param in command.params if param.param_type_name == "argument"]
 
 
-def _value(token: _Token) -> tuple[str, ...]:
+def _option_value(token: _Token) -> tuple[str, ...]:
     """Returns an option's value, which is attached to it or is the next argument. Empty if it is missing."""
-    attached = token.words[0].removeprefix(token.name)
-    return (attached.removeprefix("="),) if attached else token.words[1:]
+    attached = token.argv[0].removeprefix(token.name)
+    return (attached.removeprefix("="),) if attached else token.argv[1:]
 
 
 def _script_name(arg: str) -> str:
@@ -361,7 +363,7 @@ def _script_name(arg: str) -> str:
 def _reject_with_remedy(first: str, rest: Sequence[str]) -> None:
     """Says what to type instead of Kafka's scripts that start and stop servers, or of a likely guess."""
     name = _script_name(first)
-    remedy = _start_remedy(rest, None) if name == "kafka-server-start" else _NO_COMMANDS.get(name)
+    remedy = _start_remedy(rest, None) if name == "kafka-server-start" else _UNSUPPORTED_COMMANDS.get(name)
     if remedy is not None:
         raise Unparsable(f"No such command {first!r}.", remedy=remedy)
 
@@ -371,8 +373,10 @@ def _start_remedy(args: Sequence[str], role: str | None) -> str:
     from quorate.admin.cli.node_files import start_remedy  # imports the configurations of both roles
 
     tokens = list(_tokens(args, dict.fromkeys(("--override", *_CONFIG_OPTIONS), True)))
-    files = (arg for token in tokens if token.name in ("", *_CONFIG_OPTIONS) for arg in _value(token))
-    pairs = (arg.partition("=") for token in tokens if token.name == "--override" for arg in _value(token))
+    files = (arg for token in tokens if token.name in ("", *_CONFIG_OPTIONS) for arg in _option_value(token))
+    pairs = (
+        arg.partition("=") for token in tokens if token.name == "--override" for arg in _option_value(token)
+    )
     overrides = {key: value for key, _, value in pairs}
     return start_remedy(next(files, "CONFIG"), overrides, role, in_background="-daemon" in args)
 
@@ -388,9 +392,9 @@ def _with_subject(ctx: Any, command: Any, tokens: list[_Token]) -> list[_Token]:
     are_adjacent = positions[-1] - positions[0] == len(positions) - 1
     is_clear = ctx.info_name in _SUBJECTS and not is_given and are_adjacent
     if not is_clear or (len(positions) > 1 and not option.multiple):
-        arg = tokens[positions[-1]].words[0]
+        arg = tokens[positions[-1]].argv[0]
         raise Unparsable(f"Unexpected argument {arg!r}.", remedy=f"did you mean {subject} {arg}?")
-    named = [_Token(subject, (subject, tokens[at].words[0])) for at in positions]
+    named = [_Token(subject, (subject, tokens[at].argv[0])) for at in positions]
     return [*tokens[: positions[0]], *named, *tokens[positions[-1] + 1 :]]
 
 
@@ -416,19 +420,19 @@ def _tokens(args: Sequence[str], takes_value: Mapping[str, bool]) -> Iterator[_T
             yield _Token("--", tuple(args[position:]), tuple(args[position:]))
             return
         arg = _DASHES.sub("--", arg, count=1) if _DASHES.match(arg) else arg
-        name = _name(arg)
+        name = _option_name(arg)
         is_alone = "=" in arg if name.startswith("--") else len(arg) > 2
         end = position + (2 if takes_value.get(name, False) and not is_alone else 1)
         yield _Token(name, (arg, *args[position + 1 : end]), tuple(args[position:end]))
         position = end
 
 
-def _name(arg: str) -> str:
+def _option_name(arg: str) -> str:
     """Returns the name of the option in `arg`, or an empty string for a positional argument."""
     if arg.startswith("--"):
         return arg.partition("=")[0]
     return arg[:2] if arg.startswith("-") and len(arg) > 1 else ""
 
 
-def _typed(tokens: Sequence[_Token]) -> list[str]:
+def _original_args(tokens: Sequence[_Token]) -> list[str]:
     return [arg for token in tokens for arg in token.typed]

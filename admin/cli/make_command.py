@@ -18,7 +18,7 @@ from typing import Any, Concatenate, Final, ParamSpec
 import typer
 
 from quorate.admin.cli.options import OutputOption
-from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.errors import Refused, WrongUsage
 from quorate.admin.text.table import Table
 
@@ -27,7 +27,7 @@ P = ParamSpec("P")
 Common = tuple[str, Any, Any]
 """An option that many commands share, as its parameter name, annotation and default."""
 
-OUTPUT: Final[Common] = ("output", OutputOption, Form.TABLE)
+OUTPUT: Final[Common] = ("output", OutputOption, OutputFormat.TABLE)
 
 
 class OptionGroup:
@@ -81,7 +81,7 @@ def make_command(
             refuse_dash(typed)
             run(printer, common_values, values)
         except BaseException as error:
-            if printer.form is Form.JSON and not printer.printed:
+            if printer.form is OutputFormat.JSON and not printer.printed:
                 from quorate.admin.cli.explain import translate  # imports every other package's errors
 
                 printer.show({"error": translate(error).document()})

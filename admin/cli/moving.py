@@ -58,12 +58,12 @@ class MoveCommand:
         if self.options.cancel:
             raise WrongUsage("--dry-run and --cancel exclude each other.")
         state = read_state(self.path, await self.session.cluster_id(), self.goal)
-        self._choose(state)
+        self._apply_options(state)
         plan = await self._mover().planner.plan(state, may_wait=False)
         unplanned = {move.place for move in state.batch} - {move.place for move in plan.moves}
         started_moves = [move for move in state.batch if move.place in unplanned]
         plan = attrs.evolve(plan, moves=[*started_moves, *plan.moves])
-        await self._check_rights(state, plan)
+        await self._check_permissions(state, plan)
         if plan.moves or not plan.leaderless:
             sizes = await read_sizes(self.session, plan.moves)
             document = self._document("planned", state, plan) | {"bytes": bytes_to_copy(plan.moves, sizes)}
@@ -71,7 +71,7 @@ class MoveCommand:
         _refuse_leaderless(plan)
 
     async def cancel(self) -> None:
-        with self._opened(await self.session.cluster_id()) as file:
+        with self._open_state_file(await self.session.cluster_id()) as file:
             if not self.path.exists():
                 raise Refused(
                     f"There is no interrupted {self.goal.noun} to cancel.",
@@ -93,14 +93,14 @@ class MoveCommand:
         Raises:
             Refused: some partitions cannot move. The moves of the others have been made and printed.
         """
-        with self._opened(await self.session.cluster_id()) as file:
+        with self._open_state_file(await self.session.cluster_id()) as file:
             state = file.state
-            self._choose(state)
+            self._apply_options(state)
             is_resumed = state.has_changes and not state.has_ended
             batch_targets = {broker for move in state.batch for broker in move.receivers}
 
             async def confirm_plan(plan: Plan) -> None:
-                await self._check_rights(state, plan)
+                await self._check_permissions(state, plan)
                 # A script may resume without --yes, also with another --to or a state file that has no limits.
                 # But an empty broker that nobody has named may have been drained during the interruption.
                 may_refill = state.receivers is None and bool(plan.limits.empty_targets - batch_targets)
@@ -127,7 +127,7 @@ class MoveCommand:
             f"Moved {plural(len(completed.moves), 'partition')}. {verdict}",
         )
 
-    async def _check_rights(self, state: MoveState, plan: Plan) -> None:
+    async def _check_permissions(self, state: MoveState, plan: Plan) -> None:
         self.session.printer.warn(
             await read_rights_warnings(self.session, plan.moves, is_throttled=state.throttle is not None)
         )
@@ -145,7 +145,7 @@ class MoveCommand:
         )
         return Mover(session=self.session, planner=planner, batch_size=options.batch_size, report=announce)
 
-    def _choose(self, state: MoveState) -> None:
+    def _apply_options(self, state: MoveState) -> None:
         """Copies the options into the saved state. A resumed command keeps the saved value of an omitted option."""
         previous_receivers = state.receivers
         if self.options.disable_rack_aware:
@@ -160,7 +160,7 @@ class MoveCommand:
             state.limits = None
 
     @contextlib.contextmanager
-    def _opened(self, cluster_id: str | None) -> Iterator[StateFile]:
+    def _open_state_file(self, cluster_id: str | None) -> Iterator[StateFile]:
         """Yields the state file. If an error or Ctrl-C ends the block, prints what remains to be done."""
         with open_state(self.path, cluster_id, self.goal) as file:
             try:

@@ -7,7 +7,7 @@ import typer
 
 from quorate.admin.cli.alias_group import AliasGroup
 from quorate.admin.cli.help_text import App
-from quorate.admin.cli.output import Form
+from quorate.admin.cli.output import OutputFormat
 from quorate.admin.timeouts import DEFAULT_TIMEOUT_S
 
 BOOTSTRAP_VARIABLE: Final = "QUORATE_BOOTSTRAP"
@@ -36,7 +36,7 @@ BootstrapOption = Annotated[
     ),
 ]
 OutputOption = Annotated[
-    Form,
+    OutputFormat,
     typer.Option(
         "--output",
         "-o",

@@ -19,7 +19,7 @@ from quorate.admin.text.table import Table
 Document = Mapping[str, Any]
 
 
-class Form(enum.StrEnum):
+class OutputFormat(enum.StrEnum):
     """The choices of --output."""
 
     TABLE = "table"
@@ -30,17 +30,17 @@ class Form(enum.StrEnum):
 class Printer:
     """Prints a command's result as text or JSON. `printed` is set once a result has been printed."""
 
-    form: Form
+    form: OutputFormat
     printed: bool = False
 
     @property
-    def for_people(self) -> bool:
-        return self.form is Form.TABLE
+    def is_text(self) -> bool:
+        return self.form is OutputFormat.TABLE
 
     def show(self, document: Document, *parts: str | Table) -> None:
         """Prints the whole result: the JSON document, or the parts in order."""
         self.printed = True
-        if self.form is Form.JSON:
+        if self.form is OutputFormat.JSON:
             sys.stdout.write(json.dumps(document, indent=2, ensure_ascii=False) + "\n")
         else:
             _print_parts(parts)
@@ -50,7 +50,7 @@ class Printer:
         """Prints one of several results: a JSON document in one line, or a line of text."""
         self.printed = True
         compact = json.dumps(document, ensure_ascii=False, separators=(", ", ": "))
-        sys.stdout.write((compact if self.form is Form.JSON else text) + "\n")
+        sys.stdout.write((compact if self.form is OutputFormat.JSON else text) + "\n")
         sys.stdout.flush()
 
     def warn(self, warnings: Iterable[str]) -> None:
@@ -60,7 +60,7 @@ class Printer:
     @contextlib.contextmanager
     def progress(self, title: str, total: int | None = None) -> Iterator[Callable[[int], None]]:
         """Yields a function that takes the progress so far. Prints only if stderr is a terminal."""
-        if self.form is Form.JSON or not sys.stderr.isatty():
+        if self.form is OutputFormat.JSON or not sys.stderr.isatty():
             yield lambda completed: None
             return
         from rich.console import Console

@@ -85,7 +85,7 @@ def unknown_command_remedy(ctx: Any, args: Sequence[str], synonyms: Sequence[Col
             (*group, name)
             for name in difflib.get_close_matches(args[0].lower(), ctx.command.commands, cutoff=0.75)
         ]
-        or _anywhere(root, typed_name, synonyms if group else ())
+        or _search_all_groups(root, typed_name, synonyms if group else ())
         or [(name,) for name in root.commands if _singular(name) in _related(typed_name)]
     )
     if 0 < len(matches) <= _MAX_SUGGESTIONS:
@@ -115,7 +115,7 @@ def _commands_of(root: Any, nouns: Collection[str]) -> Iterator[_Path]:
             yield from ((group, name) for name in getattr(root.load(group, placeholder), "commands", ()))
 
 
-def _anywhere(root: Any, typed_name: str, general_verbs: Sequence[Collection[str]]) -> list[_Path]:
+def _search_all_groups(root: Any, typed_name: str, general_verbs: Sequence[Collection[str]]) -> list[_Path]:
     """Searches all groups, except for a general verb: `log delete` must not suggest `topics delete`."""
     if any(typed_name in row for row in general_verbs):
         return []

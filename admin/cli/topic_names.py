@@ -57,7 +57,7 @@ def matches(text: str, name: str) -> bool:
         raise WrongUsage("Invalid --topic.", why=f"{text!r} is not a regular expression: {error}") from None
 
 
-def globs(texts: Sequence[str]) -> Iterator[str]:
+def glob_hints(texts: Sequence[str]) -> Iterator[str]:
     """Yields a hint with the equivalent regular expression for each shell pattern, such as `test*`."""
     for text in texts:
         start = text.removesuffix("*")
@@ -65,7 +65,7 @@ def globs(texts: Sequence[str]) -> Iterator[str]:
             yield f"write '{start}.*' for all names that begin with '{start}'"
 
 
-async def expanded(session: Session, texts: Sequence[str], *, if_exists: bool) -> list[str]:
+async def expand_patterns(session: Session, texts: Sequence[str], *, if_exists: bool) -> list[str]:
     """Returns the topic names, with each pattern replaced by the topics that it matches.
 
     Raises:
@@ -81,20 +81,22 @@ async def expanded(session: Session, texts: Sequence[str], *, if_exists: bool) -
             raise Refused(
                 f"No topic matches {text!r}.",
                 why="it is read as a regular expression that must match the whole name",
-                remedy=next(globs([text]), "`quorate topics list` shows the names"),
+                remedy=next(glob_hints([text]), "`quorate topics list` shows the names"),
             )
         names += matched
     return list(dict.fromkeys(names))
 
 
-async def literal(session: Session, command: str, topics: list[str] | None, *, if_exists: bool) -> list[str]:
+async def literal_names(
+    session: Session, command: str, topics: list[str] | None, *, if_exists: bool
+) -> list[str]:
     """Returns the names of the topics to change. A pattern is rejected with a command that lists its matches.
 
     Raises:
         WrongUsage: there is a pattern, or no topic.
     """
     requested = required(topics)
-    names = await expanded(session, requested, if_exists=if_exists)
+    names = await expand_patterns(session, requested, if_exists=if_exists)
     pattern = next(filter(_PATTERN.search, requested), None)
     if pattern is not None and names:
         raise WrongUsage(

@@ -15,7 +15,7 @@ import typer
 
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import OutputOption, TimeoutOption
-from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
 from quorate.admin.directories.zookeeper_trees import (
@@ -49,9 +49,9 @@ TREE_OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
     ("zookeeper", ZooKeeperOption, None),
     ("zookeeper_config", ZooKeeperConfigOption, None),
 )
-_ALONE: Final[tuple[tuple[str, Any, Any], ...]] = (
+_OFFLINE_OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
     *TREE_OPTIONS,
-    ("output", OutputOption, Form.TABLE),
+    ("output", OutputOption, OutputFormat.TABLE),
     ("timeout", TimeoutOption, None),
 )
 
@@ -63,7 +63,7 @@ def tree_command(function: Callable[Concatenate[Printer, LoadedTree, P], None]) 
         tree = trio.run(load_tree_from_options, printer, common)
         function(printer, tree, **arguments)  # type: ignore[call-arg]  # as in cluster_command
 
-    return make_command(function, _ALONE, run, supplied=2)
+    return make_command(function, _OFFLINE_OPTIONS, run, supplied=2)
 
 
 async def load_tree_from_options(printer: Printer, common: Mapping[str, Any]) -> LoadedTree:

@@ -40,7 +40,7 @@ _Partitions = Mapping[TopicPartition, MetadataResponsePartition]
 
 
 @attrs.frozen
-class Look:
+class Observation:
     """One observation of the cluster: the reasons to keep waiting or, without any, the broker's address and
     metadata.
     """
@@ -51,8 +51,12 @@ class Look:
 
 
 async def wait_until_stable(
-    observe: Callable[[], Awaitable[Look]], report: Callable[[str], None], *, wait_s: float, stable_s: float
-) -> Look:
+    observe: Callable[[], Awaitable[Observation]],
+    report: Callable[[str], None],
+    *,
+    wait_s: float,
+    stable_s: float,
+) -> Observation:
     """Returns when there has been no obstacle for `stable_s`, or with the first obstacles after `wait_s`."""
     deadline = trio.current_time() + wait_s
     clear_since: float | None = None
@@ -74,28 +78,28 @@ async def wait_until_stable(
         await trio.sleep(_POLL_S)
 
 
-async def look_at(session: Session, broker: int) -> Look:
+async def observe_broker(session: Session, broker: int) -> Observation:
     """Checks once whether the broker is back and all replicas are in sync.
 
     A missing response is an obstacle instead of an error, because the bootstrap server may be the restarting
     broker.
     """
     try:
-        return await _look_at(session, broker)
+        return await _observe_broker(session, broker)
     except (NoResponse, TimedOut, Refused) as error:
         if isinstance(error, NoResponse) and error.kind is Kind.REFUSED:
             raise
-        return Look([" ".join(str(error).split())])
+        return Observation([" ".join(str(error).split())])
 
 
-async def _look_at(session: Session, broker: int) -> Look:
+async def _observe_broker(session: Session, broker: int) -> Observation:
     cluster = await session.write(_ALL_TOPICS)
     addresses = {node.node_id: Address(node.host, node.port) for node in cluster.brokers}
     if broker not in addresses:
         # The metadata of a controller also lists that controller.
         running = addresses.keys() & (await read_brokers(session)).running.keys()
         unfenced = ", ".join(map(str, sorted(running))) or "none"
-        return Look([f"broker {broker} is fenced or not registered (unfenced brokers: {unfenced})"])
+        return Observation([f"broker {broker} is fenced or not registered (unfenced brokers: {unfenced})"])
     partitions = _partitions(cluster)
     adding = await _adding_replicas(session)
     required_brokers = {broker}.union(*(partition.isr_nodes for partition in partitions.values()))
@@ -109,14 +113,14 @@ async def _look_at(session: Session, broker: int) -> Look:
         session, {id: addresses[id] for id in required_brokers & addresses.keys()}
     )
     if obstacles:
-        return Look(obstacles)
+        return Observation(obstacles)
     broker_metadata = await session.client.call_at(addresses[broker], _ALL_TOPICS, session.timeout_ms)
     if broker_metadata.cluster_id != cluster.cluster_id or all(
         node.node_id != broker for node in broker_metadata.brokers
     ):
-        return Look([f"the process at {addresses[broker]} does not serve as broker {broker} yet"])
+        return Observation([f"the process at {addresses[broker]} does not serve as broker {broker} yet"])
     partitions = _partitions(broker_metadata)
-    return Look([*replica_obstacles(partitions, adding)], partitions, addresses[broker])
+    return Observation([*replica_obstacles(partitions, adding)], partitions, addresses[broker])
 
 
 async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Address]) -> list[str]:
@@ -125,7 +129,7 @@ async def _unresponsive_brokers(session: Session, addresses: Mapping[int, Addres
     Raises:
         NoResponse: authentication fails at all of them. Waiting cannot help then.
     """
-    responses = await session.ask_each(dict(sorted(addresses.items())), lambda _: _NO_TOPICS)
+    responses = await session.call_each(dict(sorted(addresses.items())), lambda _: _NO_TOPICS)
     failures = {id: response for id, response in responses.items() if isinstance(response, Failure)}
     kinds = [failure.kind for failure in failures.values()]
     if kinds.count(FailureKind.AUTHENTICATION_FAILED) == len(addresses):
@@ -155,7 +159,7 @@ def replica_obstacles(
         yield f"there is no leader in {partition_names(leaderless)}"
 
 
-async def lasting_risks(session: Session, observation: Look) -> list[str]:
+async def min_isr_warnings(session: Session, observation: Observation) -> list[str]:
     """Returns warnings about risks that waiting cannot fix, such as an ISR no larger than min.insync.replicas."""
     if observation.address is None or observation.obstacles:
         return []

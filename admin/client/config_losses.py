@@ -29,7 +29,7 @@ _SWITCHES: Final = {
 }
 """For each switch, the harmful value and its effect."""
 KEYS: Final = (_POLICY, *_LIMITS, *_SWITCHES)
-_WEAKEST_FIRST: Final = (
+_SOURCES_BY_PRECEDENCE: Final = (
     ConfigSource.DEFAULT,
     ConfigSource.STATIC_BROKER,
     ConfigSource.DYNAMIC_DEFAULT_BROKER,
@@ -44,7 +44,9 @@ def broker_keys() -> dict[str, str]:
 
 def inherited(layers: Layers) -> dict[str, str]:
     """Returns the values of `KEYS` that a topic without overrides inherits on this broker."""
-    merged = {name: text for source in _WEAKEST_FIRST for name, text in layers.get(source, {}).items()}
+    merged = {
+        name: text for source in _SOURCES_BY_PRECEDENCE for name, text in layers.get(source, {}).items()
+    }
     values = {key: TOPIC_KEYS[key].default or "" for key in KEYS}
     for key in KEYS:
         for synonym in reversed(TOPIC_KEYS[key].synonyms):

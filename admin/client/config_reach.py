@@ -32,11 +32,11 @@ from quorate.metadata.protocol.configs import (
 )
 
 _Changes = Sequence[IncrementalAlterableConfig]
-_AT_ONCE: Final = 100
+_MAX_CONCURRENT_REQUESTS: Final = 100
 _CONTROLLERS: Final = 2
 """DescribeCluster's endpoint type."""
 _ALL_BROKERS: Final = ""
-_UNKNOWN_FILES: Final = (
+_UNKNOWN_DEFAULTS_WARNING: Final = (
     "not every broker has described its defaults, so this may delete more messages than shown. "
     "That needs running brokers, and DESCRIBE_CONFIGS on the cluster"
 )
@@ -49,7 +49,7 @@ class _Topic:
     """The effective configs, according to the node that responded."""
 
 
-async def of_topic_configs(session: Session, names: Sequence[str], changes: _Changes) -> Impact:
+async def topic_config_impact(session: Session, names: Sequence[str], changes: _Changes) -> Impact:
     """Returns the impact of changing these topics' configs: a warning for each way that they lose messages."""
     changes = [change for change in changes if change.name in KEYS]
     if not names or not changes:
@@ -62,23 +62,26 @@ async def of_topic_configs(session: Session, names: Sequence[str], changes: _Cha
     topics_by_loss: defaultdict[str, set[str]] = defaultdict(set)
     for name, topic in topics.items():
         if not is_complete and deleted & topic.own.keys():
-            warnings.append(_UNKNOWN_FILES)
+            warnings.append(_UNKNOWN_DEFAULTS_WARNING)
         described = {key: text for key, text in topic.effective.items() if key not in topic.own}
         for fallback in fallbacks or [assumed | described]:
             for loss in losses({**fallback, **topic.own}, fallback | altered(topic.own, changes)):
                 topics_by_loss[loss].add(name)
     return Impact(
-        warnings=[*warnings, *(f"{_named(affected)}: {loss}" for loss, affected in topics_by_loss.items())]
+        warnings=[
+            *warnings,
+            *(f"{_topics_text(affected)}: {loss}" for loss, affected in topics_by_loss.items()),
+        ]
     )
 
 
-async def of_broker_configs(session: Session, names: Sequence[str], changes: _Changes) -> Impact:
+async def broker_config_impact(session: Session, names: Sequence[str], changes: _Changes) -> Impact:
     """Returns the impact of changing broker configs. `names` has broker ids, and "" for the cluster-wide default."""
     changes = [change for change in changes if change.name in broker_keys()]
     if not names or not changes:
         return Impact()
     brokers, is_complete = await _brokers(session)
-    warnings = [] if is_complete else [_UNKNOWN_FILES]
+    warnings = [] if is_complete else [_UNKNOWN_DEFAULTS_WARNING]
     topics_by_broker: defaultdict[str, set[str]] = defaultdict(set)
     for (topic, _), partition in (await read_partitions(session)).items():
         for holder in (_ALL_BROKERS, *map(str, partition.replica_nodes)):
@@ -105,11 +108,14 @@ async def of_broker_configs(session: Session, names: Sequence[str], changes: _Ch
             for loss in losses({**before, **overrides}, {**after, **overrides}):
                 topics_by_loss.setdefault(loss, set()).add(topic)
     return Impact(
-        warnings=[*warnings, *(f"{_named(affected)}: {loss}" for loss, affected in topics_by_loss.items())]
+        warnings=[
+            *warnings,
+            *(f"{_topics_text(affected)}: {loss}" for loss, affected in topics_by_loss.items()),
+        ]
     )
 
 
-def _named(topics: Collection[str]) -> str:
+def _topics_text(topics: Collection[str]) -> str:
     if not topics:
         return "new topics"
     return f"{'topic' if len(topics) == 1 else 'topics'} {first_names(sorted(topics))}"
@@ -125,7 +131,7 @@ async def _topics(session: Session, names: Sequence[str]) -> tuple[dict[str, _To
                 topics[result.resource_name] = _Topic(_layers(result).get(ConfigSource.TOPIC, {}), effective)
             elif result.error_code is not ErrorCode.unknown_topic_or_partition:
                 unread.append(result.resource_name)
-    warning = f"could not read what this destroys in {_named(unread)}: that needs DESCRIBE_CONFIGS"
+    warning = f"could not read what this destroys in {_topics_text(unread)}: that needs DESCRIBE_CONFIGS"
     return topics, [warning] if unread else []
 
 
@@ -133,7 +139,7 @@ async def _brokers(session: Session) -> tuple[dict[str, Layers], bool]:
     """Returns the configs of the running brokers that describe them, and whether all did."""
     addresses = await _addresses(session)
     configs = {}
-    for part in in_parts(sorted(addresses), _AT_ONCE):
+    for part in in_parts(sorted(addresses), _MAX_CONCURRENT_REQUESTS):
         requests = {id: (addresses[id], _request(ResourceType.BROKER, [id], broker_keys())) for id in part}
         for id, response in (await call_nodes(requests, session.request_options)).items():
             if not isinstance(response, Failure) and response.results[0].error_code is ErrorCode.none:

@@ -32,7 +32,7 @@ async def elect_all(session: Session, election_type: int) -> Outcomes:
     candidates = [
         topic_partition
         for topic_partition, partition in partitions.items()
-        if _needs(election_type, partition)
+        if _needs_election(election_type, partition)
     ]
     return await elect(session, election_type, candidates)
 
@@ -66,7 +66,7 @@ async def elect_preferred(
     }
 
 
-def _needs(election_type: int, partition: MetadataResponsePartition) -> bool:
+def _needs_election(election_type: int, partition: MetadataResponsePartition) -> bool:
     if election_type == PREFERRED:
         return partition.leader_id != partition.replica_nodes[0]
     return partition.leader_id < 0

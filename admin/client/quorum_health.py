@@ -172,7 +172,7 @@ class QuorumView:
         """Returns the problems to show to the operator. A healthy quorum has none."""
         problems = [] if (several := describe_conflict(self.quorums)) is None else [several]
         if self.leader_id is None and self.is_reachable:
-            problems += ["there is no active controller", *self._votes()]
+            problems += ["there is no active controller", *self._majority_messages()]
         problems += self.remarks
         for replica in self.replicas:
             role = "controller" if replica.role == "asked" else replica.role
@@ -195,7 +195,7 @@ class QuorumView:
         return problems
 
     @property
-    def _needed(self) -> int:
+    def _majority(self) -> int:
         return len(self.voters) // 2 + 1
 
     @property
@@ -203,20 +203,20 @@ class QuorumView:
         """Whether too many voters have new directories for a majority, even if all stopped or unreachable ones
         return.
         """
-        return 0 < len(self.voters) < self._needed + sum(voter.is_replaced for voter in self.voters)
+        return 0 < len(self.voters) < self._majority + sum(voter.is_replaced for voter in self.voters)
 
-    def _votes(self) -> list[str]:
+    def _majority_messages(self) -> list[str]:
         """Returns a message that compares the available votes with the majority, if the voters are known."""
         total, votes = len(self.voters), sum(voter.can_vote for voter in self.voters)
         if total == 0:
             return [_NO_VOTERS] if self.has_no_voters else []
-        outcome = "a leader should be elected soon" if votes >= self._needed else "there is no majority"
-        if votes >= self._needed and self.remarks:
+        outcome = "a leader should be elected soon" if votes >= self._majority else "there is no majority"
+        if votes >= self._majority and self.remarks:
             outcome = "that is a majority, but the nodes report other problems"
         if self._has_lost_majority:
             outcome = "no leader can be elected"
         counted = "can vote" if any(voter.no_vote for voter in self.voters) else "are reachable"
-        return [f"{votes} of {total} voters {counted}, {self._needed} are needed: {outcome}"]
+        return [f"{votes} of {total} voters {counted}, {self._majority} are needed: {outcome}"]
 
     @property
     def remedy(self) -> str | None:
@@ -242,7 +242,7 @@ class QuorumView:
         if self._has_lost_majority:
             then = "then format the others with --no-initial-controllers, and add them as voters"
             return _RECOVER.format(nodes="controllers", then=then)
-        if not self.voters or sum(voter.can_vote for voter in self.voters) >= self._needed:
+        if not self.voters or sum(voter.can_vote for voter in self.voters) >= self._majority:
             return None
         if any(voter.no_vote and not voter.is_replaced for voter in self.voters):
             return "start each voter on its own directory, at its own address"

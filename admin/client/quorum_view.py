@@ -90,7 +90,7 @@ async def quorum_view(session: Session) -> QuorumView:
     try:
         response, partition = await describe_quorum(session, leader_timeout_ms)
     except NoResponse:
-        view = await _leaderless(session)
+        view = await _leaderless_view(session)
         if not any(replica.leads and replica.error is None for replica in view.replicas):
             return view
         # A leader has responded after all. Slow DNS or an election used up the first attempt.
@@ -103,7 +103,7 @@ async def quorum_view(session: Session) -> QuorumView:
     requests = {id: (addresses[id], flush_times_request(id)) for id in voters if id in addresses}
     voter_addresses = [address for address, _ in requests.values()]
     responses = await call_nodes(
-        {**requests, **_about([*voter_addresses, *session.servers])}, session.request_options
+        {**requests, **_probe_requests([*voter_addresses, *session.servers])}, session.request_options
     )
     unreachable = {id: unreachable_reason(responses[id], has_leader=True) for id in requests}
     replicas = [
@@ -121,12 +121,12 @@ async def quorum_view(session: Session) -> QuorumView:
         replicas=with_observers(replicas, responses.values()),
         quorums=_quorums(session, responses),
         remarks=remarks([response, *responses.values()]),
-        is_ensemble=has_members(responses.values()),
+        is_ensemble=is_from_ensemble(responses.values()),
         warnings=warnings([response, *responses.values()]),
     )
 
 
-def _about(addresses: Iterable[Address]) -> dict[Any, tuple[Address, Any]]:
+def _probe_requests(addresses: Iterable[Address]) -> dict[Any, tuple[Address, Any]]:
     """Builds a DescribeQuorum and an ApiVersions request for each address, to learn its quorum and its identity."""
     requests: dict[Any, tuple[Address, Any]] = {}
     for address in addresses:
@@ -134,7 +134,7 @@ def _about(addresses: Iterable[Address]) -> dict[Any, tuple[Address, Any]]:
     return requests
 
 
-def has_members(responses: Iterable[Any]) -> bool:
+def is_from_ensemble(responses: Iterable[Any]) -> bool:
     """Tells whether any of these responses is an ApiVersions response from a ZooKeeper ensemble member."""
     offered = [
         api
@@ -193,7 +193,7 @@ def with_observers(replicas: Sequence[Replica], responses: Iterable[Any]) -> tup
         for replica in replicas
         if replica.role == "observer"
         and (replica.id, replica.directory_id) not in identified
-        and _fetches(replica)
+        and _is_fetching(replica)
     }
     replaced = {
         replica.id
@@ -201,7 +201,7 @@ def with_observers(replicas: Sequence[Replica], responses: Iterable[Any]) -> tup
         if replica.kind is Kind.KAFKA
         and replica.id in fetching
         and replica.directory_id
-        and not _fetches(replica)
+        and not _is_fetching(replica)
     }
 
     def completed(replica: Replica) -> Replica:
@@ -210,14 +210,14 @@ def with_observers(replicas: Sequence[Replica], responses: Iterable[Any]) -> tup
             return attrs.evolve(replica, kind=None, no_vote=why, is_replaced=True)
         if replica.role == "observer" and (replica.id, replica.directory_id) in identified:
             return attrs.evolve(replica, kind=Kind.QUORATE)
-        if replica.role == "observer" and replica.id in replaced and _fetches(replica):
+        if replica.role == "observer" and replica.id in replaced and _is_fetching(replica):
             return attrs.evolve(replica, kind=Kind.KAFKA)
         return replica
 
     return tuple(map(completed, replicas))
 
 
-def _fetches(replica: Replica) -> bool:
+def _is_fetching(replica: Replica) -> bool:
     return replica.fetched_ms_ago is not None and replica.fetched_ms_ago <= LAGGING_MS
 
 
@@ -234,7 +234,7 @@ def with_identity(
     if versions.replica_id < 0:
         if any(OWN_NAMES.get(api.api_key) == "DescribeBootstrap" for api in versions.api_keys):
             return attrs.evolve(voter, no_vote=f"{process} has no log, and is waiting for its peers")
-        if not has_members([versions]):
+        if not is_from_ensemble([versions]):
             return voter
         return attrs.evolve(
             voter, no_vote=f"{process} has a new directory, and waits for its peers", is_replaced=True
@@ -264,7 +264,7 @@ def _quorums(session: Session, responses: Mapping[Any, Any]) -> dict[ReportedQuo
 def remarks(responses: Collection[Any]) -> tuple[str, ...]:
     """Returns the distinct problems that these responses report. Failures are skipped."""
     texts = [response.remarks for response in responses if isinstance(response, DescribeQuorumResponse)]
-    if has_members(responses):  # members before release 0.5.0 give the advice for controllers
+    if is_from_ensemble(responses):  # members before release 0.5.0 give the advice for controllers
         texts = [
             re.sub(r"format (\w+ directory[\w ]*?) again", r"run `quorate storage set-aside` for \1", text)
             for text in texts
@@ -356,7 +356,7 @@ def _without_dead_address(replica: Replica) -> Replica:
 
     Such an observer must run at another address, which is unknown.
     """
-    if replica.role == "observer" and replica.error is not None and _fetches(replica):
+    if replica.role == "observer" and replica.error is not None and _is_fetching(replica):
         return attrs.evolve(replica, address=None, error=None)
     return replica
 
@@ -369,10 +369,10 @@ def _ago(now_ms: int, then_ms: int) -> int | None:
     return max(0, now_ms - then_ms) if now_ms >= 0 and then_ms >= 0 else None
 
 
-async def _leaderless(session: Session) -> QuorumView:
+async def _leaderless_view(session: Session) -> QuorumView:
     """Collects the status without a known leader, from each bootstrap server and each voter that one of them knows."""
     requests = {str(address): (address, IDENTITY_REQUEST) for address in session.servers}
-    responses = await call_nodes({**requests, **_about(session.servers)}, session.request_options)
+    responses = await call_nodes({**requests, **_probe_requests(session.servers)}, session.request_options)
     voters = await _find_voters(session, responses)
     controllers, kafka_responses = await _kafka_controllers(session, responses)
     responses |= kafka_responses
@@ -413,7 +413,7 @@ async def _leaderless(session: Session) -> QuorumView:
         ),
         quorums=_quorums(session, responses),
         remarks=remarks(responses.values()),
-        is_ensemble=has_members(responses.values()),
+        is_ensemble=is_from_ensemble(responses.values()),
         warnings=warnings(responses.values()),
         is_unused=_are_all_unused([*session.servers, *(address for _, address in voters)], responses),
     )
@@ -429,7 +429,7 @@ def _are_all_unused(servers: Iterable[Address], responses: Mapping[Any, Any]) ->
     unused = [
         isinstance(versions, ApiVersionsResponse) and versions.quorum_epoch == 0 for versions in described
     ]
-    return bool(unused) and all(unused) and not has_members(described)
+    return bool(unused) and all(unused) and not is_from_ensemble(described)
 
 
 async def _find_voters(session: Session, responses: dict[Any, Any]) -> list[tuple[Replica, Address]]:
@@ -439,7 +439,7 @@ async def _find_voters(session: Session, responses: dict[Any, Any]) -> list[tupl
     the addresses of the other members.
     """
 
-    def known() -> list[tuple[Replica, Address]]:
+    def reported_voters() -> list[tuple[Replica, Address]]:
         return voters_known(
             [response for response in responses.values() if isinstance(response, DescribeQuorumResponse)]
         )
@@ -447,11 +447,12 @@ async def _find_voters(session: Session, responses: dict[Any, Any]) -> list[tupl
     async def ask(addresses: Iterable[Address]) -> None:
         responses.update(
             await call_nodes(
-                _about(address for address in addresses if address not in responses), session.request_options
+                _probe_requests(address for address in addresses if address not in responses),
+                session.request_options,
             )
         )
 
-    if not known() and has_members(responses.values()):
+    if not reported_voters() and is_from_ensemble(responses.values()):
         listed = [
             node
             for response in responses.values()
@@ -459,8 +460,8 @@ async def _find_voters(session: Session, responses: dict[Any, Any]) -> list[tupl
             for node in response.brokers
         ]
         await ask(Address(node.host, node.port) for node in listed)
-    await ask(voter_address for _, voter_address in known())
-    voters = known()
+    await ask(voter_address for _, voter_address in reported_voters())
+    voters = reported_voters()
     await ask(voter_address for _, voter_address in voters)
     return voters
 

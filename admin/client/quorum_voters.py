@@ -16,7 +16,7 @@ from quorate.admin.client.quorum_health import EMPTY_MEMBER, LAGGING_MS, QuorumV
 from quorate.admin.client.quorum_view import (
     call_nodes,
     describe_quorum,
-    has_members,
+    is_from_ensemble,
     quorum_view,
     replicas_of,
 )
@@ -69,7 +69,7 @@ class VoterReport:
     def votes(self, key: ReplicaKey) -> bool:
         return self.voters.get(key.id) == key
 
-    def instead_of_stop(self, node_id: int, working: Collection[int] | None = None) -> str | None:
+    def unsafe_stop_advice(self, node_id: int, working: Collection[int] | None = None) -> str | None:
         """Returns advice if stopping this voter would lose the majority, or None if it can stop safely.
 
         By default, the voters that fetch count as `working`.
@@ -194,7 +194,7 @@ async def describe_for_change(session: Session, node_id: int, *, adds: bool) -> 
     report = await describe_voters(session)
     if (leader := report.endpoints.get(report.leader_id)) is not None:
         versions = await call_node(Address(leader.host, leader.port), API_VERSIONS, session.request_options)
-        report = attrs.evolve(report, is_ensemble=has_members([versions]))
+        report = attrs.evolve(report, is_ensemble=is_from_ensemble([versions]))
     if report.is_static:
         raise Refused(
             "This quorum has static voters.",
@@ -274,21 +274,21 @@ def plan_to_remove(report: VoterReport, node_id: int, directory_id: uuid.UUID | 
     return (Step(adds=False, key=voter),)
 
 
-def _before_replacing(report: VoterReport, voter: ReplicaKey) -> str:
+def _replacement_advice(report: VoterReport, voter: ReplicaKey) -> str:
     """Returns advice for a voter whose replacement is not an observer yet."""
     if report.is_ensemble:
         remedy = f"stop the member, {EMPTY_MEMBER}: it then replaces its former vote by itself"
         if voter not in report.fetching:
             on_new_host = f"start an empty member {voter.id} there, then repeat this command"
             remedy = f"for a new host, {on_new_host}. For the same host, {remedy}"
-        return report.instead_of_stop(voter.id) or remedy
+        return report.unsafe_stop_advice(voter.id) or remedy
     for other in report.observers:
         if other.id in report.voters and other in report.fetching and not report.votes(other):
             return f"check the id: it is node {other.id} that has a new directory, and waits for its vote"
     remedy = "format its new directory with --no-initial-controllers, start it, then repeat this command"
     if voter in report.fetching:
         remedy = f"stop the former voter if it still runs, {remedy}"
-    return report.instead_of_stop(voter.id) or remedy
+    return report.unsafe_stop_advice(voter.id) or remedy
 
 
 async def plan_to_replace(
@@ -308,7 +308,7 @@ async def plan_to_replace(
             f"The leader knows no new directory of node {node_id}.",
             where=f"the current voter is {voter}",
             why="a replaced controller must first be an observer with a new directory id",
-            remedy=_before_replacing(report, voter),
+            remedy=_replacement_advice(report, voter),
         )
     key = _observer(report, node_id, directory_id)
     endpoint = await _endpoint(session, report, key, address)
@@ -357,11 +357,11 @@ async def _endpoint(
     if explicit_address is not None:
         return Endpoint(report.listener, explicit_address.host, explicit_address.port)
     former = report.endpoints.get(key.id)
-    if former is not None and await _found_at(session, key, [Address(former.host, former.port)]):
+    if former is not None and await _find_replica_address(session, key, [Address(former.host, former.port)]):
         return former
     registered = (await registered_controllers(session, report)).get(key.id)
     addresses = [] if registered is None else [Address(registered.host, registered.port)]
-    address = await _found_at(session, key, [*addresses, *session.servers])
+    address = await _find_replica_address(session, key, [*addresses, *session.servers])
     if address is not None:
         return Endpoint(report.listener, address.host, address.port)
     if registered is not None:
@@ -375,7 +375,9 @@ async def _endpoint(
     )
 
 
-async def _found_at(session: Session, key: ReplicaKey, addresses: Sequence[Address]) -> Address | None:
+async def _find_replica_address(
+    session: Session, key: ReplicaKey, addresses: Sequence[Address]
+) -> Address | None:
     """Returns the first address at which a Quorate node identifies itself as this replica."""
     responses = await call_nodes(
         {address: (address, API_VERSIONS) for address in addresses}, session.request_options

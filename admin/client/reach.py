@@ -55,7 +55,7 @@ async def hidden_topic_warnings(session: Session) -> list[str]:
     return []
 
 
-async def of_topic_deletion(session: Session, names: Sequence[str], *, if_exists: bool) -> Impact:
+async def topic_deletion_impact(session: Session, names: Sequence[str], *, if_exists: bool) -> Impact:
     """Returns the impact of deleting topics, with a warning for each internal topic."""
     targets, warnings, missing = [], [], []
     for topic in await _topics(session, names):
@@ -76,7 +76,7 @@ async def of_topic_deletion(session: Session, names: Sequence[str], *, if_exists
     return Impact(targets=targets, warnings=warnings, missing=missing)
 
 
-async def of_added_partitions(session: Session, names: Sequence[str], count: int) -> Impact:
+async def added_partitions_impact(session: Session, names: Sequence[str], count: int) -> Impact:
     """Returns the impact of raising the partition count, which is harmful for internal topics."""
     internal = [name for name in names if name in _INTERNAL_CONTENTS]
     if not internal:
@@ -90,7 +90,7 @@ async def of_added_partitions(session: Session, names: Sequence[str], count: int
     return Impact(warnings=warnings)
 
 
-async def of_unregistration(session: Session, broker: int) -> Impact:
+async def unregistration_impact(session: Session, broker: int) -> Impact:
     """Returns the impact of unregistering a broker, with warnings about the replicas that it still holds."""
     listed, has_fenced = await session.brokers()
     is_complete = has_fenced and listed.error_code is ErrorCode.none
@@ -128,7 +128,7 @@ async def of_unregistration(session: Session, broker: int) -> Impact:
     )
 
 
-async def of_election(
+async def election_impact(
     session: Session, topic_partitions: Sequence[TopicPartition] | None, *, is_unclean: bool
 ) -> Impact:
     """Returns the impact of a leader election in these partitions or, if None is given, in all partitions."""
@@ -161,7 +161,7 @@ def unclean_election_warning(topic_partitions: Iterable[TopicPartition]) -> str:
     )
 
 
-async def of_passwords(
+async def password_change_impact(
     session: Session, users: Sequence[str], added: Collection[int], removed: Mapping[int, Sequence[str]]
 ) -> Impact:
     """Returns the impact of changing SCRAM credentials.
@@ -193,7 +193,7 @@ async def of_passwords(
     return Impact(targets=targets, warnings=warnings, missing=missing)
 
 
-async def of_token_expiry(session: Session, hmac: bytes) -> Impact:
+async def token_expiry_impact(session: Session, hmac: bytes) -> Impact:
     response = await session.read(DescribeDelegationTokenRequest(owners=None))
     check_response("Could not describe the tokens.", response.error_code, None)
     for token in response.tokens:

@@ -30,13 +30,13 @@ from quorate.metadata.protocol.configs import (
 REMEDY: Final = "write the dynamic values into that broker's configuration, and restart it"
 
 _DYNAMIC: Final = (ConfigSource.DYNAMIC_BROKER, ConfigSource.DYNAMIC_DEFAULT_BROKER)
-_NO_ANSWER: Final = (NoResponse, CallFailed, RequestRejected)
-_AT_ONCE: Final = 100
+_REQUEST_ERRORS: Final = (NoResponse, CallFailed, RequestRejected)
+_MAX_CONCURRENT_REQUESTS: Final = 100
 _ALWAYS_SET: Final = "min.insync.replicas"
 """A default that the controller sets itself for eligible leader replicas, and that no broker rejects."""
 
 _Configs = Sequence[DescribeConfigsResourceResult]
-_Answers = dict[int, _Configs | str]
+_ConfigsByBroker = dict[int, _Configs | str]
 """By broker: its configs, or why it could not be asked."""
 
 
@@ -71,9 +71,9 @@ async def with_broker_findings(session: Session, view: QuorumView) -> QuorumView
 
 async def check_brokers(session: Session, ids: Collection[int]) -> BrokerFindings:
     """Checks the configs that these brokers run with. Ids of unregistered brokers are ignored."""
-    configs_by_broker = await _ask(session, ids)
+    configs_by_broker = await _describe_brokers(session, ids)
     # A broker stores a change a moment before it applies it, so a difference must show twice.
-    configs_by_broker |= await _ask(
+    configs_by_broker |= await _describe_brokers(
         session,
         [id for id, configs in _described(configs_by_broker).items() if any(rejected_values(configs))],
     )
@@ -81,7 +81,7 @@ async def check_brokers(session: Session, ids: Collection[int]) -> BrokerFinding
     for id, configs in _described(configs_by_broker).items():
         if rejected := ", ".join(rejected_values(configs)):
             rejections.append(f"broker {id} has rejected its dynamic configs: {rejected}")
-        if has_hold(configs):
+        if delays_log_cleanup(configs):
             delaying_cleanup.append(id)
     unchecked = tuple(
         f"broker {id} could not be asked whether it applies the cluster's dynamic configs: {why}"
@@ -116,7 +116,7 @@ def rejected_values(configs: _Configs) -> Iterator[str]:
             yield f"{config.name} is {config.value or 'not set'} instead of {stored.value}"
 
 
-def has_hold(configs: _Configs) -> bool:
+def delays_log_cleanup(configs: _Configs) -> bool:
     """Tells whether the broker still has the log cleanup delays that `migrate offline prepare` configured."""
     in_file = {
         config.name: config.value for config in configs if config.config_source == ConfigSource.STATIC_BROKER
@@ -124,28 +124,30 @@ def has_hold(configs: _Configs) -> bool:
     return all(in_file.get(key) == str(HOLD_MS) for key in HOLD)
 
 
-def _described(configs_by_broker: _Answers) -> Mapping[int, _Configs]:
+def _described(configs_by_broker: _ConfigsByBroker) -> Mapping[int, _Configs]:
     return {id: configs for id, configs in configs_by_broker.items() if not isinstance(configs, str)}
 
 
-async def _ask(session: Session, ids: Collection[int]) -> _Answers:
+async def _describe_brokers(session: Session, ids: Collection[int]) -> _ConfigsByBroker:
     if not ids:
         return {}
     try:
         cluster, _ = await session.brokers()
-    except _NO_ANSWER:
+    except _REQUEST_ERRORS:
         cluster = None
     if cluster is None or cluster.error_code is not ErrorCode.none:
         return dict.fromkeys(
             sorted(ids), "its address is unknown, or it is a standby; name a broker with --bootstrap"
         )
     brokers = [broker for broker in cluster.brokers if broker.broker_id in ids]
-    configs_by_broker: _Answers = {broker.broker_id: "it is fenced" for broker in brokers if broker.is_fenced}
+    configs_by_broker: _ConfigsByBroker = {
+        broker.broker_id: "it is fenced" for broker in brokers if broker.is_fenced
+    }
     running = [broker for broker in brokers if not broker.is_fenced]
-    for first in range(0, len(running), _AT_ONCE):
+    for first in range(0, len(running), _MAX_CONCURRENT_REQUESTS):
         requests = {
             broker.broker_id: (Address(broker.host, broker.port), _request(str(broker.broker_id)))
-            for broker in running[first : first + _AT_ONCE]
+            for broker in running[first : first + _MAX_CONCURRENT_REQUESTS]
         }
         for id, response in (await call_nodes(requests, session.request_options)).items():
             if isinstance(response, Failure):
@@ -161,7 +163,7 @@ async def _may_have_defaults(session: Session) -> bool:
     """Tells whether the cluster may have dynamic broker defaults. Without them, a new broker has nothing to reject."""
     try:
         response = await session.read(_request(""))
-    except _NO_ANSWER:
+    except _REQUEST_ERRORS:
         return True
     if any(result.error_code is not ErrorCode.none for result in response.results):
         return True

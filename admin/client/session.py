@@ -23,7 +23,7 @@ from quorate.metadata.network.connection import ClientSecurity, Plaintext
 from quorate.metadata.network.failures import CallFailed
 from quorate.metadata.protocol.cluster import DescribeClusterRequest
 
-_NODES_AT_ONCE: Final = 100
+_MAX_CONCURRENT_REQUESTS: Final = 100
 _PER_NODE_MS: Final = 10_000
 _LEADERLESS: Final = (
     "knows no active controller, so this result may lack committed changes: after a restart, a controller shows only "
@@ -44,13 +44,13 @@ class Session(Access):
         except RequestRejected:
             return await self.read(DescribeClusterRequest()), False
 
-    async def ask_each(
+    async def call_each(
         self, nodes: Mapping[int, Address], request_for: Callable[[int], Any]
     ) -> dict[int, Any]:
         """Calls these nodes concurrently, without retries. Returns the response or the `Failure` of each."""
         options = attrs.evolve(self.request_options, timeout_ms=min(self.timeout_ms, _PER_NODE_MS))
         responses: dict[int, Any] = dict.fromkeys(nodes)
-        limiter = trio.CapacityLimiter(_NODES_AT_ONCE)
+        limiter = trio.CapacityLimiter(_MAX_CONCURRENT_REQUESTS)
 
         async def ask(id: int) -> None:
             async with limiter:

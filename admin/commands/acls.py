@@ -161,7 +161,9 @@ async def list_acls(
     """Lists all ACLs, or those that match the options."""
     targets = _targets(resources)
     pattern = _pattern(resources.resource_pattern_type)
-    acls = await _found(session, _describe_requests(targets, pattern, _principals("--principal", principal)))
+    acls = await _describe_acls(
+        session, _describe_requests(targets, pattern, _principals("--principal", principal))
+    )
     session.printer.warn(unmatched_host_warnings(acls, at_most=len(acls)))
     session.printer.show(
         {"acls": [_document(acl) for acl in acls]},
@@ -170,7 +172,7 @@ async def list_acls(
     )
 
 
-async def _found(session: CommandSession, requests: Iterable[DescribeAclsRequest]) -> list[Acl]:
+async def _describe_acls(session: CommandSession, requests: Iterable[DescribeAclsRequest]) -> list[Acl]:
     """Sends the DescribeAcls requests, and returns the distinct ACLs in sorted order."""
     acls: dict[Acl, None] = {}
     for request in requests:
@@ -225,8 +227,8 @@ async def add_acls(session: CommandSession, resources: _Resources, access: _Acce
             "No principal given.", remedy="add --allow-principal User:NAME or --deny-principal User:NAME"
         )
     targets = _required(_targets(resources))
-    rights = _rights(targets, access)
-    acls = _combined(rights, pattern, grantees)
+    rights = _resource_operations(targets, access)
+    acls = _build_acls(rights, pattern, grantees)
     session.printer.warn(_warnings(rights, pattern, grantees))
     response = await session.write(
         CreateAclsRequest(creations=tuple(convert_acl(acl, AclCreation) for acl in acls))
@@ -266,8 +268,8 @@ async def remove_acls(
     targets = _required(_targets(resources))
     grantees = _grantees(access)
     if grantees:
-        rights = _rights(targets, access)
-        filters = tuple(convert_acl(acl, DeleteAclsFilter) for acl in _combined(rights, pattern, grantees))
+        rights = _resource_operations(targets, access)
+        filters = tuple(convert_acl(acl, DeleteAclsFilter) for acl in _build_acls(rights, pattern, grantees))
     elif access.operation or access.producer or access.consumer or access.idempotent:
         raise WrongUsage(
             "No principal given.",
@@ -275,10 +277,10 @@ async def remove_acls(
             remedy="add --allow-principal or --deny-principal, or omit the operations",
         )
     else:
-        filters = tuple(_all_of(target, pattern) for target in targets)
+        filters = tuple(_resource_filter(target, pattern) for target in targets)
     requests = [DescribeAclsRequest(**attrs.asdict(acl_filter)) for acl_filter in filters]
     if dry_run:
-        acls = await _found(session, requests)
+        acls = await _describe_acls(session, requests)
         session.printer.warn(_impact(acls, targets).warnings)
         session.printer.show(
             {"acls": [_document(acl) for acl in acls]},
@@ -288,7 +290,7 @@ async def remove_acls(
         return
 
     async def read() -> Impact:
-        return _impact(await _found(session, requests), targets)
+        return _impact(await _describe_acls(session, requests), targets)
 
     if not yes:
         check_can_confirm()
@@ -430,7 +432,7 @@ def _grantees(access: _Access) -> list[tuple[Permission, str, str]]:
     ]
 
 
-def _rights(targets: Sequence[_Target], access: _Access) -> list[tuple[_Target, Operation]]:
+def _resource_operations(targets: Sequence[_Target], access: _Access) -> list[tuple[_Target, Operation]]:
     """Returns each (resource, operation) that the options name. The default operation is All, as in Kafka."""
     named = [_operation(text) for text in parsing.names(access.operation or ())]
     producer, consumer = access.producer, access.consumer
@@ -486,7 +488,7 @@ def _warnings(
         yield from value_warnings.for_host(f"--{prefix}-host", host)
 
 
-def _combined(
+def _build_acls(
     rights: Sequence[tuple[_Target, Operation]], pattern: int, grantees: Sequence[tuple[Permission, str, str]]
 ) -> list[Acl]:
     return [
@@ -508,7 +510,7 @@ def _combined(
 # --- requests and responses
 
 
-def _all_of(target: _Target, pattern: int) -> DeleteAclsFilter:
+def _resource_filter(target: _Target, pattern: int) -> DeleteAclsFilter:
     return DeleteAclsFilter(
         resource_type_filter=int(target.type),
         resource_name_filter=target.name,
@@ -521,20 +523,20 @@ def _all_of(target: _Target, pattern: int) -> DeleteAclsFilter:
 # --- output
 
 
-def _word(kind: type[Resource] | type[Pattern] | type[Operation] | type[Permission], number: int) -> str:
+def _enum_name(kind: type[Resource] | type[Pattern] | type[Operation] | type[Permission], number: int) -> str:
     """Returns the name of an enum value, or its number if a newer Kafka sent one that is unknown here."""
     return next((member.name for member in kind if member == number), str(number))
 
 
 def _document(acl: Acl) -> dict[str, Any]:
     return {
-        "resource_type": _word(Resource, acl.resource_type),
+        "resource_type": _enum_name(Resource, acl.resource_type),
         "resource_name": acl.resource_name,
-        "pattern_type": _word(Pattern, acl.pattern_type),
+        "pattern_type": _enum_name(Pattern, acl.pattern_type),
         "principal": acl.principal,
         "host": acl.host,
-        "operation": _word(Operation, acl.operation),
-        "permission": _word(Permission, acl.permission_type),
+        "operation": _enum_name(Operation, acl.operation),
+        "permission": _enum_name(Permission, acl.permission_type),
     }
 
 

@@ -13,7 +13,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import OptionGroup
 from quorate.admin.cli.options import ValidateOnly, command_group
 from quorate.admin.cli.reach import show_impact
-from quorate.admin.client.config_reach import of_broker_configs, of_topic_configs
+from quorate.admin.client.config_reach import broker_config_impact, topic_config_impact
 from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import ItemError, check_items, check_response, error_document
 from quorate.admin.errors import WrongUsage
@@ -52,7 +52,7 @@ _TYPES: Final = {
     "client-metrics": ResourceType.CLIENT_METRICS,
     "groups": ResourceType.GROUP,
 }
-_WORDS: Final = {
+_TYPE_NAMES: Final = {
     ResourceType.TOPIC: "topic",
     ResourceType.BROKER: "broker",
     ResourceType.CLIENT_METRICS: "client-metrics",
@@ -93,7 +93,7 @@ class _Entity:
     def __str__(self) -> str:
         if self.type is ResourceType.BROKER and not self.name:
             return "the cluster-wide broker default"
-        return f"{_WORDS[self.type]} {self.name}"
+        return f"{_TYPE_NAMES[self.type]} {self.name}"
 
 
 AddConfig = Annotated[
@@ -248,7 +248,7 @@ def _described_document(
     entity: _Entity, result: DescribeConfigsResult, shown: Sequence[DescribeConfigsResourceResult]
 ) -> dict[str, Any]:
     return {
-        "type": _WORDS[entity.type],
+        "type": _TYPE_NAMES[entity.type],
         "name": entity.name or None,
         "configs": [
             {
@@ -344,14 +344,14 @@ async def _show_losses(
     session: CommandSession, entities: Sequence[_Entity], changes: Sequence[IncrementalAlterableConfig]
 ) -> None:
     for kind, read_impact in (
-        (ResourceType.TOPIC, of_topic_configs),
-        (ResourceType.BROKER, of_broker_configs),
+        (ResourceType.TOPIC, topic_config_impact),
+        (ResourceType.BROKER, broker_config_impact),
     ):
         if names := [entity.name for entity in entities if entity.type is kind]:
             await show_impact(session, partial(read_impact, session, names, changes))
 
 
-async def _altered(session: CommandSession, request: IncrementalAlterConfigsRequest) -> list[Any]:
+async def _send_alter_request(session: CommandSession, request: IncrementalAlterConfigsRequest) -> list[Any]:
     """Sends the request, and returns the result of each resource.
 
     A Kafka broker rejects another broker's configs, so those are sent again to the broker that they belong to.
@@ -393,10 +393,10 @@ async def _alter(
         validate_only=validate_only,
     )
     documents, lines, errors = [], [], []
-    for result in await _altered(session, request):
+    for result in await _send_alter_request(session, request):
         entity = _Entity(ResourceType(result.resource_type), result.resource_name)
         error = error_document(result.error_code, result.error_message)
-        documents.append({"type": _WORDS[entity.type], "name": entity.name or None, "error": error})
+        documents.append({"type": _TYPE_NAMES[entity.type], "name": entity.name or None, "error": error})
         if error is None:
             lines.append(f"{'Could alter' if validate_only else 'Altered'} the configs of {entity}.")
         else:
@@ -435,7 +435,7 @@ async def _check_deletions(
             closest = suggest_key(_KEYS[type], name)
             raise WrongUsage(
                 "Invalid --delete-config.",
-                why=f"{name} is not a {_WORDS[type]} config, and it is not set",
+                why=f"{name} is not a {_TYPE_NAMES[type]} config, and it is not set",
                 remedy=None if closest is None else f"did you mean {closest.name}?",
             )
 
@@ -464,7 +464,7 @@ def _from_file(path: pathlib.Path | None, type: ResourceType) -> list[Incrementa
 def _check_changes(changes: Sequence[IncrementalAlterableConfig]) -> None:
     if not changes:
         raise WrongUsage("No change given.", remedy="add --add-config KEY=VALUE or --delete-config KEY")
-    parsing.check_once([change.name for change in changes])
+    parsing.reject_duplicates([change.name for change in changes])
 
 
 # --- entities
@@ -472,7 +472,7 @@ def _check_changes(changes: Sequence[IncrementalAlterableConfig]) -> None:
 _ALL: Final = "\x00all"
 
 
-def _short(options: _EntityOptions) -> list[_Entity]:
+def _shorthand_entities(options: _EntityOptions) -> list[_Entity]:
     named = (
         (ResourceType.TOPIC, options.topic),
         (ResourceType.BROKER, options.broker),
@@ -486,7 +486,7 @@ def _short(options: _EntityOptions) -> list[_Entity]:
 def _entities(options: _EntityOptions) -> list[_Entity]:
     """The entities that the options name; at least one."""
     type_name, names, default = options.entity_type, options.entity_name, options.entity_default
-    short = _short(options)
+    short = _shorthand_entities(options)
     if type_name is None:
         if not short or names or default:
             raise WrongUsage(
@@ -533,11 +533,11 @@ async def _all_of_type(session: CommandSession, entities: list[_Entity]) -> list
         elif entity.type is ResourceType.BROKER:
             expanded += [_Entity(entity.type, str(broker.node_id)) for broker in view.brokers]
         else:
-            expanded += await _listed(session, entity.type)
+            expanded += await _list_entities(session, entity.type)
     return expanded
 
 
-async def _listed(session: CommandSession, type: ResourceType) -> list[_Entity]:
+async def _list_entities(session: CommandSession, type: ResourceType) -> list[_Entity]:
     """The entities that have configs (KIP-714, KIP-1142)."""
     response = await session.read(ListConfigResourcesRequest(resource_types=(type,)))
     check_response("Could not list the entities.", response.error_code, None)

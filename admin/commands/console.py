@@ -9,7 +9,7 @@ import typer
 
 from quorate.admin.cli import options
 from quorate.admin.cli.command import command_session
-from quorate.admin.cli.output import Form, Printer, warn
+from quorate.admin.cli.output import OutputFormat, Printer, warn
 from quorate.admin.cli.page_options import NoBrowserOption, PortOption
 from quorate.admin.cli.show_page import show
 from quorate.admin.console.actions import Actions
@@ -75,7 +75,7 @@ def console(
         common = {"bootstrap": bootstrap, "timeout": timeout, "command_config": command_config}
         set_options = {name: value for name, value in common.items() if value is not None}
         actions = Actions([f"--{name.replace('_', '-')}={value}" for name, value in set_options.items()])
-        async with command_session(Printer(Form.TABLE), common) as session:
+        async with command_session(Printer(OutputFormat.TABLE), common) as session:
             with trio.move_on_after(3):  # the console also starts before its cluster
                 await session.refuse_ensemble()
             await serve([LiveSource(session, history_mb << 20)], actions if allow_changes else None)

@@ -105,7 +105,7 @@ def dev(
     or `quorate broker start CONFIG`.
     """
     if zookeeper:
-        _without_quorum(controllers, in_process=in_process, secure=secure)
+        _reject_quorum_options(controllers, in_process=in_process, secure=secure)
         _dev_on_zookeeper(printer, dir, brokers, members)
         return
     if members is not None:
@@ -127,7 +127,7 @@ def _dev_on_zookeeper(
         trio.run(_run, files.brokers, printer, partial(zookeeper_cluster.running_on, ensemble), ensemble)
 
 
-def _without_quorum(controllers: int | None, *, in_process: bool, secure: bool) -> None:
+def _reject_quorum_options(controllers: int | None, *, in_process: bool, secure: bool) -> None:
     """Raises `WrongUsage` for an option that does not apply to ZooKeeper mode."""
     for is_given, option, why in (
         (controllers is not None, "--controllers", "a cluster in ZooKeeper mode has no separate controllers"),

@@ -88,11 +88,11 @@ async def describe_features(session: CommandSession) -> None:
     rows = [
         (
             name,
-            _shown(name, finalized.get(name, 0)),
-            *(_shown(name, level) for level in supported.get(name, ())),
+            _level_text(name, finalized.get(name, 0)),
+            *(_level_text(name, level) for level in supported.get(name, ())),
         )
         if name in supported
-        else (name, _shown(name, finalized.get(name, 0)), None, None)
+        else (name, _level_text(name, finalized.get(name, 0)), None, None)
         for name in names
     ]
     session.printer.show(
@@ -292,9 +292,11 @@ def _remedy(message: str | None) -> str | None:
 
 def _outcome_line(name: str, before: int, level: int, verb: str, *, dry_run: bool) -> str:
     if before == level:
-        return f"{name} is already at {_shown(name, level)}." if level else f"{name} is already disabled."
+        return (
+            f"{name} is already at {_level_text(name, level)}." if level else f"{name} is already disabled."
+        )
     outcome = f"can be {verb}" if dry_run else f"was {verb}"
-    return f"{name} {outcome}." if verb == "disabled" else f"{name} {outcome} to {_shown(name, level)}."
+    return f"{name} {outcome}." if verb == "disabled" else f"{name} {outcome} to {_level_text(name, level)}."
 
 
 def _level_name(feature: str, level: int) -> str | None:
@@ -302,6 +304,6 @@ def _level_name(feature: str, level: int) -> str | None:
     return version.name if version else None
 
 
-def _shown(feature: str, level: int) -> str:
+def _level_text(feature: str, level: int) -> str:
     name = _level_name(feature, level)
     return f"{level} ({name})" if name else str(level)

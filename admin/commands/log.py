@@ -13,7 +13,7 @@ from quorate.admin.cli import completion
 from quorate.admin.cli.log_command import log_command
 from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.options import PathArgument, command_group
-from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.cli.running_note import note_running
 from quorate.admin.directories.backup_file import is_backup, read_backup_file
 from quorate.admin.directories.diff import Divergence, compare
@@ -28,7 +28,7 @@ from quorate.admin.text.record_text import (
     batch_document,
     batch_line,
     kind_name,
-    placed_record_document,
+    log_record_document,
     record_line,
     time_text,
     type_name,
@@ -76,7 +76,7 @@ class _RecordFilter:
     no_ops: bool = True
     _reported: set[str] = attrs.field(factory=set, init=False)
 
-    def of(self, batch: RecordBatch) -> Iterator[tuple[int, AnyRecord]]:
+    def select(self, batch: RecordBatch) -> Iterator[tuple[int, AnyRecord]]:
         if batch.end_offset <= self.first or (self.last is not None and batch.base_offset > self.last):
             return
         for offset, record in enumerate(self._decode(batch), batch.base_offset):
@@ -132,8 +132,8 @@ def dump(
         if isinstance(piece, UnreadableTail):
             sys.stderr.write(f"The intact batches end at {piece}\n")
             continue
-        records = [] if batches_only else list(record_filter.of(piece.batch))
-        if not records and not (batches_only and next(record_filter.of(piece.batch), None) is not None):
+        records = [] if batches_only else list(record_filter.select(piece.batch))
+        if not records and not (batches_only and next(record_filter.select(piece.batch), None) is not None):
             continue
         if piece.path != shown_file:
             shown_file = piece.path
@@ -159,11 +159,11 @@ def _dump_batch(printer: Printer, piece: Piece, records: list[tuple[int, AnyReco
     _print_heading(printer, f"{batch_line(batch)}  at byte {piece.position}")
     if not records:
         document = {"file": piece.path.name, "position": piece.position, **batch_document(batch)}
-        if not printer.for_people:
+        if not printer.is_text:
             printer.line(document, "")
     for offset, record in records:
         printer.line(
-            {"file": piece.path.name, **placed_record_document(batch, offset, record, reveal=reveal)},
+            {"file": piece.path.name, **log_record_document(batch, offset, record, reveal=reveal)},
             record_line(offset, record, reveal=reveal),
         )
 
@@ -202,8 +202,8 @@ async def tail(
     """Prints the last records. For a running cluster, prints only committed records."""
     record_filter = _RecordFilter(first=first or 0, types=_types(type), no_ops=not changes)
     if first is None:
-        batches = await newest(source, lines, lambda batch: len(list(record_filter.of(batch))))
-        records = [(batch, *entry) for batch in batches for entry in record_filter.of(batch)]
+        batches = await newest(source, lines, lambda batch: len(list(record_filter.select(batch))))
+        records = [(batch, *entry) for batch in batches for entry in record_filter.select(batch)]
         for entry in records[len(records) - min(lines, len(records)) :]:
             _tail_record(printer, *entry, show_data)
         if not follow:
@@ -211,13 +211,13 @@ async def tail(
     else:
         source.rewind()
     while (batch := await source.next(wait=follow)) is not None:
-        for offset, record in record_filter.of(batch):
+        for offset, record in record_filter.select(batch):
             _tail_record(printer, batch, offset, record, show_data)
 
 
 def _tail_record(printer: Printer, batch: RecordBatch, offset: int, record: AnyRecord, reveal: bool) -> None:
     printer.line(
-        placed_record_document(batch, offset, record, reveal=reveal),
+        log_record_document(batch, offset, record, reveal=reveal),
         _tail_line(batch, offset, record, reveal),
     )
 
@@ -378,7 +378,7 @@ def export(printer: Printer, path: WholeDirectory, show_data: ShowDataOption = F
     """
     note_running(path)
     info = described_either(path)
-    lines = Printer(Form.JSON)
+    lines = Printer(OutputFormat.JSON)
     printer.printed = True
     for document in exported(path, info, reveal=show_data):
         lines.line(document, "")
@@ -386,5 +386,5 @@ def export(printer: Printer, path: WholeDirectory, show_data: ShowDataOption = F
 
 def _print_heading(printer: Printer, text: str) -> None:
     """Prints a line that JSON output does not have."""
-    if printer.for_people:
+    if printer.is_text:
         printer.line({}, text)

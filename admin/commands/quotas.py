@@ -207,7 +207,7 @@ def _removed(texts: list[str] | None) -> list[OpData]:
 def _check_ops(ops: Sequence[OpData]) -> None:
     if not ops:
         raise WrongUsage("No change given.", remedy="add --add-config QUOTA=NUMBER or --delete-config QUOTA")
-    parsing.check_once([op.key for op in ops])
+    parsing.reject_duplicates([op.key for op in ops])
 
 
 # --- quota entities

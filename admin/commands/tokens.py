@@ -115,7 +115,7 @@ async def expire_token(
 ) -> None:
     """Expires a delegation token."""
     request = ExpireDelegationTokenRequest(hmac=_hmac(hmac), expiry_time_period_ms=expiry_time_period)
-    await show_impact(session, partial(reach.of_token_expiry, session, request.hmac), dry_run=dry_run)
+    await show_impact(session, partial(reach.token_expiry_impact, session, request.hmac), dry_run=dry_run)
     if dry_run:
         return
     response = await session.write(request)

@@ -76,7 +76,10 @@ async def _show(session: CommandSession, names: Sequence[str]) -> None:
                 "error": error_document(result.error_code, result.error_message),
             }
         )
-        rows += [(result.user, _word(info.mechanism), info.iterations) for info in result.credential_infos]
+        rows += [
+            (result.user, _mechanism_name(info.mechanism), info.iterations)
+            for info in result.credential_infos
+        ]
         if result.error_code is not ErrorCode.none:
             item = f"user {result.user}"
             errors.append(ItemError(item=item, code=result.error_code, message=result.error_message))
@@ -89,10 +92,10 @@ async def _show(session: CommandSession, names: Sequence[str]) -> None:
 
 
 def _document(info: CredentialInfo) -> dict[str, Any]:
-    return {"mechanism": _word(info.mechanism), "iterations": info.iterations}
+    return {"mechanism": _mechanism_name(info.mechanism), "iterations": info.iterations}
 
 
-def _word(mechanism: int) -> str:
+def _mechanism_name(mechanism: int) -> str:
     return SCRAM_MECHANISMS.get(mechanism, str(mechanism))
 
 
@@ -210,7 +213,9 @@ async def _alter(
         session.printer.warn(warning for name in names for warning in value_warnings.for_user("--user", name))
         session.printer.warn(warning for credential in added for warning in password_warnings(credential))
     if removed or dry_run:
-        read = partial(reach.of_passwords, session, names, [text.mechanism for text in added], removed)
+        read = partial(
+            reach.password_change_impact, session, names, [text.mechanism for text in added], removed
+        )
         await show_impact(session, read, dry_run=dry_run)
     if dry_run:
         return
@@ -286,7 +291,7 @@ def _check(added: Sequence[ScramText], removed: Iterable[int]) -> None:
     if any(text.name is not None for text in added):
         raise WrongUsage("name= is not allowed here.", why="--user names the user")
     mechanisms = [*(text.mechanism for text in added), *removed]
-    parsing.check_once([_word(mechanism) for mechanism in mechanisms])
+    parsing.reject_duplicates([_mechanism_name(mechanism) for mechanism in mechanisms])
 
 
 def _required(user: list[str] | None) -> list[str]:

@@ -26,23 +26,23 @@ _WRITE_EVERY_S: Final = 0.05
 def stand_for_election(hosts: str, name: str) -> None:
     with Coordinator(hosts, session_timeout=SESSION_S, timeout=_CONNECT_S) as coordinator:
         for tenure in coordinator.election(ELECTION, name=name):
-            _say("leads", tenure.token)
+            _print_event("leads", tenure.token)
             tenure.lost.wait()
-            _say("lost", tenure.token)
+            _print_event("lost", tenure.token)
 
 
 def keep_writing(hosts: str, name: str) -> None:
     client: Any = KazooClient(hosts, timeout=SESSION_S, randomize_hosts=False)
     client.start(timeout=_CONNECT_S)
-    client.add_listener(lambda state: _say("connection", state))
+    client.add_listener(lambda state: _print_event("connection", state))
     client.retry(client.ensure_path, f"/{name}")
     while True:
         with contextlib.suppress(KazooException):
-            _say("wrote", client.set(f"/{name}", b"alive").mzxid)
+            _print_event("wrote", client.set(f"/{name}", b"alive").mzxid)
         time.sleep(_WRITE_EVERY_S)
 
 
-def _say(kind: str, detail: object) -> None:
+def _print_event(kind: str, detail: object) -> None:
     os.write(1, f"{time.monotonic()} {kind} {detail}\n".encode())
 
 

@@ -12,7 +12,7 @@ from typing import Any, Final, Self
 import attrs
 import trio
 
-from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.client.quorum_view import describe_quorum
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
@@ -75,7 +75,7 @@ class Writer:
         self._retriable = retriable
         self._pause_s = pause_s
         self._reads_topics = reads_topics
-        self._go = trio.Event()
+        self._started = trio.Event()
         self._writing = trio.Lock()
         self._stopping = False
         self._stopped = trio.Event()
@@ -109,7 +109,7 @@ class Writer:
         return self._writing
 
     def go(self) -> None:
-        self._go.set()
+        self._started.set()
 
     async def stop(self) -> None:
         """Stops after the current change."""
@@ -144,7 +144,7 @@ class Writer:
         return statistics.median(latencies), latencies[int(len(latencies) * 0.99)]
 
     async def _run(self) -> None:
-        await self._go.wait()
+        await self._started.wait()
         value = _FIRST_VALUE
         while not self._stopping:
             value += 1
@@ -256,12 +256,12 @@ class NodeLogs:
     """The new lines of the nodes' logs (one JSON object per line)."""
 
     def __init__(self, nodes: Iterable[NodeFiles]) -> None:
-        self._from = {node: node.log.stat().st_size for node in nodes}
+        self._start_positions = {node: node.log.stat().st_size for node in nodes}
 
     def since(self, wall_s: float) -> list[tuple[float, str]]:
         """Returns the nodes' new log events as (seconds after `wall_s`, "controller-2: the event")."""
         events: list[tuple[float, str]] = []
-        for node, start in self._from.items():
+        for node, start in self._start_positions.items():
             with node.log.open("rb") as file:
                 file.seek(start)
                 for line in file:
@@ -297,7 +297,7 @@ def _seconds(timestamp: str) -> float:
 async def controller_session(files: ClusterFiles, timeout_ms: int = _TIMEOUT_MS) -> AsyncIterator[Session]:
     servers = parse_servers(files.bootstrap_controllers.split(","))
     async with open_session(
-        servers, reporter=Printer(Form.JSON), timeout_ms=timeout_ms, security=files.client_security()
+        servers, reporter=Printer(OutputFormat.JSON), timeout_ms=timeout_ms, security=files.client_security()
     ) as session:
         yield session
 

@@ -95,7 +95,7 @@ class _Demo:
         self._print("Both were shut down. ZooKeeper keeps running.")
         await self._convert()
         await self._start()
-        await self._go_on()
+        await self._resume_clients()
         typer.echo(
             f"\nKafka {self.old.version} on ZooKeeper became Kafka {self.new.version} on a quorum, on the same disks, "
             f"in {time.monotonic() - self.began:.0f} s. The group read each of {len(self.written):,} orders once."
@@ -154,7 +154,7 @@ class _Demo:
             f"migrate offline verify --manifest {_MANIFEST} --bootstrap {cluster.bootstrap} --wait 120"
         )
 
-    async def _go_on(self) -> None:
+    async def _resume_clients(self) -> None:
         self._step("The consumer group resumes")
         rest = _OLD_ORDERS - _READ_FIRST + _NEW_ORDERS
         await self._clients(self.new, write=_NEW_ORDERS, read=rest)

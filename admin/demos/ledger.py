@@ -64,10 +64,10 @@ class LedgerClient(ChildProcess[_ClientFiles]):
 
     def __init__(self, release: Release, bootstrap: str, log: pathlib.Path) -> None:
         super().__init__(_ClientFiles(log))
-        self._words = release.command("-Dorg.slf4j.simpleLogger.defaultLogLevel=error", _SOURCE, bootstrap)
+        self._args = release.command("-Dorg.slf4j.simpleLogger.defaultLogLevel=error", _SOURCE, bootstrap)
 
     def _command(self) -> list[str]:
-        return self._words
+        return self._args
 
     def ledger(self) -> Ledger:
         return Ledger.parse(self.lines())

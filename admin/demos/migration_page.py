@@ -73,10 +73,12 @@ class DemoReport:
 
 def _chapter(number: int, title: str, steps: Sequence[_Step], end_s: float) -> str:
     items = "".join(_step(f"s{number}-{index}", step) for index, step in enumerate(steps))
-    return f"<section><h2>{html.escape(title)}</h2>{_times(number, steps, end_s)}<ol>{items}</ol></section>"
+    return (
+        f"<section><h2>{html.escape(title)}</h2>{_timeline(number, steps, end_s)}<ol>{items}</ol></section>"
+    )
 
 
-def _times(number: int, steps: Sequence[_Step], end_s: float) -> str:
+def _timeline(number: int, steps: Sequence[_Step], end_s: float) -> str:
     """The duration of each step, as a bar of links."""
     ends = [*(step.at_s for step in steps[1:]), end_s]
     parts = "".join(

@@ -15,7 +15,7 @@ from typing import Any
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.member_log import TreeBuilder
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.admin.text.record_text import placed_record_document
+from quorate.admin.text.record_text import log_record_document
 from quorate.metadata.ids import LOG_START
 from quorate.metadata.image.writer import digest
 from quorate.metadata.raft.log.directory import DirectoryInfo
@@ -52,14 +52,14 @@ def exported(
                 yield {
                     "kind": "snapshot",
                     "snapshot": str(newest),
-                    **placed_record_document(batch, offset, record, reveal=reveal),
+                    **log_record_document(batch, offset, record, reveal=reveal),
                 }
         builder.load_snapshot(newest, files.snapshot_batches(newest))
     for batch in files.batches(newest.offset):
         builder.add(batch)
         for offset, record in enumerate(batch.records(), batch.base_offset):
             count += 1
-            yield {"kind": "record", **placed_record_document(batch, offset, record, reveal=reveal)}
+            yield {"kind": "record", **log_record_document(batch, offset, record, reveal=reveal)}
     if isinstance(builder, TreeBuilder):
         image_offset, image_digest = builder.end.offset - 1, builder.digest()
     else:

@@ -272,7 +272,7 @@ async def _stop_findings(
         return []
     findings = []
     working = working_voters(await quorum_view(session))
-    remedy = report.instead_of_stop(node_id, working)
+    remedy = report.unsafe_stop_advice(node_id, working)
     if remedy is not None:
         findings.append(
             Incompatibility(

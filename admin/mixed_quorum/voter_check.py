@@ -192,7 +192,7 @@ def _wrong_process(survey: _Survey) -> str | None:
     if joining.kind is Kind.KAFKA:
         former = survey.report.voters.get(key.id)
         if former is not None and _is_running(joining, former, survey.report):
-            advice = survey.report.instead_of_stop(key.id) or "stop it first"
+            advice = survey.report.unsafe_stop_advice(key.id) or "stop it first"
             return f"the former voter {former} still runs there; {advice}"
         return "the process there is another Kafka controller" if joining.has_another_id else None
     identity = (joining.versions.replica_id, joining.versions.replica_directory_id)

@@ -69,7 +69,7 @@ async def _usable_listeners(
     usable = {}
     fewest_denials: dict[int, int] = {}
     while addresses := {broker_id: remaining.pop(0) for broker_id, remaining in untried.items() if remaining}:
-        for broker_id, response in (await session.ask_each(addresses, probe)).items():
+        for broker_id, response in (await session.call_each(addresses, probe)).items():
             if isinstance(response, Failure):
                 continue
             codes = [partition.error_code for topic in response.topics for partition in topic.partitions]

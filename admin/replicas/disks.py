@@ -42,7 +42,7 @@ async def read_disks(
     session: Session, addresses: Mapping[int, Address], *, with_replicas: bool
 ) -> dict[int, Disks]:
     request = DescribeLogDirsRequest(topics=None if with_replicas else ())
-    responses = await session.ask_each(addresses, lambda _: request)
+    responses = await session.call_each(addresses, lambda _: request)
     return {broker: _disks(response) for broker, response in responses.items()}
 
 

@@ -40,7 +40,7 @@ async def read_leftovers(session: Session, topics: Collection[str]) -> list[Left
     """Returns the throttles of these topics and of the running brokers. It warns of what it cannot read."""
     leftovers = _leftovers(session, await session.write(_request(ResourceType.TOPIC, topics)))
     running = (await read_brokers(session)).running
-    responses = await session.ask_each(running, lambda id: _request(ResourceType.BROKER, [str(id)]))
+    responses = await session.call_each(running, lambda id: _request(ResourceType.BROKER, [str(id)]))
     for broker, response in responses.items():
         if isinstance(response, Failure):
             session.reporter.warn([f"could not read the throttle of broker {broker}: {response.text}"])

@@ -131,7 +131,7 @@ async def _list_offsets(
     failures: dict[int, Failure] = {}
     pending = {broker: [*in_parts(partitions)] for broker, partitions in partitions_by_broker.items()}
     while targets := {broker: addresses[broker] for broker, parts in pending.items() if parts}:
-        responses = await session.ask_each(
+        responses = await session.call_each(
             targets, lambda broker: offsets_request(pending[broker].pop(), timestamp)
         )
         for broker, response in responses.items():

@@ -138,7 +138,7 @@ async def _lightweight_beside_kafka(session: Session, brokers: BrokerList) -> li
     has_kafka = any(broker.kind == "kafka" for broker in brokers.by_id.values())
     # Kafka nodes do not report a broker's kind, so ask each broker whether it supports Produce.
     of_unknown_kind = {id: address for id, address in brokers.running.items() if not brokers.by_id[id].kind}
-    for id, response in (await session.ask_each(of_unknown_kind, lambda _: API_VERSIONS)).items():
+    for id, response in (await session.call_each(of_unknown_kind, lambda _: API_VERSIONS)).items():
         if isinstance(response, Failure):
             continue
         if any(api.api_key == _PRODUCE for api in response.api_keys):
@@ -165,7 +165,7 @@ async def with_min_isr(session: Session, reading: Reading, topics: Collection[st
         )
     )
     results = [*(await session.write(request)).results]
-    responses = await session.ask_each(reading.brokers.running_with_data, lambda _: request)
+    responses = await session.call_each(reading.brokers.running_with_data, lambda _: request)
     for broker, response in responses.items():
         if isinstance(response, Failure):
             session.reporter.warn([f"broker {broker} could not be asked for its {_MIN_ISR}: {response.text}"])

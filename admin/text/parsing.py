@@ -53,7 +53,7 @@ def many_pairs(option: str, texts: Iterable[str]) -> dict[str, str]:
 
 def names(texts: Iterable[str]) -> list[str]:
     """Parses comma-separated or repeated names, and returns each once, in order."""
-    parsed = (_enclosed(name, brackets=False) for text in texts for name in _split(text, brackets=False))
+    parsed = (_unquote(name, brackets=False) for text in texts for name in _split(text, brackets=False))
     return list(dict.fromkeys(name for name in parsed if name))
 
 
@@ -138,7 +138,7 @@ def _add(pairs: dict[str, str], option: str, text: str) -> None:
         raise WrongUsage(f"Invalid {option}.", why=f"{text!r} is not of the form key=value")
     if key in pairs:
         raise WrongUsage(f"Invalid {option}.", why=f"{key} is given twice")
-    pairs[key] = _enclosed(value.strip(), brackets=True)
+    pairs[key] = _unquote(value.strip(), brackets=True)
 
 
 def _stray_text_error(option: str, parts: list[str], index: int) -> WrongUsage:
@@ -158,7 +158,9 @@ def _split(text: str, *, brackets: bool) -> Iterator[str]:
     depth = start = position = 0
     while position < len(text):
         character = text[position]
-        quoted = _QUOTED.match(text, position) if not depth and _begins(text, start, position) else None
+        quoted = (
+            _QUOTED.match(text, position) if not depth and _is_value_start(text, start, position) else None
+        )
         if quoted is not None:
             position = quoted.end()
             continue
@@ -171,13 +173,13 @@ def _split(text: str, *, brackets: bool) -> Iterator[str]:
     yield text[start:].strip()
 
 
-def _begins(text: str, start: int, position: int) -> bool:
+def _is_value_start(text: str, start: int, position: int) -> bool:
     """Tells whether a name or a value begins at `position`."""
     before = text[start:position].strip()
     return not before or (before.endswith("=") and before.count("=") == 1)
 
 
-def _enclosed(text: str, *, brackets: bool) -> str:
+def _unquote(text: str, *, brackets: bool) -> str:
     """Removes the quotation marks around text with a comma or, if `brackets` is set, the enclosing brackets."""
     if brackets and text.startswith("[") and text.endswith("]") and _is_one_bracket_pair(text):
         return text[1:-1]
@@ -200,7 +202,7 @@ def _depths(text: str) -> list[int]:
     return list(accumulate((character == "[") - (character == "]") for character in text))
 
 
-def check_once(names: Sequence[str]) -> None:
+def reject_duplicates(names: Sequence[str]) -> None:
     """Raises WrongUsage if one change names a key twice."""
     if twice := [name for name in names if names.count(name) > 1]:
         raise WrongUsage(f"{min(twice)} is given twice.", remedy="give it once")

@@ -27,7 +27,7 @@ TopicPartition: TypeAlias = tuple[str, int]
 """A topic name and a partition index."""
 Assignments: TypeAlias = Mapping[TopicPartition, tuple[int, ...]]
 
-_PRINTED: Final = "Current partition replica assignment"
+_CURRENT: Final = "Current partition replica assignment"
 """The first words of what `generate` and `execute` print."""
 _PROPOSED: Final = "Proposed partition reassignment configuration"
 _JSON_FRAGMENT: Final = re.compile(r'[{}]|"(?:topic|partitions?|replicas)"')
@@ -35,7 +35,7 @@ _ONE_PLAN: Final = 'merge the plans into one list "partitions", or use one file 
 _VERSION: Final = 1
 _ANY_DIRECTORY: Final = "any"
 _HIGHEST_NUMBER: Final = 2**31 - 1
-_SHOWN: Final = 80
+_MAX_SHOWN: Final = 80
 _SYNTAX_HINTS: Final = {
     "#/": "JSON has no comments",
     "`": "remove the lines with backticks",
@@ -67,7 +67,8 @@ def read_plan(path: pathlib.Path) -> PlanFile:
         replicas = entry.get("replicas")
         if not isinstance(replicas, list) or not replicas:
             raise _unusable(
-                path, f'{_name(partition)} has no list of broker ids in "replicas"{_found(entry, "replicas")}'
+                path,
+                f'{_name(partition)} has no list of broker ids in "replicas"{_member_hint(entry, "replicas")}',
             )
         for replica in replicas:
             _number(path, f'a broker id in "replicas" of {_name(partition)}', replica)
@@ -139,7 +140,7 @@ def _document(path: pathlib.Path) -> Any:
         raise _unusable(path, error.problems[0].why) from None
     decoder = json.JSONDecoder(object_pairs_hook=partial(_object, path))
     try:
-        is_printed = text.lstrip().startswith(_PRINTED)
+        is_printed = text.lstrip().startswith(_CURRENT)
         document = _printed_plan(path, text, decoder) if is_printed else decoder.decode(text)
     except (ValueError, RecursionError) as error:
         raise _unusable(path, f"it is not valid JSON: {error}{_syntax_hint(error)}") from error
@@ -167,12 +168,12 @@ def _object(path: pathlib.Path, members: list[tuple[str, Any]]) -> dict[str, Any
 
 def _printed_plan(path: pathlib.Path, text: str, decoder: json.JSONDecoder) -> Any:
     """Returns the plan in the output of one `generate` or `execute`, where each heading has one JSON document."""
-    if text.count(_PRINTED) > 1 or text.count(_PROPOSED) > 1:
+    if text.count(_CURRENT) > 1 or text.count(_PROPOSED) > 1:
         raise _unusable(path, f"it has the output of several commands; {_ONE_PLAN}")
     last_line = text.rstrip().rpartition("\n")[2].strip()
     if _PROPOSED.startswith(last_line):
         raise _unusable(path, f'no assignment follows "{last_line}"')
-    headings = [heading for heading in (_PRINTED, _PROPOSED) if heading in text]
+    headings = [heading for heading in (_CURRENT, _PROPOSED) if heading in text]
     bounds = itertools.pairwise([*map(text.index, headings), len(text)])
     document = None
     for heading, (start, stop) in zip(headings, bounds, strict=True):
@@ -205,7 +206,7 @@ def _syntax_hint(error: Exception) -> str:
 def _items(path: pathlib.Path, member: str, *, versioned: bool = True) -> Iterator[dict[str, Any]]:
     document = _document(path)
     if not isinstance(document, dict) or not isinstance(document.get(member), list):
-        raise _unusable(path, f'it has no list "{member}"{_found(document, member)}')
+        raise _unusable(path, f'it has no list "{member}"{_member_hint(document, member)}')
     if versioned and document.get("version", _VERSION) != _VERSION:
         version = _number(path, '"version"', document["version"])
         raise _unusable(path, f"it has version {version}; only {_VERSION} is supported")
@@ -219,7 +220,7 @@ def _topic_partition(path: pathlib.Path, item: dict[str, Any]) -> TopicPartition
     topic = _topic(path, "partitions", item)
     if "partition" not in item:
         raise _unusable(
-            path, f'an entry of topic {_shown(topic)} has no "partition"{_found(item, "partition")}'
+            path, f'an entry of topic {_shown(topic)} has no "partition"{_member_hint(item, "partition")}'
         )
     return topic, _number(path, f'"partition" of topic {_shown(topic)}', item["partition"])
 
@@ -230,7 +231,7 @@ def _topic(path: pathlib.Path, member: str, item: dict[str, Any]) -> str:
         return topic
     if "topic" in item:
         raise _unusable(path, f'"topic" is {_shown(topic)}; it must be a name in quotation marks')
-    raise _unusable(path, f'an entry of "{member}" has no "topic"{_found(item, "topic")}')
+    raise _unusable(path, f'an entry of "{member}" has no "topic"{_member_hint(item, "topic")}')
 
 
 def _number(path: pathlib.Path, what: str, value: Any) -> int:
@@ -244,13 +245,15 @@ def _number(path: pathlib.Path, what: str, value: Any) -> int:
     raise _unusable(path, f"{what} is {_shown(value)}; it must be {expected}")
 
 
-def _found(parent: Any, member: str) -> str:
+def _member_hint(parent: Any, member: str) -> str:
     """Returns a suffix for the error message that says what the file has instead of the expected member."""
     if not isinstance(parent, dict):
         return f"; the file must be an object with this member, not {_shown(parent)}"
     if member in parent:
         return f"; it is {_shown(parent[member])}"
-    close = closest(member, (name for name in itertools.islice(parent, _SHOWN) if len(name) <= _SHOWN))
+    close = closest(
+        member, (name for name in itertools.islice(parent, _MAX_SHOWN) if len(name) <= _MAX_SHOWN)
+    )
     return "" if close is None else f"; it has {_shown(close)}"
 
 
@@ -259,7 +262,7 @@ def _shown(value: Any) -> str:
     if isinstance(value, list | dict) and value:
         return "a list" if isinstance(value, list) else "an object"
     text = json.dumps(value)
-    return text if len(text) <= _SHOWN else f"{text[:_SHOWN]}…"
+    return text if len(text) <= _MAX_SHOWN else f"{text[:_MAX_SHOWN]}…"
 
 
 def _name(partition: TopicPartition) -> str:

@@ -53,7 +53,7 @@ def record_document(record: AnyRecord, *, reveal: bool = False) -> dict[str, Any
     return document
 
 
-def placed_record_document(
+def log_record_document(
     batch: RecordBatch, offset: int, record: AnyRecord, *, reveal: bool = False
 ) -> dict[str, Any]:
     """Returns a record as JSON, with its offset and the details of its batch."""
@@ -116,33 +116,33 @@ def _data(record: Record, *, reveal: bool = False) -> dict[str, Any]:
     is_revealed = reveal and isinstance(record, OpaqueRecord)
     secret = set() if is_revealed else {field.name for field in record.secret_fields()}
     return {
-        _lower_first(field.kafka_name): REDACTED if field.name in secret else _plain(value)
+        _lower_first(field.kafka_name): REDACTED if field.name in secret else _json_value(value)
         for field in record.fields_at(record.version)
         if (value := getattr(record, field.name)) is not UNCHANGED
     }
 
 
-def _plain(value: Any) -> Any:
+def _json_value(value: Any) -> Any:
     match value:
         case uuid.UUID():
             return uuid_to_text(value)
         case bytes():
             return base64.b64encode(value).decode("ascii")
         case tuple():
-            return [_plain(item) for item in value]
+            return [_json_value(item) for item in value]
         case None | bool() | int() | float() | str():
             return value
         case _ if attrs.has(type(value)):
-            return _plain_struct(value)
+            return _json_struct(value)
         case _:
             return str(value)
 
 
-def _plain_struct(value: Any) -> dict[str, Any]:
+def _json_struct(value: Any) -> dict[str, Any]:
     declared = fields_of(type(value))
     if declared:
-        return {_lower_first(field.kafka_name): _plain(getattr(value, field.name)) for field in declared}
-    return {field.name: _plain(getattr(value, field.name)) for field in attrs.fields(type(value))}
+        return {_lower_first(field.kafka_name): _json_value(getattr(value, field.name)) for field in declared}
+    return {field.name: _json_value(getattr(value, field.name)) for field in attrs.fields(type(value))}
 
 
 def _lower_first(name: str) -> str:

@@ -22,7 +22,7 @@ from quorate.metadata.configs.placeholders import has_placeholder
 from quorate.metadata.topic_names import ILLEGAL_CHARACTER
 
 _USER: Final = "User:"
-_SECOND: Final = re.compile(r",\s*(?=User:)", re.IGNORECASE)
+_PRINCIPAL_SEPARATOR: Final = re.compile(r",\s*(?=User:)", re.IGNORECASE)
 _SPACED: Final = re.compile(r"(?<!\\),\s+(?=\w+=)")
 """Spaces after the commas of a distinguished name; a certificate's name has none."""
 
@@ -30,7 +30,7 @@ _SPACED: Final = re.compile(r"(?<!\\),\s+(?=\w+=)")
 def for_principal(option: str, text: str) -> Iterable[str]:
     """Warns about principals such as `User:x,User:y`, `user:x`, `User: x`, `User:x*` and `User:CN=a, OU=b`."""
     kind, _, name = text.partition(":")
-    several = _SECOND.split(text)
+    several = _PRINCIPAL_SEPARATOR.split(text)
     if len(several) > 1:
         yield f"{text} is read as one principal. For several, use {_repeated(option, several)}"
     elif kind != _USER.removesuffix(":"):

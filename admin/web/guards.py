@@ -25,7 +25,7 @@ RESPONSE_HEADERS: Final = {
 
 
 @attrs.frozen
-class Guarded:
+class GuardMiddleware:
     """An ASGI middleware that checks each request's host, origin and token, and adds security headers."""
 
     app: ASGIApp

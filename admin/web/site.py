@@ -15,7 +15,7 @@ from starlette.types import ASGIApp
 
 from quorate.admin.error_translation import as_explained
 from quorate.admin.errors import Fault, WrongUsage
-from quorate.admin.web.guards import Guarded
+from quorate.admin.web.guards import GuardMiddleware
 from quorate.admin.web.pages import MEDIA_TYPES, render, static_files
 
 MAX_BODY_BYTES: Final = 1 << 20
@@ -50,7 +50,7 @@ def application(site: Site, port: int, token: str) -> ASGIApp:
         *(_api_route("GET", name, handler) for name, handler in site.reads.items()),
         *(_api_route("POST", name, handler) for name, handler in site.changes.items()),
     ]
-    return Guarded(Starlette(routes=routes), port, token, {route.path for route in public})
+    return GuardMiddleware(Starlette(routes=routes), port, token, {route.path for route in public})
 
 
 def _file_route(path: str, content: bytes, media_type: str) -> Route:

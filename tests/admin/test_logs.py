@@ -6,7 +6,7 @@ import json
 import pytest
 import structlog
 
-from quorate.admin.logs import LogForm, configure_process_logs
+from quorate.admin.logs import LogFormat, configure_process_logs
 
 
 class Unprintable:
@@ -28,7 +28,7 @@ def logged():
     structlog.configure(**before)
 
 
-@pytest.mark.parametrize("form", LogForm)
+@pytest.mark.parametrize("form", LogFormat)
 @pytest.mark.parametrize(
     "value", ["x" * 10**6, "🙂" * 10**5, list(range(10**5))], ids=["ascii", "wide", "list"]
 )
@@ -37,11 +37,11 @@ def test_long_values_in_a_log_entry_are_shortened(logged, form, value):
 
     assert 4 * 1024 < len(text.encode()) <= 32 * 1024 + 1
     assert "characters omitted" in text
-    if form is LogForm.JSON:
+    if form is LogFormat.JSON:
         assert (json.loads(text)["event"], json.loads(text)["node"]) == ("it happened", 7)
 
 
-@pytest.mark.parametrize("form", LogForm)
+@pytest.mark.parametrize("form", LogFormat)
 def test_log_values_that_cannot_be_rendered_are_replaced(logged, form):
     text = logged(form, odd=Unprintable(), keys={(1, 2): 3})
 

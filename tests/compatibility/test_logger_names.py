@@ -10,7 +10,7 @@ from typing import Final
 import pytest
 import structlog
 
-from quorate.admin.logs import LogForm, configure_process_logs
+from quorate.admin.logs import LogFormat, configure_process_logs
 from quorate.controller.loggers import alter_log_levels
 from quorate.library import settings
 from quorate.metadata.acls.permissions import permit_everything
@@ -53,7 +53,7 @@ def declared_names() -> frozenset[str]:
 def written():
     before = structlog.get_config()
     stream = io.StringIO()
-    configure_process_logs(LogForm.JSON, "info", stream)
+    configure_process_logs(LogFormat.JSON, "info", stream)
     yield stream
     structlog.configure(**before)
     LOG_LEVELS.reset("INFO")

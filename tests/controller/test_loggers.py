@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 import structlog
 
-from quorate.admin.logs import LogForm, configure_process_logs
+from quorate.admin.logs import LogFormat, configure_process_logs
 from quorate.controller.loggers import alter_log_levels, is_about_loggers
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
@@ -110,7 +110,7 @@ def test_a_request_with_other_resources_is_not_handled_as_a_log_level_change() -
 def written() -> Iterator[io.StringIO]:
     before = structlog.get_config()
     stream = io.StringIO()
-    configure_process_logs(LogForm.JSON, "warning", stream)
+    configure_process_logs(LogFormat.JSON, "warning", stream)
     yield stream
     structlog.configure(**before)
     LOG_LEVELS.reset("INFO")

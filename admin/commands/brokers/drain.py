@@ -72,7 +72,9 @@ async def drain(
     if options.cancel and not dry_run:
         await command.cancel()
         session.printer.warn(
-            f"broker {broker} stays cordoned. {_lifting(broker)}" for broker in cordons if cordons[broker]
+            f"broker {broker} stays cordoned. {_uncordon_hint(broker)}"
+            for broker in cordons
+            if cordons[broker]
         )
         return
     if not command.path.exists():
@@ -89,7 +91,7 @@ async def drain(
         if not command.path.exists():  # a resumed drain has a batch to finish and a throttle to remove
             await _require_visible_replicas(command, drained)
         state, completed = await command.move(yes=yes, once_confirmed=offer)
-        await _show_end(command, state, completed)
+        await _show_result(command, state, completed)
 
 
 async def _require_visible_replicas(command: MoveCommand, drained: Sequence[int]) -> None:
@@ -141,15 +143,17 @@ async def _offer_cordon(
     for broker, address in brokers.items():
         await disks.cordon(session, broker, address, validate_only=dry_run)
         announce(
-            f"Would cordon broker {broker}." if dry_run else f"Cordoned broker {broker}. {_lifting(broker)}"
+            f"Would cordon broker {broker}."
+            if dry_run
+            else f"Cordoned broker {broker}. {_uncordon_hint(broker)}"
         )
 
 
-def _lifting(broker: int) -> str:
+def _uncordon_hint(broker: int) -> str:
     return f"To lift that, run `quorate configs alter --broker {broker} --delete-config {disks.CORDON}`."
 
 
-async def _show_end(command: MoveCommand, state: MoveState, completed: Plan) -> None:
+async def _show_result(command: MoveCommand, state: MoveState, completed: Plan) -> None:
     """Prints the result of a drain. The brokers are reported as empty only if they confirm it themselves."""
     brokers = f"broker {listed_ids(state.brokers)}"
     remains = await wait_until_empty(command.session, state.brokers)

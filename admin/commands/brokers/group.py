@@ -74,7 +74,7 @@ async def describe_brokers(session: CommandSession, id: IdsOption = None) -> Non
     partitions = [partition for topic in metadata.topics for partition in topic.partitions]
     leads = Counter(partition.leader_id for partition in partitions)
     holds = Counter(broker for partition in partitions for broker in partition.replica_nodes)
-    observed = await _observed(session)
+    observed = await _controller_reports(session)
     problems = _problems(observed)
     fencing = early_fencing.states_by_broker(observed.get(OBSERVED_EARLY_FENCING, {}), partitions)
     shown = sorted(registered) if requested is None else requested
@@ -135,7 +135,7 @@ async def unregister_broker(
             for broker in unfenced.brokers
             if broker.broker_id == id
         )
-    await show_impact(session, partial(reach.of_unregistration, session, id), dry_run=dry_run)
+    await show_impact(session, partial(reach.unregistration_impact, session, id), dry_run=dry_run)
     if dry_run:
         return
     response = await session.write(UnregisterBrokerRequest(broker_id=id))
@@ -161,7 +161,7 @@ async def _cordoned(session: CommandSession, brokers: BrokerList) -> set[int]:
     return {id for id, report in disks.items() if report.is_cordoned}
 
 
-async def _observed(session: CommandSession) -> dict[str, dict[int, str]]:
+async def _controller_reports(session: CommandSession) -> dict[str, dict[int, str]]:
     """Returns the active controller's reports, by config key and broker id; empty if it does not respond."""
     try:
         quorum = await session.client.call_controller(

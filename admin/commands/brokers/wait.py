@@ -37,9 +37,9 @@ async def wait_for_broker(
     Gives up with exit code 3 after --timeout, which is one hour by default.
     """
     wait_s = session.given_timeout_s or broker_wait.DEFAULT_WAIT_S
-    observe = partial(broker_wait.look_at, session, id)
+    observe = partial(broker_wait.observe_broker, session, id)
     observation = await broker_wait.wait_until_stable(observe, announce, wait_s=wait_s, stable_s=stable)
-    warnings = await broker_wait.lasting_risks(session, observation)
+    warnings = await broker_wait.min_isr_warnings(session, observation)
     session.printer.warn(warnings)
     document = {
         "id": id,
@@ -78,7 +78,7 @@ async def wait_for_broker(
 
 
 async def return_leaderships(
-    session: Session, broker: int, observation: broker_wait.Look
+    session: Session, broker: int, observation: broker_wait.Observation
 ) -> tuple[list[TopicPartition], list[ItemError]]:
     """Elects the broker where it is the preferred replica and in sync. Returns those partitions, and the errors."""
     topic_partitions = [

@@ -22,7 +22,7 @@ ReplaceOption = Annotated[
 ]
 
 
-def claim_named(text: str | None) -> uuid.UUID | None:
+def parse_claim(text: str | None) -> uuid.UUID | None:
     """Parses --replace.
 
     Raises:

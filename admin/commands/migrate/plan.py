@@ -14,7 +14,7 @@ from quorate.admin.cli.node_files import load_controller
 from quorate.admin.cli.options import AcceptOption
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.tree_command import tree_command
-from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
+from quorate.admin.commands.migrate.claim import ReplaceOption, parse_claim
 from quorate.admin.commands.migrate.offline_options import (
     ControllerSecurityOption,
     ControllerSetOption,
@@ -139,7 +139,7 @@ def plan(
         reading=ReadOptions(secrets=loaded.secrets, lenient=frozenset(lenient or ())),
         controller_ids=tuple(controllers or files.controllers),
         quorum_epoch=quorum_epoch,
-        replaces=claim_named(replace),
+        replaces=parse_claim(replace),
         is_live=loaded.seconds is not None,
         entropy=os.urandom,
     )
@@ -211,7 +211,7 @@ def _plan_offline(
     with printer.progress("Planning"):
         surveyed = survey(loaded.tree, target, secrets, controllers)
     reading = surveyed.reading
-    predicted = _foreseen(surveyed, files, target, len(controllers), lost, controllers_of, choices)
+    predicted = _predict_issues(surveyed, files, target, len(controllers), lost, controllers_of, choices)
     issues = in_order(
         [*(_with_brokers_zookeeper(issue, files, loaded.source) for issue in surveyed.issues), *predicted]
     )
@@ -268,7 +268,7 @@ def _read_file(config: pathlib.Path) -> dict[str, str]:
     return settings
 
 
-def _foreseen(
+def _predict_issues(
     surveyed: Survey,
     files: Mapping[str, Mapping[str, str]],
     target: Target,
@@ -318,7 +318,7 @@ def _as_text(live_plan: Plan, estimate: Estimate, loaded: LoadedTree) -> Iterato
     yield ""
     yield from _sync(live_plan)
     yield _epochs(live_plan)
-    yield _seconds(estimate)
+    yield _estimate_text(estimate)
     yield ""
     yield from issue_lines(live_plan.issues, limit=None)
 
@@ -345,7 +345,7 @@ def _epochs(live_plan: Plan) -> str:
     )
 
 
-def _seconds(estimate: Estimate) -> str:
+def _estimate_text(estimate: Estimate) -> str:
     return (
         f"Metadata writes are blocked for about {estimate.copying:.1f} s (rollback: {estimate.rolling_back:.1f} s), "
         "on controllers as fast and as idle as this machine."

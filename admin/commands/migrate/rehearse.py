@@ -9,14 +9,14 @@ import typer
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.tree_command import tree_command
 from quorate.admin.clusters.migrate_rehearsal import Rehearsal, rehearse_migration
-from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
+from quorate.admin.commands.migrate.claim import ReplaceOption, parse_claim
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.errors import Unhealthy
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 from quorate.controller.migration.readiness import kafka_znodes
 
-_SHOWN = 20
+_MAX_SHOWN = 20
 
 
 @tree_command
@@ -35,11 +35,11 @@ def rehearse(
     """
 
     def report(message: str) -> None:
-        if printer.for_people:
+        if printer.is_text:
             typer.echo(message, err=True)
 
     secret = next(iter(loaded.secrets), None)
-    claim = claim_named(replace)
+    claim = parse_claim(replace)
     result = trio.run(
         partial(
             rehearse_migration, loaded.tree, secret=secret, replaces=claim, report=report, within_s=within
@@ -68,12 +68,12 @@ def _as_text(result: Rehearsal) -> list[str | Table]:
     if result.blockers:
         rows = [
             (blocker["path"], blocker["words"], blocker["remedy"] or None)
-            for blocker in result.blockers[:_SHOWN]
+            for blocker in result.blockers[:_MAX_SHOWN]
         ]
         parts.append(Table(("ZNODE", "WHAT", "REMEDY"), rows))
-    parts += [f"changed: {path}" for path in result.changes.unexplained[:_SHOWN]]
+    parts += [f"changed: {path}" for path in result.changes.unexplained[:_MAX_SHOWN]]
     if ended := result.changes.reassigned:
-        named = ", ".join(ended[:_SHOWN]) + (", …" if ended[_SHOWN:] else "")
+        named = ", ".join(ended[:_MAX_SHOWN]) + (", …" if ended[_MAX_SHOWN:] else "")
         parts.append(
             f"The reassignment of {named} ended in the copy, where live brokers are in sync at once. "
             "It may also end during the migration; a rollback does not undo that."

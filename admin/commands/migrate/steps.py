@@ -16,7 +16,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.make_command import confirm
 from quorate.admin.cli.options import AcceptOption, YesOption
 from quorate.admin.client.results import check_response
-from quorate.admin.commands.migrate.claim import ReplaceOption, claim_named
+from quorate.admin.commands.migrate.claim import ReplaceOption, parse_claim
 from quorate.admin.errors import Refused
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -51,7 +51,7 @@ async def status(session: CommandSession) -> None:
 
     Also shows what it waits for, since when, and the last error.
     """
-    report = await _steer(session, STATUS)
+    report = await _send_step(session, STATUS)
     session.printer.show(report, *_as_text(report))
 
 
@@ -72,14 +72,14 @@ async def run(
     code 1 if something in ZooKeeper cannot be copied or belongs to another quorum, if a broker runs Apache Kafka, or if
     a controller lacks a protection that the brokers have; then nothing is copied.
     """
-    claim = claim_named(replace)
+    claim = parse_claim(replace)
     accepted = ",".join(accept or ())
     report = await _status_with_estimate(session, RUN, accepted)
     warned = _warnings(report)
     session.printer.warn(warned)
     if not dry_run:
         step, attempt = (RUN, ZERO_UUID) if claim is None else (REPLACE, claim)
-        report = await _steer(session, step, forced=force, attempt=attempt, accepted=accepted)
+        report = await _send_step(session, step, forced=force, attempt=attempt, accepted=accepted)
     if not (no_wait or dry_run):
         report = await _follow(session, report, lambda now: now["state"] == "DUAL_WRITE" or _is_blocked(now))
     session.printer.warn(line for line in _warnings(report) if line not in warned)
@@ -127,17 +127,17 @@ async def finalize(session: CommandSession, dry_run: DryRunOption = False, yes: 
 
     Refused while a broker runs in ZooKeeper mode or the two sides differ. Waits for steps that complete on their own.
     """
-    before = await _steer(session, STATUS)
+    before = await _send_step(session, STATUS)
     if before["state"] != "FINISHED" and not (dry_run or yes):
         confirm(_as_text(before), "Finalize the migration? Rollback is impossible afterwards.")
-    report = await _steer(session, FINALIZE, dry_run=True)
+    report = await _send_step(session, FINALIZE, dry_run=True)
     if report["state"] != "FINISHED" and not dry_run:
         _print_progress(
             session,
             "Waiting until ZooKeeper has the whole log; then both sides are compared. Writes continue.",
         )
     while not dry_run and report["state"] != "FINISHED":
-        report = await _steer(session, FINALIZE)
+        report = await _send_step(session, FINALIZE)
     ready = ("No blockers found without reading ZooKeeper.",) if dry_run else ()
     session.printer.show(report, *(ready or _as_text(report)))
 
@@ -158,13 +158,13 @@ async def rollback(
     Once no broker needs the quorum, synchronizes ZooKeeper with the log, compares both, and releases /controller.
     """
     if withdraw:
-        report = await _steer(session, WITHDRAW, dry_run=dry_run)
+        report = await _send_step(session, WITHDRAW, dry_run=dry_run)
         session.printer.show(report, *_as_text(report))
         return
     before = await _status_with_estimate(session, ROLL_BACK)
     if before["log"]["order"] not in ("ROLL_BACK", "HAND_BACK", "ROLLED_BACK") and not (dry_run or yes):
         confirm(_as_text(before), "Roll the cluster back to ZooKeeper?")
-    report = await _steer(session, ROLL_BACK, forced=force, dry_run=dry_run)
+    report = await _send_step(session, ROLL_BACK, forced=force, dry_run=dry_run)
     if not (no_wait or dry_run):
         report = await _follow(session, report, lambda now: now["state"] == "ROLLED_BACK")
     lines = _as_text(report)
@@ -182,7 +182,7 @@ async def rollback(
 # --- requests
 
 
-async def _steer(
+async def _send_step(
     session: CommandSession,
     step: str,
     *,
@@ -243,14 +243,14 @@ async def _status_with_estimate(session: CommandSession, step: str, accepted: st
     """Returns the status before a step. It first waits for the estimate of how long writes are blocked, and prints
     it.
     """
-    report = await _steer(session, step, dry_run=True, accepted=accepted)
+    report = await _send_step(session, step, dry_run=True, accepted=accepted)
     if "standstill" not in report:
         return report  # the leader is an earlier release
     with trio.move_on_after(_LEADER_TIMEOUT_S):
-        while report["standstill"] is None and report["state"] in _BEFORE[step]:
+        while report["standstill"] is None and report["state"] in _STATES_BEFORE[step]:
             await trio.sleep(_POLL_INTERVAL_S)
-            report = await _steer(session, STATUS, wait_for_leader=True)
-    if report["standstill"] is not None and report["state"] in _BEFORE[step]:
+            report = await _send_step(session, STATUS, wait_for_leader=True)
+    if report["standstill"] is not None and report["state"] in _STATES_BEFORE[step]:
         seconds = report["standstill"]["copying" if step == RUN else "rolling_back"]
         _print_progress(
             session,
@@ -262,11 +262,11 @@ async def _status_with_estimate(session: CommandSession, step: str, accepted: st
 
 
 def _print_progress(session: CommandSession, message: str) -> None:
-    if session.printer.for_people:
+    if session.printer.is_text:
         typer.echo(message, err=True)
 
 
-_BEFORE: Final[Mapping[str, tuple[str, ...]]] = {
+_STATES_BEFORE: Final[Mapping[str, tuple[str, ...]]] = {
     RUN: ("WAIT_FOR_CONTROLLER_QUORUM", "WAIT_FOR_BROKERS", "WAIT_FOR_ORDER"),
     ROLL_BACK: ("DUAL_WRITE",),
 }
@@ -293,7 +293,7 @@ async def _follow(
             _print_progress(session, now)
         shown = now
         await trio.sleep(_POLL_INTERVAL_S)
-        report = await _steer(session, STATUS, wait_for_leader=True)
+        report = await _send_step(session, STATUS, wait_for_leader=True)
     return report
 
 

@@ -37,8 +37,8 @@ from quorate.metadata.zookeeper.znodes import Tree
 
 P = ParamSpec("P")
 
-_SHOWN = 50
-_READINGS = 3
+_MAX_SHOWN = 50
+_MAX_COMPARISONS = 3
 """The maximum number of comparisons of running systems. During writes, only a persistent difference counts."""
 
 
@@ -59,7 +59,7 @@ class BothSides:
     image: MetadataImage
     cluster_id: str | None
     """The cluster id of the log, or None if it is unknown."""
-    again: "Callable[[], BothSides] | None" = None
+    reread: "Callable[[], BothSides] | None" = None
     """A function that reads both sides again, or None if either comes from files."""
 
 
@@ -73,7 +73,7 @@ def _reads_both(function: Callable[Concatenate[BothSides, P], None]) -> Callable
                 tree=tree,
                 image=image,
                 cluster_id=cluster_id,
-                again=None if common["dump"] or common["directory"] else lambda: trio.run(both),
+                reread=None if common["dump"] or common["directory"] else lambda: trio.run(both),
             )
 
         function(trio.run(both), **arguments)  # type: ignore[call-arg]  # as in cluster_command
@@ -104,10 +104,10 @@ def verify(
     (--directory). While others write, only persistent differences count. Exit code 10 if the sides differ.
     """
     result = _compared(both, phase, frozenset(lenient or ()), None)
-    for _ in range(_READINGS - 1):
-        if result.is_equal or both.again is None:
+    for _ in range(_MAX_COMPARISONS - 1):
+        if result.is_equal or both.reread is None:
             break
-        both = both.again()
+        both = both.reread()
         result = _compared(both, phase, frozenset(lenient or ()), result)
     tree = both.tree
     document = {"source": tree.source, "changed_while_read": list(tree.changed_znodes), **result.evidence()}
@@ -188,15 +188,15 @@ def _as_text(result: Verification, tree: LoadedTree) -> Iterator[str | Table]:
     for check in result.checks:
         if not check.is_passed:
             yield f"  failed: {check.about}: {check.words}"
-    for difference in result.expected[:_SHOWN]:
+    for difference in result.expected[:_MAX_SHOWN]:
         yield f"  expected ({difference.expected}): {difference.key} {difference.field}".rstrip()
     if result.defaulted:
-        yield f"  without a state in ZooKeeper: {', '.join(result.defaulted[:_SHOWN])}"
+        yield f"  without a state in ZooKeeper: {', '.join(result.defaulted[:_MAX_SHOWN])}"
     yield "ZooKeeper and the log are equal." if result.is_equal else "ZooKeeper and the log differ:"
-    for difference in result.differences[:_SHOWN]:
+    for difference in result.differences[:_MAX_SHOWN]:
         yield from _difference(difference)
-    if len(result.differences) > _SHOWN:
-        yield f"  and {len(result.differences) - _SHOWN:,} more: see --output json or --evidence"
+    if len(result.differences) > _MAX_SHOWN:
+        yield f"  and {len(result.differences) - _MAX_SHOWN:,} more: see --output json or --evidence"
 
 
 def _difference(difference: Difference) -> Iterator[str]:

@@ -531,7 +531,7 @@ async def _elect(
     if is_unclean or dry_run:
         await show_impact(
             session,
-            partial(reach.of_election, session, topic_partitions, is_unclean=is_unclean),
+            partial(reach.election_impact, session, topic_partitions, is_unclean=is_unclean),
             dry_run=dry_run,
         )
     if dry_run:

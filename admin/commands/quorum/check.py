@@ -124,7 +124,7 @@ def check_controller(
         if write_only:
             printer.show({"written": written.document()}, *_written_lines(config, written))
             return
-        if printer.for_people:  # now, because the cluster may not respond
+        if printer.is_text:  # now, because the cluster may not respond
             printer.show({}, *_written_lines(config, written))
     _report(printer, _verdict(printer, common, config, kafka_files, accept or ()), written)
 
@@ -149,11 +149,11 @@ def _write(
         logged = trio.run(_logged_endpoints, printer, common, file)
         config.unlink()
         written = write_from(kafka, config, attrs.evolve(location, logged=logged), accepted)
-    printer.warn(_guesses(kafka, written, location))
+    printer.warn(_assumption_warnings(kafka, written, location))
     return written
 
 
-def _guesses(kafka: KafkaFile, written: WrittenFile, location: Place) -> Iterator[str]:
+def _assumption_warnings(kafka: KafkaFile, written: WrittenFile, location: Place) -> Iterator[str]:
     if written.lacks_host:
         yield (
             f"neither the Kafka configuration nor the quorum has the host of controller {kafka.node_id}, so it "
@@ -170,12 +170,12 @@ async def _logged_endpoints(
     printer: Printer, common: dict[str, Any], file: ControllerFile
 ) -> tuple[Endpoint, ...]:
     with contextlib.suppress(ExplainedError):  # the check reports it
-        async with command_session(printer, common, _as_node(file)) as session:
+        async with command_session(printer, common, _node_client_settings(file)) as session:
             return (await describe_voters(session)).listeners.get(file.config.node_id, ())
     return ()
 
 
-def _as_node(file: ControllerFile) -> ClientSettings:
+def _node_client_settings(file: ControllerFile) -> ClientSettings:
     return ClientSettings(servers=file.config.bootstrap_servers, security=file.config.controller_security)
 
 
@@ -196,7 +196,7 @@ def _verdict(
 async def _check(
     printer: Printer, common: dict[str, Any], file: ControllerFile, kafka_files: Sequence[KafkaFile]
 ) -> Verdict:
-    async with command_session(printer, common, _as_node(file)) as session:
+    async with command_session(printer, common, _node_client_settings(file)) as session:
         return await check_file(session, file, kafka_files)
 
 

@@ -32,10 +32,10 @@ async def status(session: CommandSession) -> None:
             f"These nodes rejected this client, so their status is the leader's report: "
             f"{', '.join(not_asked)}."
         )
-    if view.is_reachable or not session.printer.for_people:
+    if view.is_reachable or not session.printer.is_text:
         session.printer.show(view.document(), *lines)
     session.printer.warn(view.warnings)
-    _end(view)
+    _check_healthy(view)
 
 
 _TITLES = ("NODE", "ROLE", "STATE", "ADDRESS", "LOG END", "LAG", "CAUGHT UP")
@@ -82,7 +82,7 @@ def check_reachable(view: QuorumView) -> None:
         )
 
 
-def _end(view: QuorumView) -> None:
+def _check_healthy(view: QuorumView) -> None:
     """Returns if the quorum is healthy; otherwise raises the error with the exit code."""
     check_reachable(view)
     problems = view.problems()
@@ -154,7 +154,7 @@ def _watch_line(session: CommandSession, view: QuorumView) -> ExplainedError | N
     text = f"{_now()}  leader {leader}  hw {committed}  {lags}  {verdict}"
     session.printer.line({"time": _now(), **view.document()}, text)
     try:
-        _end(view)
+        _check_healthy(view)
     except ExplainedError as error:
         return error
     return None

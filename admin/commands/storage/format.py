@@ -112,7 +112,7 @@ def format_storage(
     """
     check_cluster_id(cluster_id, printer.warn)
     if kafka_broker:
-        _check_alone(
+        _reject_quorum_options(
             standalone, initial_controllers, no_initial_controllers, release_version, feature, add_scram
         )
         rng = random.SystemRandom()
@@ -160,7 +160,7 @@ def _check_same_cluster(node: NodeConfig, cluster_id: str) -> None:
         )
 
 
-def _check_alone(*values: object) -> None:
+def _reject_quorum_options(*values: object) -> None:
     if any(values):
         raise WrongUsage(
             "--kafka-broker excludes the quorum's options.",

@@ -87,7 +87,7 @@ def set_aside_storage(
         results = [set_aside_for_kafka_broker(files, node.directory, epoch)]
     else:
         if not force:
-            _check_is_no_new_quorum(node)
+            _reject_sole_recovered_voter(node)
         results = [set_aside(files, path) for path in (node.directory, node.data_dir) if path is not None]
     moved = [str(path) for path in results if path is not None]
     lines = [f"The old files are in {path}. Keep them until the cluster is healthy." for path in moved]
@@ -191,7 +191,7 @@ def _check_epoch(node: _Node, epoch: int | None) -> None:
         )
 
 
-def _check_is_no_new_quorum(node: _Node) -> None:
+def _reject_sole_recovered_voter(node: _Node) -> None:
     """Refuses to set aside the log of a recovered quorum's only voter, in case the command runs on the wrong host."""
     with contextlib.suppress(StorageRefused, StorageFailed):
         info = describe_directory(node.directory, form=node.format)

@@ -134,7 +134,7 @@ _IgnoreVotersOption = Annotated[
 
 
 @attrs.frozen(kw_only=True)
-class _Order:
+class _RecoveryOptions:
     """The options of a recovery or restore, apart from those for the sources and the brokers."""
 
     config: pathlib.Path | None
@@ -181,7 +181,7 @@ def recover_storage(
     brokers need either --brokers-running or an inventory each. Old logs are kept unchanged. See docs/recovery.md.
     """
     inventory = [*(inventory or ()), *(source for source in directories if begins_as(source, "inventory"))]
-    order = _Order(
+    order = _RecoveryOptions(
         config=config,
         node=None if config is None else load_controller(config),
         inventories=inventory,
@@ -212,7 +212,7 @@ def recover_storage(
 
 
 def _read_sources(
-    printer: Printer, named: Sequence[pathlib.Path], order: _Order, cluster_id: str | None
+    printer: Printer, named: Sequence[pathlib.Path], order: _RecoveryOptions, cluster_id: str | None
 ) -> tuple[sources.Source, ...]:
     """Reads the given logs and backups.
 
@@ -236,7 +236,9 @@ def _read_sources(
     return shown
 
 
-def _approve(choice: recover.Choice, order: _Order, report: Sequence[str | Table]) -> Sequence[str | Table]:
+def _approve(
+    choice: recover.Choice, order: _RecoveryOptions, report: Sequence[str | Table]
+) -> Sequence[str | Table]:
     """Checks that the old nodes are stopped, and asks for confirmation. Returns the report unless it was shown."""
     sources.check_all_stopped(choice.shown)
     if order.asks_voters:
@@ -248,7 +250,7 @@ def _approve(choice: recover.Choice, order: _Order, report: Sequence[str | Table
 
 
 def _recover_controller(
-    printer: Printer, choice: recover.Choice, disks: Disks | Running | Uncompared, order: _Order
+    printer: Printer, choice: recover.Choice, disks: Disks | Running | Uncompared, order: _RecoveryOptions
 ) -> None:
     """Plans a controller's recovery, carries it out after confirmation, and prints the remaining steps."""
     voter = recovered_controller.new_voter(choice, order.node)
@@ -334,7 +336,7 @@ def restore_storage(
     choice = recover.choice_of_backup(backup, replayed, epoch_above)
     if zookeeper:
         _require_current(printer, zookeeper, replayed)
-    order = _Order(config=config, node=node, inventories=inventory or (), dry_run=dry_run, yes=yes)
+    order = _RecoveryOptions(config=config, node=node, inventories=inventory or (), dry_run=dry_run, yes=yes)
     disks = read_disks(
         printer, cluster_id or replayed.cluster_id, inventory, lost_broker, topic_id, absent_broker
     )
@@ -367,7 +369,7 @@ def _restore_controller(
     initial: Sequence[InitialVoter],
     *,
     cluster_id: str | None,
-    order: _Order,
+    order: _RecoveryOptions,
 ) -> None:
     node = takeover.node
     report = restore.report(backup, beginning, wall_ms())
@@ -408,7 +410,9 @@ def _restore_controller(
     printer.warn(takeover.warnings)
 
 
-def _recover_member(printer: Printer, choice: recover.Choice, tree: ServerState[Any], order: _Order) -> None:
+def _recover_member(
+    printer: Printer, choice: recover.Choice, tree: ServerState[Any], order: _RecoveryOptions
+) -> None:
     printer.warn(loss_warnings(choice))
     if order.dry_run:
         printer.show(choice_document(choice, dry_run=True, done=None), *choice_lines(choice))

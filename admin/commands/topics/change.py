@@ -11,7 +11,7 @@ from quorate.admin.cli.command import CommandSession, cluster_command
 from quorate.admin.cli.move_options import MoveOptions
 from quorate.admin.cli.options import ValidateOnly, YesOption
 from quorate.admin.cli.reach import DryRunOption, show_impact
-from quorate.admin.cli.topic_names import ABSENT, IfExists, TopicsOption, literal, required
+from quorate.admin.cli.topic_names import ABSENT, IfExists, TopicsOption, literal_names, required
 from quorate.admin.client import reach
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.errors import WrongUsage
@@ -178,7 +178,7 @@ async def alter_topics(
                 "--replication-factor excludes --partitions and --replica-assignment.",
                 remedy="make one change after the other",
             )
-        names = await literal(
+        names = await literal_names(
             session, f"alter --replication-factor {replication_factor}", topic, if_exists=if_exists
         )
         await change_factor(
@@ -203,7 +203,7 @@ async def _add_partitions(
     if_exists: bool,
     validate_only: bool,
 ) -> None:
-    names = await literal(session, f"alter --partitions {partitions}", topic, if_exists=if_exists)
+    names = await literal_names(session, f"alter --partitions {partitions}", topic, if_exists=if_exists)
     added = (
         None
         if replica_assignment is None
@@ -212,7 +212,7 @@ async def _add_partitions(
             for brokers in parsing.replica_assignment("--replica-assignment", replica_assignment)
         )
     )
-    await show_impact(session, partial(reach.of_added_partitions, session, names, partitions))
+    await show_impact(session, partial(reach.added_partitions_impact, session, names, partitions))
     request = CreatePartitionsRequest(
         topics=tuple(CreatePartitionsTopic(name=name, count=partitions, assignments=added) for name in names),
         timeout_ms=session.timeout_ms,
@@ -251,8 +251,8 @@ async def delete_topics(
     dry_run: DryRunOption = False,
 ) -> None:
     """Deletes topics and their data. Names are taken literally, never as patterns."""
-    names = await literal(session, "delete", topic, if_exists=if_exists)
-    read = partial(reach.of_topic_deletion, session, names, if_exists=if_exists)
+    names = await literal_names(session, "delete", topic, if_exists=if_exists)
+    read = partial(reach.topic_deletion_impact, session, names, if_exists=if_exists)
     await show_impact(session, read, dry_run=dry_run)
     if dry_run:
         return

@@ -8,7 +8,7 @@ import attrs
 import typer
 
 from quorate.admin.cli.command import CommandSession, cluster_command
-from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expanded
+from quorate.admin.cli.topic_names import ABSENT, ExcludeInternal, IfExists, PatternsOption, expand_patterns
 from quorate.admin.client.parts import in_parts
 from quorate.admin.client.results import ItemError, check_items, error_document
 from quorate.admin.errors import Refused, option_value
@@ -30,7 +30,7 @@ _MIN_ISR: Final = "min.insync.replicas"
 
 
 @attrs.frozen(kw_only=True)
-class _Described:
+class _TopicDescription:
     """A topic's description with its configs, or an error."""
 
     name: str
@@ -98,7 +98,7 @@ async def describe_topics(
 
 
 def _print_described(
-    session: CommandSession, described: Sequence[_Described], partition_filter: "_Kept | None"
+    session: CommandSession, described: Sequence[_TopicDescription], partition_filter: "_Kept | None"
 ) -> None:
     """Prints the topics. With a filter, it prints only matching partitions, and omits topics without one."""
     shown = list(described)
@@ -133,7 +133,7 @@ async def _names_to_describe(
     session: CommandSession, topics: list[str] | None, topic_ids: list[str] | None, *, if_exists: bool
 ) -> list[str]:
     if topics:
-        return await expanded(session, parsing.names(topics), if_exists=if_exists)
+        return await expand_patterns(session, parsing.names(topics), if_exists=if_exists)
     request = MetadataRequest(topics=None, allow_auto_topic_creation=False)
     if topic_ids:
         requested = tuple(MetadataRequestTopic(topic_id=_id(text)) for text in parsing.names(topic_ids))
@@ -157,7 +157,7 @@ def _id(text: str) -> uuid.UUID:
 
 async def _describe(
     session: CommandSession, names: Sequence[str], candidates: "_Kept | None"
-) -> list[_Described]:
+) -> list[_TopicDescription]:
     """Describes the topics page by page, as the API requires. A topic may span two pages.
 
     Configs are most of the work, so they are read only for the topics that have one of the `candidates`.
@@ -174,7 +174,7 @@ async def _describe(
             break
         request = attrs.evolve(request, cursor=page.next_cursor)
     described = {
-        name: _Described(name=name, topic=topic, configs={}, min_isr=1, partitions=topic.partitions)
+        name: _TopicDescription(name=name, topic=topic, configs={}, min_isr=1, partitions=topic.partitions)
         for name, topic in topics.items()
     }
     shown = [name for name, topic in described.items() if _has_any(topic, candidates)]
@@ -183,7 +183,7 @@ async def _describe(
     return [described[name] for name in names if name in described]
 
 
-def _has_any(topic: _Described, partition_filter: "_Kept | None") -> bool:
+def _has_any(topic: _TopicDescription, partition_filter: "_Kept | None") -> bool:
     return partition_filter is None or any(
         partition_filter(topic, partition) for partition in topic.partitions
     )
@@ -211,17 +211,17 @@ async def _configs_of(session: CommandSession, names: Sequence[str]) -> dict[str
     return configs
 
 
-_Kept = Callable[[_Described, DescribeTopicPartitionsResponsePartition], bool]
+_PartitionFilter = Callable[[_TopicDescription, DescribeTopicPartitionsResponsePartition], bool]
 
 
 def _filters(
     *, under_replicated: bool, unavailable: bool, under_min_isr: bool = False, at_min_isr: bool = False
-) -> _Kept | None:
+) -> _PartitionFilter | None:
     """Returns a predicate for the partitions that match all given options, or None if no option was given."""
     if not (under_replicated or unavailable or under_min_isr or at_min_isr):
         return None
 
-    def kept(description: _Described, part: DescribeTopicPartitionsResponsePartition) -> bool:
+    def is_match(description: _TopicDescription, part: DescribeTopicPartitionsResponsePartition) -> bool:
         in_sync = len(part.isr_nodes)
         return not (
             (under_replicated and in_sync >= len(part.replica_nodes))
@@ -230,10 +230,10 @@ def _filters(
             or (at_min_isr and in_sync != description.min_isr)
         )
 
-    return kept
+    return is_match
 
 
-def _described_document(description: _Described) -> dict[str, Any]:
+def _described_document(description: _TopicDescription) -> dict[str, Any]:
     return {
         "name": description.name,
         "id": uuid_to_text(description.topic.topic_id) if description.topic.topic_id != ZERO_UUID else None,
@@ -260,7 +260,7 @@ def _list(ids: tuple[int, ...] | None) -> list[int] | None:
     return None if ids is None else list(ids)
 
 
-def _described_parts(described: Sequence[_Described]) -> list[str | Table]:
+def _described_parts(described: Sequence[_TopicDescription]) -> list[str | Table]:
     parts: list[str | Table] = []
     for description in described:
         factor = len(description.topic.partitions[0].replica_nodes) if description.topic.partitions else 0

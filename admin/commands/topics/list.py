@@ -1,7 +1,7 @@
 """`quorate topics list`: prints the name, partition count and id of each topic."""
 
 from quorate.admin.cli.command import CommandSession, cluster_command
-from quorate.admin.cli.topic_names import ExcludeInternal, PatternsOption, all_topics, globs, matches
+from quorate.admin.cli.topic_names import ExcludeInternal, PatternsOption, all_topics, glob_hints, matches
 from quorate.admin.text import parsing
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
@@ -21,7 +21,9 @@ async def list_topics(
         and (not patterns or any(matches(text, candidate.name or "") for text in patterns))
     ]
     if not topics:
-        session.printer.warn(f"--topic is read as a regular expression: {hint}" for hint in globs(patterns))
+        session.printer.warn(
+            f"--topic is read as a regular expression: {hint}" for hint in glob_hints(patterns)
+        )
     documents = [
         {
             "name": topic.name,

@@ -22,7 +22,7 @@ while trapped=; if read -r line; then echo; else [ "$trapped" ]; fi; do :; done"
 """A script that prints the number of each signal, and answers each line with an empty one. Signals interrupt
 `read`.
 """
-_PATIENCE_S: Final = 10.0
+_REPLY_TIMEOUT_S: Final = 10.0
 
 
 class GroupSignals:
@@ -45,7 +45,7 @@ class GroupSignals:
         """
         async with self._asking:
             if self._witness is not None:
-                with trio.move_on_after(_PATIENCE_S, shield=True):
+                with trio.move_on_after(_REPLY_TIMEOUT_S, shield=True):
                     with contextlib.suppress(trio.BrokenResourceError):
                         await self._ask(self._witness)
                     return self._counts[number]

@@ -48,13 +48,13 @@ NOT_FOUND: Final = 127
 SHELL: Final = "/bin/sh"
 _SIGNALLED: Final = 128
 """The offset that a shell adds to a signal's number to form the exit code of a killed process."""
-_LOOK_EVERY_S: Final = 0.1
+_CHECK_INTERVAL_S: Final = 0.1
 """The interval for checking the deadline. A timer would stand still while the machine is suspended."""
 _POLL_S: Final = 0.02
 _FINISH_S: Final = 1.0
 """How long descendants may outlive a command that has exited: the reader of `exec > >(gzip > log)` still has input."""
 _LONGEST_PAUSE_S: Final = 0.5
-_KILL_PATIENCE_S: Final = 5.0
+_KILL_TIMEOUT_S: Final = 5.0
 _REAPED_AT_ONCE: Final = 10_000
 
 
@@ -141,11 +141,11 @@ class Descendants:
             if not survivors and not has_children:
                 return
             spent_s = system.elapsed_s() - began
-            if spent_s >= _KILL_PATIENCE_S:
+            if spent_s >= _KILL_TIMEOUT_S:
                 if not has_warned:
                     has_warned = True
                     pids = ", ".join(map(str, survivors[:10])) or "hidden from this user"
-                    _say(
+                    _print_error(
                         f"warning: processes of the command survive SIGKILL ({pids}); the lock waits for them"
                     )
                 if not is_held():
@@ -177,14 +177,14 @@ class _Holder:
             self.sigterm_at, self.sigkill_at = DEADLINES.unpack_from(self._unread, whole - DEADLINES.size)
             self._unread = self._unread[whole:]
 
-    def tell(self, line: bytes) -> None:
+    def send_line(self, line: bytes) -> None:
         with contextlib.suppress(OSError):
             self._connection.sendall(line + b"\n")
 
     def wait(self) -> bool:
         """Waits briefly for a message or a child's exit. Returns whether the command may still run."""
         remaining_s = max(0.0, self.sigterm_at - system.elapsed_s())
-        return self.has_lock(within_s=min(remaining_s, _LOOK_EVERY_S))
+        return self.has_lock(within_s=min(remaining_s, _CHECK_INTERVAL_S))
 
     def has_lock(self, within_s: float = 0.0) -> bool:
         for key, _ in self._selector.select(within_s):
@@ -209,25 +209,25 @@ def guard(connection: socket.socket) -> int:
     descendants.command, start = _fork(command, environment, mask)
     os.setsid()  # from another group of the same session, it would keep the command's group from being orphaned
     holder = _Holder(connection)
-    holder.tell(b"%d" % descendants.command)
+    holder.send_line(b"%d" % descendants.command)
     holder.read()
     if holder.has_lock():
-        holder.tell(STARTED)
+        holder.send_line(STARTED)
         with contextlib.suppress(BrokenPipeError):  # it was killed
             os.write(start, b"!")
         while descendants.reap() and descendants.code is None and holder.wait():
             pass
     os.close(start)
-    holder.tell(ENDED if descendants.code is None else EXITED)
+    holder.send_line(ENDED if descendants.code is None else EXITED)
     grace_s = holder.sigkill_at - holder.sigterm_at
     has_exited = descendants.code is not None and descendants.code < _SIGNALLED
     has_leftovers = has_exited and not _all_finish(descendants, holder, min(grace_s, _FINISH_S))
     descendants.end(min(holder.sigkill_at, system.elapsed_s() + grace_s), holder.has_lock)
     if has_leftovers:
-        _say(
+        _print_error(
             "warning: the command has left processes behind, and they were ended; `wait` for them in the command"
         )
-    holder.tell(DONE)
+    holder.send_line(DONE)
     return 1 if descendants.code is None else descendants.code
 
 
@@ -265,7 +265,7 @@ def _fork(command: list[bytes], environment: dict[bytes, bytes], mask: list[int]
             _execute(command, environment)
     except OSError as error:
         code = NOT_FOUND if isinstance(error, FileNotFoundError) else NOT_EXECUTABLE
-        _say(f"Cannot run {os.fsdecode(command[0])}: {error.strerror}.")
+        _print_error(f"Cannot run {os.fsdecode(command[0])}: {error.strerror}.")
     finally:
         os._exit(code)
 
@@ -297,7 +297,7 @@ def _execute(command: list[bytes], environment: dict[bytes, bytes]) -> NoReturn:
     raise failure
 
 
-def _say(line: str) -> None:
+def _print_error(line: str) -> None:
     if sys.stderr is not None:  # None: the caller has closed it
         with contextlib.suppress(OSError):
             sys.stderr.write(f"{line}\n")

@@ -23,23 +23,23 @@ class Guarded:
 
     def __init__(self, process: trio.Process, stream: trio.SocketStream, below: guard.Descendants) -> None:
         self._process, self._stream, self._descendants = process, stream, below
-        self._told = b""
+        self._received = b""
         self._allowed_until = 0.0
 
     @property
     def has_started(self) -> bool:
-        return guard.STARTED in self._told
+        return guard.STARTED in self._received
 
     @property
     def was_ended(self) -> bool:
         """Whether the guard has ended the command, or has not started it."""
-        return guard.ENDED in self._told
+        return guard.ENDED in self._received
 
     async def launch(self, message: bytes) -> None:
         """Sends the command to the guard. Returns once its process is forked and waits for the first `allow`."""
         await self._send(message)
         await self._listen(b"\n")
-        if (pid := self._told.partition(b"\n")[0]).isdigit():
+        if (pid := self._received.partition(b"\n")[0]).isdigit():
             self._descendants.command = int(pid)
 
     async def allow(self, sigterm_at: float, sigkill_at: float) -> None:
@@ -75,7 +75,7 @@ class Guarded:
     async def until_over(self) -> None:
         """Waits until the command has exited, the guard has begun to stop it, or the guard is gone."""
         await self._listen(guard.EXITED, guard.ENDED)
-        if guard.EXITED in self._told:
+        if guard.EXITED in self._received:
             self._descendants.command = None
 
     async def until_all_are_gone(self) -> int:
@@ -86,7 +86,7 @@ class Guarded:
         """
         await self._listen(guard.DONE)
         code = await self._process.wait()
-        if guard.DONE in self._told:
+        if guard.DONE in self._received:
             self._descendants.command = None
             return code
         await run_blocking(partial(self._descendants.kill, lambda: system.elapsed_s() < self._allowed_until))
@@ -100,10 +100,10 @@ class Guarded:
     async def _listen(self, *markers: bytes) -> None:
         """Reads from the guard until it has sent one of these markers, or is gone."""
         with contextlib.suppress(trio.BrokenResourceError):  # it has not read the last deadlines
-            while not any(marker in self._told for marker in markers) and (
+            while not any(marker in self._received for marker in markers) and (
                 data := await self._stream.receive_some()
             ):
-                self._told += data
+                self._received += data
 
 
 @contextlib.asynccontextmanager

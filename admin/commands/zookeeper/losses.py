@@ -23,7 +23,7 @@ class Loss:
     text: str
 
 
-def some(paths: Collection[str], noun: str) -> str:
+def summarize_paths(paths: Collection[str], noun: str) -> str:
     """Counts the paths and names the first, as in `2 znodes (first /a)`."""
     return (
         f"{plural(len(paths), noun)} ({'first ' if len(paths) > 1 else ''}{printable(shortened(min(paths)))})"
@@ -111,4 +111,4 @@ def _loss(
     if paths is None:
         yield Loss(kind, None, unknown)
     elif paths:
-        yield Loss(kind, len(paths), text.format(some(paths, noun)))
+        yield Loss(kind, len(paths), text.format(summarize_paths(paths, noun)))

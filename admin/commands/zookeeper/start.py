@@ -14,7 +14,7 @@ from quorate.admin.cli.make_command import offline_command
 from quorate.admin.cli.output import Printer
 from quorate.admin.cli.serving import StopAtEof, serve
 from quorate.admin.errors import WrongUsage
-from quorate.admin.logs import LogForm, configure_process_logs
+from quorate.admin.logs import LogFormat, configure_process_logs
 from quorate.admin.text.wording import plural
 from quorate.ensemble.config.image_variables import unused_image_variables
 from quorate.ensemble.config.jvm_flags import unused_jvm_flags
@@ -71,8 +71,8 @@ def start(
         ),
     ] = None,
     log_format: Annotated[
-        LogForm, typer.Option("--log-format", help="Format of the log on stderr.")
-    ] = LogForm.CONSOLE,
+        LogFormat, typer.Option("--log-format", help="Format of the log on stderr.")
+    ] = LogFormat.CONSOLE,
     stop_at_eof: StopAtEof = False,
 ) -> None:
     """Runs a member of an ensemble, or a standalone server.

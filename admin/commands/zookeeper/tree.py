@@ -13,11 +13,18 @@ import typer
 
 from quorate.admin.cli.make_command import make_command
 from quorate.admin.cli.options import CommandConfigOption, OutputOption
-from quorate.admin.cli.output import Form, Printer, warn
+from quorate.admin.cli.output import OutputFormat, Printer, warn
 from quorate.admin.cli.running_note import note_running
 from quorate.admin.cli.zookeeper_option import ZooKeeperOption
 from quorate.admin.client.zookeeper_settings import check_hosts, load_zookeeper_settings
-from quorate.admin.commands.zookeeper.losses import BACKUP, Loss, dump_losses, load_losses, masked_acls, some
+from quorate.admin.commands.zookeeper.losses import (
+    BACKUP,
+    Loss,
+    dump_losses,
+    load_losses,
+    masked_acls,
+    summarize_paths,
+)
 from quorate.admin.directories.member_log import read_state
 from quorate.admin.directories.zookeeper_trees import read_dump_file
 from quorate.admin.errors import Refused, WrongUsage
@@ -71,7 +78,7 @@ _DirectoryOption = Annotated[
 ]
 _OPTIONS: Final[tuple[tuple[str, Any, Any], ...]] = (
     ("zookeeper", ZooKeeperOption, None),
-    ("output", OutputOption, Form.TABLE),
+    ("output", OutputOption, OutputFormat.TABLE),
     ("timeout", ConnectTimeoutOption, None),
     ("command_config", CommandConfigOption, None),
 )
@@ -197,7 +204,7 @@ async def dump(
         )
     if contents.unreadable and not (skip_unreadable and contents.tree):
         raise Refused(
-            f"This client may not read {some(contents.unreadable, 'znode')}.",
+            f"This client may not read {summarize_paths(contents.unreadable, 'znode')}.",
             why="ZooKeeper responded NO_AUTH",
             remedy="set credentials (quorate.zookeeper.digest or .sasl) in the file of --command-config"
             + (", or add --skip-unreadable" if contents.tree else ""),
@@ -289,7 +296,7 @@ def _check_has_acls(contents: Dump, file: pathlib.Path) -> None:
             where=str(file),
             why="it was written with --no-acls, or by an earlier release"
             if contents.acls is None
-            else f"the server hid the digest ids of {some(masked_acls(contents), 'znode')}",
+            else f"the server hid the digest ids of {summarize_paths(masked_acls(contents), 'znode')}",
             remedy="dump again, as a client with the permission ADMIN or with --directory; or omit --acls",
         )
 

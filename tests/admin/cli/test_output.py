@@ -4,7 +4,7 @@ import io
 import json
 import sys
 
-from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.text.table import Table
 from quorate.admin.text.wording import plural
 
@@ -21,7 +21,7 @@ def test_columns_are_as_wide_as_their_widest_cell_and_nothing_is_cut():
 
 def test_json_output_prints_only_the_document(monkeypatch):
     monkeypatch.setattr(sys, "stdout", out := io.StringIO())
-    printer = Printer(Form.JSON)
+    printer = Printer(OutputFormat.JSON)
 
     printer.show({"topics": [{"name": "größe"}]}, "for people", Table(("A",), [("b",)]))
 
@@ -32,14 +32,14 @@ def test_json_output_prints_only_the_document(monkeypatch):
 def test_table_output_prints_only_text_and_tables(monkeypatch):
     monkeypatch.setattr(sys, "stdout", out := io.StringIO())
 
-    Printer(Form.TABLE).show({"n": 1}, "first", Table(("A",), []), Table(("B",), [("[x]",)]))
+    Printer(OutputFormat.TABLE).show({"n": 1}, "first", Table(("A",), []), Table(("B",), [("[x]",)]))
 
     assert out.getvalue() == "first\nB\n[x]\n"
 
 
 def test_json_line_output_prints_one_document_per_line(monkeypatch):
     monkeypatch.setattr(sys, "stdout", out := io.StringIO())
-    printer = Printer(Form.JSON)
+    printer = Printer(OutputFormat.JSON)
 
     printer.line({"n": 1}, "one")
     printer.line({"n": 2}, "two")
@@ -50,7 +50,7 @@ def test_json_line_output_prints_one_document_per_line(monkeypatch):
 def test_progress_is_silent_in_a_pipe(monkeypatch):
     monkeypatch.setattr(sys, "stderr", err := io.StringIO())
 
-    with Printer(Form.TABLE).progress("Reading", 10) as result:
+    with Printer(OutputFormat.TABLE).progress("Reading", 10) as result:
         result(5)
 
     assert err.getvalue() == ""

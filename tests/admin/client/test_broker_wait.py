@@ -4,7 +4,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.client.broker_wait import Look, look_at, replica_obstacles, wait_until_stable
+from quorate.admin.client.broker_wait import Observation, observe_broker, replica_obstacles, wait_until_stable
 from quorate.metadata.network.cluster_client import NoResponse
 from quorate.metadata.network.failures import Failure, FailureKind
 from quorate.metadata.protocol.cluster import (
@@ -35,7 +35,7 @@ def test_a_partition_needs_a_leader_and_its_established_replicas(leader, isr, ad
 @pytest.mark.parametrize(("wait_s", "ended", "obstacles"), [(60, 25, []), (10, 10, ["down"])])
 async def test_a_broker_that_is_about_to_stop_does_not_end_the_wait(autojump_clock, wait_s, ended, obstacles):
     async def look():
-        return Look(["down"] if 3 <= trio.current_time() < 20 else [])
+        return Observation(["down"] if 3 <= trio.current_time() < 20 else [])
 
     reports = []
     seen = await wait_until_stable(look, reports.append, wait_s=wait_s, stable_s=5)
@@ -56,9 +56,9 @@ class WaitedCluster(LaggingCluster):
         brokers = tuple(MetadataResponseBroker(node_id=id, host="broker", port=id) for id in (1, 2, 3000))
         return attrs.evolve(response, brokers=brokers)
 
-    async def ask_each(self, nodes, request_for):
+    async def call_each(self, nodes, request_for):
         failure = Failure(kind=FailureKind.AUTHENTICATION_FAILED, written=False, text="wrong password")
-        return await super().ask_each(nodes, request_for) | dict.fromkeys(self.rejecting, failure)
+        return await super().call_each(nodes, request_for) | dict.fromkeys(self.rejecting, failure)
 
 
 @pytest.fixture
@@ -71,13 +71,13 @@ def cluster(tmp_path):
 
 
 async def test_the_wait_for_an_unknown_broker_lists_the_unfenced_ones(cluster):
-    assert (await look_at(cluster, 9)).obstacles == [
+    assert (await observe_broker(cluster, 9)).obstacles == [
         "broker 9 is fenced or not registered (unfenced brokers: 1, 2)"
     ]
 
 
 async def test_the_wait_names_another_broker_that_is_down(cluster):
-    assert (await look_at(cluster, 1)).obstacles == [
+    assert (await observe_broker(cluster, 1)).obstacles == [
         "broker 3 is not in sync in 1 partition (a-0)",
         "broker 3 is fenced or not registered",
     ]
@@ -85,7 +85,10 @@ async def test_the_wait_names_another_broker_that_is_down(cluster):
 
 async def test_a_failed_login_ends_the_wait_only_if_it_fails_at_all_brokers(cluster):
     cluster.rejecting = (1,)
-    assert "broker 1 does not respond at broker:1: wrong password" in (await look_at(cluster, 1)).obstacles
+    assert (
+        "broker 1 does not respond at broker:1: wrong password"
+        in (await observe_broker(cluster, 1)).obstacles
+    )
     cluster.rejecting = (1, 2)
     with pytest.raises(NoResponse, match="wrong password"):
-        await look_at(cluster, 1)
+        await observe_broker(cluster, 1)

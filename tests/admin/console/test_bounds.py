@@ -11,7 +11,7 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.console import history_views, state_views
 from quorate.admin.console.history import History
 from quorate.admin.console.query import Query
@@ -178,7 +178,7 @@ async def test_a_fetched_snapshot_is_decoded_outside_the_event_loop(log, monkeyp
     monkeypatch.setattr(
         log_leader, "decode_batches", lambda data: threads.append(threading.current_thread()) or decode(data)
     )
-    session = types.SimpleNamespace(reporter=Printer(Form.JSON))
+    session = types.SimpleNamespace(reporter=Printer(OutputFormat.JSON))
     leader = log_leader.Leader(
         session=session,
         address=None,

@@ -81,14 +81,14 @@ async def test_only_the_confirmed_comparison_is_acted_on(cluster, autojump_clock
 
 @pytest.mark.parametrize(("allowing_port", "chosen_port"), [(1, 1), (2, 2), (None, 1)])
 async def test_a_listener_that_denies_the_topic_is_only_a_fallback(cluster, allowing_port, chosen_port):
-    async def ask_each(nodes, request_for):
+    async def call_each(nodes, request_for):
         cluster.logs[1] = (137, 0) if nodes[1].port == allowing_port else ErrorCode.topic_authorization_failed
-        return await cluster.ask_each(nodes, request_for)
+        return await cluster.call_each(nodes, request_for)
 
     listeners = [SimpleNamespace(host="broker", port=port) for port in (1, 2, 3)]
     broker = SimpleNamespace(id=1, fenced=False, listeners=listeners)
     image = SimpleNamespace(cluster=SimpleNamespace(brokers={1: broker}))
-    session = SimpleNamespace(ask_each=ask_each)
+    session = SimpleNamespace(call_each=call_each)
 
     chosen = await former_isr_election._usable_listeners(session, image, {("t", 0): (1,)})
 

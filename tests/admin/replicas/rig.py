@@ -199,7 +199,7 @@ class LaggingCluster:
             cluster_id="cluster", error_code=ErrorCode.mismatched_endpoint_type
         )
 
-    async def ask_each(
+    async def call_each(
         self, nodes: Mapping[int, Address], request_for: Callable[[int], Any]
     ) -> dict[int, Any]:
         return {id: await self._ask(id, request_for(id)) for id in nodes}

@@ -4,9 +4,9 @@ import itertools
 
 import pytest
 
-from quorate.admin.client.broker_wait import Look
+from quorate.admin.client.broker_wait import Observation
 from quorate.admin.client.partitions import read_partitions
-from quorate.admin.client.reach import of_election
+from quorate.admin.client.reach import election_impact
 from quorate.admin.commands.brokers.wait import return_leaderships
 from quorate.admin.commands.partitions.longest_log import elect_longest_logs
 from quorate.admin.errors import Refused
@@ -91,7 +91,7 @@ async def test_an_unknown_partition_is_explained(cluster):
 
 
 async def test_a_plain_unclean_election_points_to_the_longest_log(cluster):
-    assert (await of_election(cluster, [("a", 0)], is_unclean=True)).targets == [
+    assert (await election_impact(cluster, [("a", 0)], is_unclean=True)).targets == [
         "elect the first running replica of partition a-0, however short its log (see --longest-log)"
     ]
 
@@ -160,7 +160,7 @@ async def test_a_comparison_covers_only_the_candidates_of_any_number_of_partitio
 async def test_wait_elects_only_the_awaited_broker_where_it_is_preferred_and_in_sync(cluster):
     cluster.state.add_topic("b", [2, 4], [3, 2, 4], [4, 2], leader=4)
     cluster.state.add_topic("adding", [2, 4], leader=4, isr=(4,), adding_replicas=(2,))
-    seen = Look([], await read_partitions(cluster))
+    seen = Observation([], await read_partitions(cluster))
     assert await return_leaderships(cluster, 2, seen) == ([("b", 0)], [])
     assert [cluster.state.partition("b", index).leader for index in range(3)] == [2, 4, 4]
 

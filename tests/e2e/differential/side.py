@@ -7,7 +7,7 @@ from uuid import UUID
 
 import trio
 
-from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.client.session import Session
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.ports import LOOPBACK
@@ -137,7 +137,7 @@ async def side_of(controller: OurController | KafkaController) -> AsyncIterator[
             client_id=CLIENT_ID,
             security=Plaintext(),
             client=client,
-            reporter=Printer(form=Form.TABLE),
+            reporter=Printer(form=OutputFormat.TABLE),
         )
         side = Side(controller, session)
         try:

@@ -8,7 +8,7 @@ import attrs
 import pytest
 import trio
 
-from quorate.admin.cli.output import Form, Printer
+from quorate.admin.cli.output import OutputFormat, Printer
 from quorate.admin.cli.tree_command import load_tree_from_options
 from quorate.admin.errors import Refused
 from quorate.metadata.zookeeper.acls import OPEN, READ_ONLY, Acl
@@ -100,7 +100,7 @@ def test_a_migration_learns_what_a_dump_has_missed(tmp_path: pathlib.Path) -> No
 
     def changed(**missed: tuple[str, ...]) -> tuple[str, ...]:
         (tmp_path / "dump").write_text("\n".join(dump_lines(attrs.evolve(dump_with(znode("/")), **missed))))
-        return trio.run(load_tree_from_options, Printer(Form.JSON), options).changed_znodes
+        return trio.run(load_tree_from_options, Printer(OutputFormat.JSON), options).changed_znodes
 
     assert changed(changed=("/brokers/ids", "/brokers2"), unreadable=("/solr",)) == ("/brokers/ids",)
     with pytest.raises(Refused, match="lacks some of Kafka's znodes"):

@@ -123,7 +123,7 @@ def convert(
         raise WrongUsage("No ZooKeeper given.", remedy="add --zookeeper with the brokers' zookeeper.connect")
     check_hosts(zookeeper)
     voters, broker_inventories = _controllers(controllers), [read_inventory(path) for path in inventories]
-    files = _files(configs or (), zookeeper_config, broker_inventories)
+    files = _read_broker_configs(configs or (), zookeeper_config, broker_inventories)
     order = Order(
         target=target,
         controllers_of=controllers_of,
@@ -192,7 +192,7 @@ def _secrets(
     return secrets
 
 
-def _files(
+def _read_broker_configs(
     paths: Sequence[pathlib.Path], zookeeper_config: pathlib.Path | None, inventories: Sequence[Inventory]
 ) -> Mapping[pathlib.Path, Mapping[str, str]]:
     files = {path: log_dirs.read_settings(path) for path in paths}

@@ -78,7 +78,7 @@ def repair(
         sets_aside_new_messages=sets_aside_new_messages,
     )
     result = repair_brokers(request, dry_run=dry_run, progress=printer.progress)
-    next_step = "run this command without --dry-run" if dry_run else _following(result, request)
+    next_step = "run this command without --dry-run" if dry_run else _next_step(result, request)
     document = {
         "dry_run": dry_run,
         "brokers": [_document(broker, request) for broker in result.brokers],
@@ -97,7 +97,7 @@ def repair(
     )
 
 
-def _following(result: Repair, request: RepairRequest) -> str:
+def _next_step(result: Repair, request: RepairRequest) -> str:
     if not result.waits_for:
         return "run `prepare` for each broker that is not prepared. Then start the brokers, and verify"
     from_snapshot = (

@@ -47,7 +47,7 @@ def revert_disks(
         return ensemble.ask(_UNREPORTED, work)
 
     reversal = revert_broker(config, release, ask=ask, dry_run=dry_run, progress=printer.progress)
-    next_step = _following(reversal, config, dry_run)
+    next_step = _next_step(reversal, config, dry_run)
     document = {
         "broker": reversal.broker_id,
         "dry_run": dry_run,
@@ -67,7 +67,7 @@ def revert_disks(
     )
 
 
-def _following(reversal: Reversal, config: pathlib.Path, dry_run: bool) -> str:
+def _next_step(reversal: Reversal, config: pathlib.Path, dry_run: bool) -> str:
     start = f"start this broker with {shlex.quote(str(config))}"
     backup = " --backup FILE" if reversal.after_start else ""
     other_step = f"`quorate migrate offline revert --zookeeper CONNECT --manifest FILE{backup}`"

@@ -37,14 +37,14 @@ from quorate.admin.text.wording import plural
 from quorate.controller.migration.checks import Outcome
 from quorate.library.cluster.node_client import RequestOptions
 
-_IN_TEXT: Final = 10
-_IN_JSON: Final = 1000
+_MAX_IN_TEXT: Final = 10
+_MAX_IN_JSON: Final = 1000
 _POLL_S: Final = 0.5
 _UNSEEN: Final = (
     f"{UNSEEN}; passwords, secrets, keys of plugins and values from config providers; keys given with --set or "
     "--accept; further super users"
 )
-_MEND: Final = (
+_GENERAL_REMEDY: Final = (
     "Fix the differences, and verify again; --accept KEY allows a change, and `quorate migrate offline revert` "
     "rolls the migration back"
 )
@@ -105,8 +105,8 @@ async def verify(
     """
     manifest = read_manifest(manifest_path)
     reported = _reported_strays(manifest, [*(inventories or ()), *(more or ())])
-    controller_options = _ways_to_controllers(session, controller_config)
-    placement = await _started(session, manifest, wait)
+    controller_options = _controller_request_options(session, controller_config)
+    placement = await _wait_until_serving(session, manifest, wait)
     with session.printer.progress("Reading configs, ACLs, users and quotas"):
         settings = await observe_settings(session, manifest, placement)
         controllers = await observe_controllers(session, manifest, controller_options)
@@ -129,7 +129,7 @@ async def verify(
             steps.append(_REPAIR)
         if risks_messages(failed):
             steps.append(_UNDELETE)
-        remedy = "\n".join(steps or [_MEND]).format(manifest=shlex.quote(str(manifest_path)))
+        remedy = "\n".join(steps or [_GENERAL_REMEDY]).format(manifest=shlex.quote(str(manifest_path)))
         raise Unhealthy(
             f"{plural(len(failed), 'check')} failed.",
             why=failed[0].differences[0],
@@ -137,14 +137,14 @@ async def verify(
         )
 
 
-def _ways_to_controllers(session: CommandSession, config: pathlib.Path | None) -> list[RequestOptions]:
+def _controller_request_options(session: CommandSession, config: pathlib.Path | None) -> list[RequestOptions]:
     options = session.request_options
     if config is not None:
         return [attrs.evolve(options, security=credentials_from(config))]
     return [options, attrs.evolve(options, security=None)]
 
 
-async def _started(session: CommandSession, manifest: Manifest, wait_s: int) -> Placement:
+async def _wait_until_serving(session: CommandSession, manifest: Manifest, wait_s: int) -> Placement:
     """Polls the cluster until it serves the manifest's partitions or `wait_s` ends. Returns the last observation."""
     deadline = trio.current_time() + wait_s
     total = sum(len(topic.partitions) for topic in manifest.topics.values())
@@ -193,7 +193,7 @@ def _document(finding: CheckSummary) -> dict[str, Any]:
         "outcome": finding.outcome.value,
         "compared": finding.compared,
         "different": len(finding.differences),
-        "differences": list(finding.differences[:_IN_JSON]),
+        "differences": list(finding.differences[:_MAX_IN_JSON]),
         "not_checked": finding.unchecked or None,
     }
 
@@ -208,9 +208,9 @@ def _lines(
     )
     yield ""
     for finding in checks:
-        yield from (f"{finding.about}: {difference}" for difference in finding.differences[:_IN_TEXT])
-        if len(finding.differences) > _IN_TEXT:
-            yield f"{finding.about}: … and {len(finding.differences) - _IN_TEXT:,} more"
+        yield from (f"{finding.about}: {difference}" for difference in finding.differences[:_MAX_IN_TEXT])
+        if len(finding.differences) > _MAX_IN_TEXT:
+            yield f"{finding.about}: … and {len(finding.differences) - _MAX_IN_TEXT:,} more"
         if finding.unchecked:
             yield f"{finding.about}, not checked: {finding.unchecked}"
     yield f"Never checked: {_UNSEEN}."
