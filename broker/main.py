@@ -231,7 +231,7 @@ class _Broker:
 
     def _last_controller_results(self) -> str:
         bootstrap = (Address(endpoint.host, endpoint.port) for endpoint in self._config.bootstrap_endpoints)
-        results = dict.fromkeys(bootstrap, "has not responded yet") | self._parts.links.last_said()
+        results = dict.fromkeys(bootstrap, "has not responded yet") | self._parts.links.last_outcomes()
         lines = [f"{address}: {result}" for address, result in results.items()]
         return "\n".join(["the last result from each controller:", *lines])
 

@@ -81,8 +81,8 @@ class Succession:
         self._compare(Generation(request.cluster_id or "", request.successor_epoch), host)
 
     def _check_not_replaced(self) -> None:
-        if self._met.by_place:
-            address, successor = min(self._met.by_place.items())
+        if self._met.by_address:
+            address, successor = min(self._met.by_address.items())
             raise Replaced(f"it has met the successor {successor} at {address}")
 
     def _compare(self, other: Generation, address: str) -> None:

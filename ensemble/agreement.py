@@ -341,18 +341,18 @@ class Rivals:
     @property
     def met_successor_id(self) -> str:
         """The cluster id of a successor that has answered this member itself. It is empty if none has."""
-        return min(self._successors.by_place.values(), default="")
+        return min(self._successors.by_address.values(), default="")
 
     @property
     def stands_down(self) -> bool:
         """Tells whether a successor exists or may exist: a peer that was not asked yet may belong to one."""
-        return bool(self._unasked or self._successors.by_place or self._reported_successors)
+        return bool(self._unasked or self._successors.by_address or self._reported_successors)
 
     @property
     def why_replaced(self) -> str | None:
         """The explanation for the operator if this member knows of a successor, and otherwise None."""
-        if self._successors.by_place:
-            server_key, successor = min(self._successors.by_place.items())
+        if self._successors.by_address:
+            server_key, successor = min(self._successors.by_address.items())
             witness = f"which has answered at {server_key}"
         elif self._reported_successors:
             peer, successor = min(self._reported_successors.items())

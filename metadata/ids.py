@@ -49,7 +49,7 @@ LOST_DIRECTORY: Final = uuid.UUID(int=2)
 _BASE64_DIGIT_BITS: Final = 6
 _BASE64_DASH: Final = 62
 """The value of "-" in url-safe base64 (RFC 4648, 5)."""
-_UUIDS_KEPT: Final = 1_024
+_UUID_CACHE_SIZE: Final = 1_024
 """The size of the UUID cache. It is small because ids of deleted topics stay in it and pin the memory around them."""
 _UUID_TEXT: Final = re.compile(r"[A-Za-z0-9_-]{22}")
 _MAX_CLUSTER_ID_LENGTH: Final = 1000
@@ -173,7 +173,7 @@ def split_quorum_name(quorum: str) -> tuple[str, str | None]:
     return (cluster_id, recovery) if cluster_id and is_uuid_text(recovery) else (quorum, None)
 
 
-@lru_cache(_UUIDS_KEPT)
+@lru_cache(_UUID_CACHE_SIZE)
 def uuid_from_bytes(raw: bytes) -> uuid.UUID:
     """The UUID of 16 bytes. It is cached, because directory and topic ids repeat and creating a UUID is slow."""
     return uuid.UUID(bytes=raw)

@@ -461,12 +461,12 @@ def descendants(mark: str, spared: Collection[int] = ()) -> Iterator[Process]:
     The fallback asks ps(1). Without `adopt_orphans`, it takes a process for a child if its environment shows `mark`.
     """
     if _has_proc():
-        return _below(_newest_first(), _proc_entry, spared)
+        return _descendants_among(_newest_first(), _proc_entry, spared)
     table = _ps_entries(os.fsencode(mark))
-    return _below(sorted(table, reverse=True), table.get, spared)
+    return _descendants_among(sorted(table, reverse=True), table.get, spared)
 
 
-def _below(
+def _descendants_among(
     pids: Iterable[int], entry_of: Callable[[int], _Entry | None], spared: Collection[int]
 ) -> Iterator[Process]:
     own_pid = os.getpid()

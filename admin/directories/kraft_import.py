@@ -42,7 +42,7 @@ from quorate.metadata.records import (
     features,
 )
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.batching import cut_if_too_large, sealed
+from quorate.metadata.records.batching import sealed, split_if_too_large
 from quorate.metadata.records.features import METADATA_VERSION, SUPPORTED, describe_level
 from quorate.metadata.records.kafka_format import KafkaBatch
 from quorate.metadata.server.kafka_controllers.snapshots import header_from_kafka
@@ -282,7 +282,7 @@ def opening_batches(
 def _sealed(batches: Iterable[KafkaBatch]) -> Iterator[RecordBatch]:
     """Converts Kafka batches to Quorate's format at the same offsets, and splits those that exceed its limits."""
     for batch in batches:
-        parts = cut_if_too_large(batch.records)
+        parts = split_if_too_large(batch.records)
         yield from sealed(
             parts, batch.base_offset, batch.epoch, batch.append_time_ms, is_control=batch.is_control
         )

@@ -16,7 +16,7 @@ from quorate.metadata.raft.log.files import File, RealFiles, read_whole
 from quorate.metadata.raft.log.identity import MetaProperties, locked_by, read_meta
 from quorate.metadata.raft.log.layout import BOOTSTRAP, FLUSHED, segment_base, unpack_mark
 from quorate.metadata.raft.log.quorum_state_file import QuorumStateFile, check_against_log
-from quorate.metadata.raft.log.scan import Stop, prefixes_behind, scan
+from quorate.metadata.raft.log.scan import Stop, prefixes_from, scan
 from quorate.metadata.raft.log.snapshot_files import SnapshotReader, read_batches
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
 from quorate.metadata.server.snapshot_formats import in_format_1
@@ -52,7 +52,7 @@ def surviving_pieces(path: pathlib.Path) -> Iterator[Piece | UnreadableTail]:
 
 def _prefixes(path: pathlib.Path, position: int) -> Iterator[tuple[int, Offset]]:
     with contextlib.closing(_FILES.open(path, "read")) as file:
-        yield from prefixes_behind(file, segment_base(path.name) or Offset(0), position, file.size())
+        yield from prefixes_from(file, segment_base(path.name) or Offset(0), position, file.size())
 
 
 def flushed_to(directory: pathlib.Path) -> Offset:

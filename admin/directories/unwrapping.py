@@ -21,9 +21,9 @@ from quorate.metadata.ids import Offset, OffsetAndEpoch
 from quorate.metadata.raft.log.files import File, Files, failing_storage, write_fully
 from quorate.metadata.raft.log.layout import TEMPORARY_SUFFIX, pack_prefix, segment_base, snapshot_name
 from quorate.metadata.raft.log.recovery import RecoveryReport, recover, survey
-from quorate.metadata.raft.log.scan import Found, scan
+from quorate.metadata.raft.log.scan import ScannedBatch, scan
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.batching import cut_if_too_large, sealed
+from quorate.metadata.records.batching import sealed, split_if_too_large
 from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.server.snapshot_formats import unwrapped
 
@@ -96,10 +96,10 @@ def _unwrap_segment(files: Files, path: pathlib.Path, base: Offset) -> None:
     files.sync_directory(path.parent)
 
 
-def _stored(file: File, base: Offset) -> Iterator[Found]:
+def _stored(file: File, base: Offset) -> Iterator[ScannedBatch]:
     """Yields a segment's batches. Safety rule: it never ends early, or the copy would lack the rest."""
     for stored in scan(file, base, 0, file.size()):
-        if isinstance(stored, Found):
+        if isinstance(stored, ScannedBatch):
             yield stored
         elif stored.bad is not None:
             raise Refused(
@@ -110,7 +110,7 @@ def _stored(file: File, base: Offset) -> Iterator[Found]:
 def _in_format_1(batch: RecordBatch) -> list[RecordBatch]:
     if not batch.wraps_kafka_batch:
         return [batch]
-    parts = cut_if_too_large(batch.records())
+    parts = split_if_too_large(batch.records())
     return list(
         sealed(parts, batch.base_offset, batch.epoch, batch.append_time_ms, is_control=batch.is_control)
     )

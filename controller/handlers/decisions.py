@@ -69,7 +69,7 @@ from quorate.metadata.image.layout import (
     FlatChange,
 )
 from quorate.metadata.image.partition import PartitionRegistration
-from quorate.metadata.image.patterns import FREE, NOBODY, Numbers, Pattern, Picker, picker
+from quorate.metadata.image.patterns import FREE, NO_OTHER_BROKERS, Numbers, Pattern, Picker, picker
 from quorate.metadata.image.runs import flat_change, in_runs
 from quorate.metadata.image.table import BROKER_BYTES, NO_ROW, PAGE_ROWS, Page
 from quorate.metadata.image.topics import TopicImage
@@ -306,7 +306,7 @@ class Decisions:
             return None
         start = page.starts[slot]
         members = pattern.read_replicas(page.brokers, BROKER_BYTES * start) + pattern.others
-        if pattern.others != NOBODY or len(set(members)) < len(members):
+        if pattern.others != NO_OTHER_BROKERS or len(set(members)) < len(members):
             return self._decide_afresh(page, slot, isr)  # positions and roles do not describe it fully
 
         topic_id = page.topic_ids[slot]

@@ -17,7 +17,7 @@ from quorate.metadata.raft.core.log_interface import (
     LogUse,
     SnapshotWriter,
     StorageFailed,
-    nothing_more,
+    no_callback,
 )
 from quorate.metadata.raft.log.history import LogHistory
 from quorate.metadata.raft.log.memory import MemoryLog
@@ -33,7 +33,7 @@ class SimLog(MemoryLog):
         super().__init__()
         self.full = False
         self.segment_bytes = segment_bytes
-        self.before_append: Callable[[], None] = nothing_more
+        self.before_append: Callable[[], None] = no_callback
         self.before_snapshot_batch: Callable[[RecordBatch], None] = lambda batch: None
         self._before_start: list[RecordBatch] = []
         """Batches below the log start that share a segment with later ones, and so are still on disk."""
@@ -87,7 +87,7 @@ class SimLog(MemoryLog):
         if not self._before_start:
             return
         batches, flushed_end = [*self._before_start, *self._batches.batches], self.flushed_end
-        snapshots = self._history.held_snapshots
+        snapshots = self._history.stored_snapshots
         self._history = LogHistory()
         self._restart_at(batches[0].base_offset)
         MemoryLog.append(self, batches, batches[0].base_offset)

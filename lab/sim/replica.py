@@ -26,7 +26,7 @@ from quorate.metadata.raft.core.effects import Flush, ReadResult, SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import Event, LogFlushed, Proposed
 from quorate.metadata.raft.core.log_interface import StorageFailed
-from quorate.metadata.raft.disk.free_space import NoRoom
+from quorate.metadata.raft.disk.free_space import InsufficientDiskSpace
 from quorate.metadata.raft.replica import Replica
 from quorate.metadata.raft.retention import RetentionLimits
 from quorate.metadata.raft.snapshot_writer import SnapshotSchedule, SnapshotWrite
@@ -368,7 +368,7 @@ class SimReplica(Replica):
                     self.after(self._rng.randint(0, 60), partial(self._continue_snapshot, write, steps))
                     return
             write.finish()
-        except (StorageFailed, NoRoom) as failure:  # any other error fails the seed
+        except (StorageFailed, InsufficientDiskSpace) as failure:  # any other error fails the seed
             error = failure
         write.close()
         self._process.marks["snapshot created" if error is None else "snapshot fails"] += 1

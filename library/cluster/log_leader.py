@@ -251,6 +251,6 @@ def _from_kafka(response: wire.FetchResponse) -> raft.FetchResponse:
     partition = response.responses[0].partitions[0]
     topic = attrs.evolve(response.responses[0], partitions=(attrs.evolve(partition, records=b""),))
     result = cast(raft.FetchResponse, response_from_wire(attrs.evolve(response, responses=(topic,)), ""))
-    batches = kafka_format.read_batches(partition.records or b"", may_be_cut=True)
+    batches = kafka_format.read_batches(partition.records or b"", may_be_truncated=True)
     committed = tuple(batch for batch in batches if batch.end_offset <= partition.high_watermark)
     return attrs.evolve(result, batches=committed, recovery_id=None)

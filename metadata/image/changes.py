@@ -82,7 +82,7 @@ class Changes:
 
 def difference(before: MetadataImage, after: MetadataImage) -> Changes:
     """Returns the changes from one image to the other. Each part is sorted, topics by name."""
-    created, deleted, changed = _topics(before.topics, after.topics)
+    created, deleted, changed = _topic_changes(before.topics, after.topics)
     return Changes(
         created_topics=created,
         deleted_topics=deleted,
@@ -117,10 +117,10 @@ def _changed_entries(before: Map[K, V], after: Map[K, V]) -> dict[K, V | None]:
     removed: dict[K, V | None] = {key: None for key in before if key not in after}
     changes = removed | {key: value for key, value in after.items() if before.get(key) != value}
     # The order of string keys differs between processes, and publishers act in the given order.
-    return {key: changes[key] for key in sorted(changes, key=_any_order)}
+    return {key: changes[key] for key in sorted(changes, key=_sort_key)}
 
 
-def _any_order(key: Any) -> Any:
+def _sort_key(key: Any) -> Any:
     """Hides from the type checkers that a `Hashable` need not be sortable. All keys of an image are."""
     return key
 
@@ -134,12 +134,12 @@ def _changed_inner_entries(
     return {key: changes for key, changes in pairs if changes}
 
 
-_Topics = tuple[
+_TopicChanges = tuple[
     dict[uuid.UUID, str], dict[uuid.UUID, TopicImage], dict[uuid.UUID, Mapping[int, PartitionRegistration]]
 ]
 
 
-def _topics(before: TopicsImage, after: TopicsImage) -> _Topics:
+def _topic_changes(before: TopicsImage, after: TopicsImage) -> _TopicChanges:
     """Returns the created, the deleted and the changed topics. An id with a new name counts as deleted and created."""
     if before is after:
         return {}, {}, {}
@@ -149,14 +149,14 @@ def _topics(before: TopicsImage, after: TopicsImage) -> _Topics:
         earlier = before.by_id(topic.id)
         if earlier is None or earlier.name != topic.name:
             created[topic.id] = topic.name
-            changed[topic.id] = Deferred(partial(_partitions, None, topic))
+            changed[topic.id] = Deferred(partial(_changed_partitions, None, topic))
         elif earlier != topic:
-            changed[topic.id] = Deferred(partial(_partitions, earlier, topic))
+            changed[topic.id] = Deferred(partial(_changed_partitions, earlier, topic))
     deleted = (topic for topic in before if topic.id in created or after.by_id(topic.id) is None)
     return created, {topic.id: topic for topic in deleted}, changed
 
 
-def _partitions(before: TopicImage | None, after: TopicImage) -> dict[int, PartitionRegistration]:
+def _changed_partitions(before: TopicImage | None, after: TopicImage) -> dict[int, PartitionRegistration]:
     if before is None:
         return dict(after.partitions())
     differing = ((index, after.partition(index)) for index in after.differences(before))

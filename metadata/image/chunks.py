@@ -36,7 +36,7 @@ from quorate.metadata.records.declare import MAX_STRING_BYTES
 CHUNKS_FORMAT: Final = 2
 CHUNK_SLOTS: Final = 64
 
-_WIDE: Final = 255
+_WIDE_ROW_MARKER: Final = 255
 _HEAD: Final = struct.Struct(">6Bbiii")
 _WIDE_HEAD: Final = struct.Struct(">x6Hbiii")
 _CHUNK_HEAD: Final = struct.Struct(">IH")
@@ -57,7 +57,7 @@ def chunk_contents(topic: TopicImage) -> Iterator[bytes]:
         yield b"".join([struct.pack(f">H{len(rows) + 1}I", len(rows), *offsets), *rows])
 
 
-class _RowForm(NamedTuple):
+class _RowLayout(NamedTuple):
     """What all rows with one pattern have in common."""
 
     head: bytes
@@ -71,7 +71,7 @@ def _pack_row(page: Page, slot: int) -> bytes:
     pattern = page.patterns[slot]
     start = page.starts[slot]
     members = pattern.read_replicas(page.brokers, BROKER_BYTES * start) + pattern.others
-    head, pack_numbers, pick_brokers = _row_form(pattern)
+    head, pack_numbers, pick_brokers = _row_layout(pattern)
     leader_epoch = page.epochs[2 * slot]
     partition_epoch = page.epochs[2 * slot + 1]
     numbers = pack_numbers(members[pattern.leader], leader_epoch, partition_epoch, *pick_brokers(members))
@@ -79,11 +79,13 @@ def _pack_row(page: Page, slot: int) -> bytes:
 
 
 @lru_cache(256)
-def _row_form(pattern: Pattern) -> _RowForm:
+def _row_layout(pattern: Pattern) -> _RowLayout:
     lists = (range(pattern.size), *pattern.positions.lists)
     counts = [*map(len, lists)]
-    packed_counts = bytes(counts) if max(counts) < _WIDE else struct.pack(">B6H", _WIDE, *counts)
-    return _RowForm(
+    packed_counts = (
+        bytes(counts) if max(counts) < _WIDE_ROW_MARKER else struct.pack(">B6H", _WIDE_ROW_MARKER, *counts)
+    )
+    return _RowLayout(
         head=packed_counts + bytes([pattern.positions.recovery]),
         pack_numbers=struct.Struct(f">{3 + sum(counts)}i").pack,
         pick_brokers=picker(tuple(chain(*lists))),
@@ -91,7 +93,7 @@ def _row_form(pattern: Pattern) -> _RowForm:
 
 
 def _unpack_row(key: bytes, index: int, row: bytes) -> FlatPartition:
-    head = _WIDE_HEAD if row[0] == _WIDE else _HEAD
+    head = _WIDE_HEAD if row[0] == _WIDE_ROW_MARKER else _HEAD
     *counts, recovery, leader, leader_epoch, partition_epoch = head.unpack_from(row)
     replicas_end, isr_end, removing_end, adding_end, eligible_end, broker_count = accumulate(counts)
     replica_count = replicas_end

@@ -75,7 +75,7 @@ class CommittedImage:
         self._transaction: _Transaction | None = None
         self._delta: MetadataDelta | None = None
         """The visible records that are not in `image` yet. `flush` applies them."""
-        self._reached: tuple[Batch, int] | None = None
+        self._last_visible: tuple[Batch, int] | None = None
         """The last visible offset that is not in the image yet, and its batch."""
         self._prepared: PendingBatch | None = None
         """The next batch, if `prepare` has replayed it."""
@@ -92,7 +92,7 @@ class CommittedImage:
         self._reader = TransactionReader()
         self._transaction = None
         self._delta = None
-        self._reached = None
+        self._last_visible = None
         self._prepared = None
 
     def prepare(self, batch: RecordBatch) -> Iterator[None]:
@@ -132,12 +132,12 @@ class CommittedImage:
             if replayed is None or replayed.batch is not batch:
                 replayed = own_batch(batch)
             if replayed is not None and not replayed.transactional:
-                yield from self._take_own(replayed)
+                yield from self._reuse_replayed(replayed)
             else:
                 yield from self._replay(batch)
         yield from self.flush()
 
-    def _take_own(self, replayed: PendingBatch) -> Iterator[CommittedStep]:
+    def _reuse_replayed(self, replayed: PendingBatch) -> Iterator[CommittedStep]:
         """Reuses the image of a batch that has already been replayed."""
         if self._transaction is None:
             yield from self.flush()
@@ -166,14 +166,14 @@ class CommittedImage:
         """
         if batch.is_control:
             if not self.transaction_open:
-                self._reached = batch, batch.end_offset - 1
+                self._last_visible = batch, batch.end_offset - 1
             return
         for part, first_offset, last_offset, part_records in self._reader.split(batch.base_offset, records):
             if part == "visible":
                 if self._delta is None:
                     self._delta = MetadataDelta(self.image)
                 self._delta.replay_all(part_records, first_offset)
-                self._reached = (batch, last_offset)
+                self._last_visible = (batch, last_offset)
                 self.has_data = True
             elif self._transaction is None:  # a transaction begins here
                 yield from self.flush()
@@ -192,16 +192,16 @@ class CommittedImage:
                 yield CommittedStep(self.image, tuple(ended.deltas))
             else:  # it is aborted
                 self._transaction = None
-                self._reached = (batch, last_offset)
+                self._last_visible = (batch, last_offset)
 
     def flush(self) -> Iterator[CommittedStep]:
         """Applies the pending visible records to `image`, and yields the resulting step."""
-        if self._reached is None:
+        if self._last_visible is None:
             return
         delta = self._delta if self._delta is not None else MetadataDelta(self.image)
-        self.image = delta.apply(_provenance(*self._reached))
+        self.image = delta.apply(_provenance(*self._last_visible))
         self._delta = None
-        self._reached = None
+        self._last_visible = None
         yield CommittedStep(self.image, (delta,))
 
 

@@ -18,7 +18,7 @@ BROKER: Final = 4
 Resource: TypeAlias = tuple[int, str]
 """The type and the name of a resource. The default of all brokers has the name ""."""
 
-_NONE: Final[Map[str, str]] = Map()
+_NO_CONFIGS: Final[Map[str, str]] = Map()
 
 
 @value_class
@@ -32,7 +32,7 @@ class ConfigsImage:
 
     def of(self, resource_type: int, name: str) -> Map[str, str]:
         """Returns the configs of one resource."""
-        return self._resources.get((resource_type, name), _NONE)
+        return self._resources.get((resource_type, name), _NO_CONFIGS)
 
     def resources(self) -> Iterator[tuple[Resource, Map[str, str]]]:
         """Yields each resource with its configs, sorted by type and name."""
@@ -77,7 +77,7 @@ class ConfigsDelta:
         removed = []
         added = []
         for resource, keys in self.changed.items():
-            before = resources.get(resource, _NONE)
+            before = resources.get(resource, _NO_CONFIGS)
             after = patched(before, keys)
             if after:
                 resources = resources.set(resource, after)

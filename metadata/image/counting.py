@@ -14,7 +14,7 @@ from typing import Final
 from quorate.metadata.image.patterns import Pattern, Trait, traits_of
 from quorate.metadata.records import NO_LEADER
 
-_RARE: Final = 40
+_RARE_BROKER_RATIO: Final = 40
 """A broker counts as rare if it holds fewer than one in this many replicas."""
 
 
@@ -70,7 +70,7 @@ def _count_bytes(values: bytes) -> dict[int, int]:
         rest = values.translate(None, delete=values[:1])
         count = len(values) - len(rest)
         counts[values[0]] = count
-        if count * _RARE < len(rest):
+        if count * _RARE_BROKER_RATIO < len(rest):
             return counts | Counter(rest)
         values = rest
     return counts

@@ -6,26 +6,26 @@ from typing import Final
 
 from quorate.metadata.image.table import Page, Span, Table, columns, in_pages, int_array
 
-GATHERED_AT_ONCE: Final = 2_048
+MAX_GATHERED_PAGE_SIZE: Final = 2_048
 """The maximum number of rows plus replicas in a new page, unless it has a single row."""
 
 
 def gathered(table: Table, row_lists: Iterable[Sequence[int]]) -> Iterator[Page]:
     """Yields new pages that contain the given rows, skipping NO_ROW."""
     spans: list[Span] = []
-    room = GATHERED_AT_ONCE
-    for size, span in _spans(table, _joined(row_lists)):
+    room = MAX_GATHERED_PAGE_SIZE
+    for size, span in _spans(table, _join_adjacent_ranges(row_lists)):
         if size > room and spans:
             yield _page_of(spans)
             spans = []
-            room = GATHERED_AT_ONCE
+            room = MAX_GATHERED_PAGE_SIZE
         spans.append(span)
         room -= size
     if spans:
         yield _page_of(spans)
 
 
-def _joined(row_lists: Iterable[Sequence[int]]) -> Iterator[Sequence[int]]:
+def _join_adjacent_ranges(row_lists: Iterable[Sequence[int]]) -> Iterator[Sequence[int]]:
     """Joins ranges that touch. After a snapshot was loaded, all topics lie side by side in the order of their names."""
     start = stop = 0
     for rows in row_lists:
@@ -47,7 +47,7 @@ def _spans(table: Table, row_lists: Iterable[Sequence[int]]) -> Iterator[tuple[i
         for page_number, begin, end in in_pages(rows):
             page = table.pages[page_number]
             size = end - begin + page.starts[end] - page.starts[begin]
-            if size <= GATHERED_AT_ONCE:
+            if size <= MAX_GATHERED_PAGE_SIZE:
                 yield size, (page, begin, end)
             else:
                 for slot in range(begin, end):

@@ -25,7 +25,7 @@ def check_state(topics: TopicsImage) -> None:
     for page in topics.table.pages:
         _check_columns(page)
         _check_starts(page)
-    _check_room(topics.table)
+    _check_free_space(topics.table)
     _check_topics(topics)
     _check_owners(topics)
     _check_counts(topics)
@@ -51,7 +51,7 @@ def _check_starts(page: Page) -> None:
         check(pattern is FREE or end - start == pattern.size, "a row is not as wide as its pattern")
 
 
-def _check_room(table: Table) -> None:
+def _check_free_space(table: Table) -> None:
     """Checks that empty pages are released and that exactly the full pages are marked as full.
 
     A page that is wrongly marked is never used again, and a full page without the mark overflows.

@@ -32,7 +32,7 @@ from quorate.metadata.varints import read_varint
 
 # Kafka writes a list as its length plus one, and then its items. It writes a tagged field as its tag, its size in
 # bytes, and its value. Lengths and sizes are varints, which a `Struct` can handle only while they take one byte.
-SHORT_LIST: Final = 31
+MAX_SHORT_LIST_LENGTH: Final = 31
 """The longest broker list whose size (125 bytes) fits in a one-byte varint."""
 EMPTY_LIST: Final = 1
 ISR_TAG: Final = 0
@@ -46,8 +46,8 @@ _IDS: Final = Struct(">3xi16s")
 """The partition index and the topic id, which follow the header in both types of record."""
 _ID_FIELDS: Final = 2
 _BROKER: Final = Struct(">i")
-_BROKER_LISTS: Final = [Struct(f">{length}i") for length in range(SHORT_LIST + 1)]
-_FEWEST_ALIKE: Final = 2
+_BROKER_LISTS: Final = [Struct(f">{length}i") for length in range(MAX_SHORT_LIST_LENGTH + 1)]
+_MIN_BULK_ENTRIES: Final = 2
 """The minimum number of entries to decode in bulk. `decode_flat` reads a single entry just as fast."""
 _UNCHANGED_LEADER: Final = -2
 _LIST_FIELDS: Final = {ISR_TAG: NEW_ISR, ELIGIBLE_TAG: NEW_ELIGIBLE, LAST_KNOWN_TAG: NEW_LAST_KNOWN}
@@ -99,7 +99,7 @@ def _decode_partition(value: bytes, version: int) -> Any:
     """Decodes a partition that has short lists, no reassignment and no tagged field."""
     replica_count = value[_IDS.size] - 1
     isr_count = value[_IDS.size + 1 + _BROKER.size * replica_count] - 1
-    if not 0 <= isr_count <= replica_count <= SHORT_LIST:
+    if not 0 <= isr_count <= replica_count <= MAX_SHORT_LIST_LENGTH:
         return None
     shape = _partition_shape(version, replica_count, isr_count)
     if shape.pattern.fullmatch(value) is None:
@@ -152,7 +152,9 @@ def _partition_shape(version: int, replica_count: int, isr_count: int) -> _Shape
     return _Shape(re.compile(pattern, re.DOTALL), layout, as_flat)
 
 
-def read_alike(model: FlatPartition, data: bytes, position: int, indexes: range) -> tuple[list[Flat], int]:
+def read_same_shape(
+    model: FlatPartition, data: bytes, position: int, indexes: range
+) -> tuple[list[Flat], int]:
     """Decodes the leading entries that have the shape of `model`. Returns them and the position after them.
 
     `model` is a result of `decode_flat`. The partitions of a topic mostly have one shape, so their entries have the
@@ -200,7 +202,7 @@ def _entry_shape(version: int, replica_count: int, isr_count: int, delta_bytes: 
         + shape.pattern.pattern
         + rb"\x00"  # the number of headers
     )
-    pattern = re.compile(b"(?:%b){%d,}" % (entry, _FEWEST_ALIKE), re.DOTALL)
+    pattern = re.compile(b"(?:%b){%d,}" % (entry, _MIN_BULK_ENTRIES), re.DOTALL)
     layout = Struct(f">{len(head)}x {shape.layout.format.removeprefix('>')} x")
     return _EntryShape(pattern, delta, layout, shape.as_flat)
 

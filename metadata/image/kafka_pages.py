@@ -4,7 +4,7 @@ Kafka writes each topic, and then its partitions from number 0 up. Its numbers h
 whose lists have the same lengths share a *layout*. One regular expression checks a run of their entries, and one
 `Struct` splits them into the bytes of the columns.
 
-This fast path must give the same image as `read_plainly`. That function decodes each stretch of a batch in
+This fast path must give the same image as `read_one_by_one`. That function decodes each stretch of a batch in
 which anything is unusual, so it alone reports errors. The shortcut is at least three times as fast.
 """
 
@@ -20,9 +20,9 @@ from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image import layout as fields
 from quorate.metadata.image.kafka_flats import decode_flat
 from quorate.metadata.image.layout import FlatPartition
-from quorate.metadata.image.packed import in_other_order
+from quorate.metadata.image.packed import swap_big_endian
 from quorate.metadata.image.partition import directories_for
-from quorate.metadata.image.patterns import MAX_LIST, NOBODY, Pattern, pattern_of
+from quorate.metadata.image.patterns import MAX_LIST, NO_OTHER_BROKERS, Pattern, pattern_of
 from quorate.metadata.image.runs import Run, flat_partition
 from quorate.metadata.image.table import BROKER_BYTES, SHARED_IDS, Page, int_array
 from quorate.metadata.records import (
@@ -54,7 +54,7 @@ _STEP_BYTES: Final = 256 * 1024
 """A stretch also ends with the first entry or run that exceeds this many bytes."""
 _LONGEST_RUN: Final = 128
 
-_OFTEN: Final = 16
+_ROWS_BEFORE_A_LAYOUT: Final = 16
 """How many partitions of a shape are seen before it gets a layout, which costs as much as dozens of records."""
 _MAX_SHAPES: Final = 4_096
 _MAX_LAYOUTS_OF_A_SIZE: Final = 8
@@ -89,7 +89,7 @@ class Stretch(NamedTuple):
     others: list[AnyRecord]
 
 
-def read_plainly(data: bytes, position: int, indexes: range) -> tuple[list[AnyRecord | Run], int]:
+def read_one_by_one(data: bytes, position: int, indexes: range) -> tuple[list[AnyRecord | Run], int]:
     """Decodes entries one by one for one short step. Returns their records and the position after them.
 
     Raises:
@@ -166,10 +166,10 @@ class _Layout:
         tag_bytes = len(example) - untagged.size - 2  # without the numbers of tags and of headers
 
         self.size: Final = len(example)
-        self.beginning: Final = example[:2]
+        self.size_prefix: Final = example[:2]
         self.match_run: Final = _run_expression(example, varies).match
-        self.cut: Final = Struct(f"{untagged.format} x{tag_bytes}s x").iter_unpack
-        self.places: Final = bytes(range(replica_bytes + list_bytes + tag_bytes + 1))
+        self.unpack_rows: Final = Struct(f"{untagged.format} x{tag_bytes}s x").iter_unpack
+        self.byte_positions: Final = bytes(range(replica_bytes + list_bytes + tag_bytes + 1))
         self.patterns: Final[dict[bytes, Pattern]] = {}
         """The cached patterns of this layout. `PageReader._patterns_of` explains the keys."""
 
@@ -182,7 +182,7 @@ def _run_expression(example: bytes, varies: list[bool]) -> re.Pattern[bytes]:
     return re.compile(b"(?:%b){1,%d}" % (entry, _LONGEST_RUN), re.DOTALL)
 
 
-class _Unusual(Exception):
+class _InvalidPartition(Exception):
     """Raised for a partition that replay would reject, so that the general decoder reports it."""
 
 
@@ -200,7 +200,7 @@ class PageReader:
     def read(self, data: bytes, position: int, indexes: range) -> Stretch:
         """Decodes as many of these entries as fit in one short step, starting at the byte `position`."""
         deltas = offset_deltas(indexes[: _STEP_WORK + _LONGEST_RUN])
-        content = _Found()
+        content = _StretchBuilder()
         limit = position + _STEP_BYTES
         self._work = count = 0
         try:
@@ -208,7 +208,7 @@ class PageReader:
                 for layout in self._layouts.get(data[position : position + 2], ()):
                     run = layout.match_run(data, position, position + layout.size * (len(deltas) - count))
                     if run is not None:
-                        rows: list[_Row] = [*layout.cut(run.group())]
+                        rows: list[_Row] = [*layout.unpack_rows(run.group())]
                         first = count
                         count += len(rows)
                         self._work += len(rows)
@@ -220,8 +220,8 @@ class PageReader:
                 else:
                     count += 1
                     value, position = read_value(data, position, indexes[count - 1])
-                    self._read_one(value, deltas[count - 1], content)
-        except (MalformedRecord, _Unusual):
+                    self._read_entry(value, deltas[count - 1], content)
+        except (MalformedRecord, _InvalidPartition):
             return Stretch(indexes[:count], position, None, 0, [], [])
         topics = content.topics()
         return Stretch(
@@ -236,7 +236,7 @@ class PageReader:
         A pattern depends only on which of a row's brokers are equal, and which are -1. So its key has the bytes of the
         lists and one 0xFF, each replaced by the last position that has the same byte.
         """
-        known_patterns, positions, make_table = layout.patterns, layout.places, bytes.maketrans
+        known_patterns, positions, make_table = layout.patterns, layout.byte_positions, bytes.maketrans
         patterns: list[Pattern] = []
         for _, _, _, replicas, lists, _, _, tags in rows:
             brokers = replicas + lists + tags + b"\xff"
@@ -247,13 +247,13 @@ class PageReader:
                 pattern = pattern_of(_decode_partition(value))
                 self._work += _RECORD_WORK
                 # The key does not have the ids of brokers that hold no replica.
-                if pattern.others == NOBODY and self._pattern_count < _MAX_PATTERNS:
+                if pattern.others == NO_OTHER_BROKERS and self._pattern_count < _MAX_PATTERNS:
                     known_patterns[key] = pattern
                     self._pattern_count += 1
             patterns.append(pattern)
         return patterns
 
-    def _read_one(self, value: bytes, delta: bytes, content: "_Found") -> None:
+    def _read_entry(self, value: bytes, delta: bytes, content: "_Found") -> None:
         topic = _TOPIC.fullmatch(value)
         if topic is not None and ord(topic[1]) == len(topic[2]) + 1:
             self._work += _TOPIC_WORK
@@ -266,7 +266,7 @@ class PageReader:
             lists = (*flat[fields.REPLICAS : fields.LEADER], *flat[fields.ELIGIBLE :])
             if sum(map(len, lists)) <= _MAX_BROKERS:
                 version, _ = read_varint(value, len(_PARTITION_KIND), LONG_BYTES)
-                self._count(_Shape(len(delta), version, flat[fields.RECOVERY], *map(len, lists)))
+                self._count_shape(_Shape(len(delta), version, flat[fields.RECOVERY], *map(len, lists)))
             return
         record = _short_config(value) or decode_record(value)
         if isinstance(record, TopicRecord):
@@ -274,14 +274,14 @@ class PageReader:
         else:
             content.others.append(record)
 
-    def _count(self, shape: _Shape) -> None:
+    def _count_shape(self, shape: _Shape) -> None:
         if shape not in self._seen and len(self._seen) >= _MAX_SHAPES:
             return
         self._seen[shape] += 1
-        if self._seen[shape] == _OFTEN:
+        if self._seen[shape] == _ROWS_BEFORE_A_LAYOUT:
             self._work += _LAYOUT_WORK
             layout = _Layout(shape)
-            same_size = self._layouts.setdefault(layout.beginning, [])
+            same_size = self._layouts.setdefault(layout.size_prefix, [])
             if len(same_size) < _MAX_LAYOUTS_OF_A_SIZE:
                 same_size.append(layout)
 
@@ -314,11 +314,11 @@ def _decode_partition(value: bytes) -> FlatPartition:
         or record.leader_recovery_state not in (RECOVERED, RECOVERING)
         or len(value) > BROKER_BYTES * MAX_LIST
     ):
-        raise _Unusual
+        raise _InvalidPartition
     return flat_partition(record.topic_id.bytes, record.partition_id, record)
 
 
-class _Found:
+class _StretchBuilder:
     """Collects the partitions, topics and other records of one `Stretch` while it is decoded."""
 
     def __init__(self) -> None:
@@ -375,7 +375,7 @@ class _Found:
             brokers=bytearray().join(replicas),
             directories=_directory_column(directories, self.patterns),
             patterns=self.patterns,
-            epochs=in_other_order(array("i", b"".join(epochs))),
+            epochs=swap_big_endian(array("i", b"".join(epochs))),
         )
 
 

@@ -15,7 +15,7 @@ from quorate.metadata.image.kafka_flats import (
     ISR_TAG,
     LAST_KNOWN_TAG,
     LEADER_TAG,
-    SHORT_LIST,
+    MAX_SHORT_LIST_LENGTH,
 )
 from quorate.metadata.image.layout import (
     ADDING,
@@ -60,13 +60,13 @@ _RECENT_MS: Final = 10_000
 _pack_change_head: Final = Struct(">BBBi16sB").pack
 """Packs the frame version, the API key, the version, the partition, the topic id and the number of tags."""
 _pack_tagged_number: Final = Struct(">BBi").pack
-_PACK_TAGGED_LIST: Final = [Struct(f">BBB{length}i").pack for length in range(SHORT_LIST + 1)]
+_PACK_TAGGED_LIST: Final = [Struct(f">BBB{length}i").pack for length in range(MAX_SHORT_LIST_LENGTH + 1)]
 """A packer for each length of a short list."""
 _NOTHING_AFTER_LEADER: Final = ((*NO_RARE_CHANGE, None, None), NO_RARE_CHANGE)
 """The fields after the leader are one of these, by version, if a change sets only ISR and leader."""
 
 
-class _Kept(NamedTuple):
+class _CachedBatch(NamedTuple):
     batch_bytes: int
     append_time_ms: int
     records: Sequence[AnyRecord | Run]
@@ -80,28 +80,33 @@ class RecentBatches:
     """
 
     def __init__(self) -> None:
-        self._kept: dict[tuple[int, int], _Kept] = {}
+        self._batches: dict[tuple[int, int], _CachedBatch] = {}
         """The batches by offset and epoch, which identify one for ever (Raft's log matching). The oldest is first."""
         self._bytes = 0
         """The total size of the kept batches, which is at most `_RECENT_BYTES`."""
 
     def add(self, batch: RecordBatch, records: Sequence[AnyRecord | Run]) -> None:
         """Keeps the records of a batch."""
-        self._kept[batch.base_offset, batch.epoch] = _Kept(len(batch.data), batch.append_time_ms, records)
+        self._batches[batch.base_offset, batch.epoch] = _CachedBatch(
+            len(batch.data), batch.append_time_ms, records
+        )
         self._bytes += len(batch.data)
         self.evict(batch.append_time_ms)
 
     def evict(self, wall_ms: int) -> None:
         """Evicts the oldest batches until the cache is within its size and age limits."""
-        while self._kept:
-            oldest = next(iter(self._kept))
-            if self._bytes <= _RECENT_BYTES and abs(wall_ms - self._kept[oldest].append_time_ms) < _RECENT_MS:
+        while self._batches:
+            oldest = next(iter(self._batches))
+            if (
+                self._bytes <= _RECENT_BYTES
+                and abs(wall_ms - self._batches[oldest].append_time_ms) < _RECENT_MS
+            ):
                 return
-            self._bytes -= self._kept.pop(oldest).batch_bytes
+            self._bytes -= self._batches.pop(oldest).batch_bytes
 
     def take(self, batch: RecordBatch) -> Sequence[AnyRecord | Run] | None:
         """Returns the records of a batch and forgets them, or returns None if they are not kept."""
-        cached = self._kept.pop((batch.base_offset, batch.epoch), None)
+        cached = self._batches.pop((batch.base_offset, batch.epoch), None)
         if cached is None:
             return None
         self._bytes -= cached.batch_bytes
@@ -177,7 +182,11 @@ def _encode_partition(flat: FlatPartition) -> bytes:
     isr_count = len(isr)
     is_reassigning = flat[REMOVING] or flat[ADDING]
     has_tags = flat[RECOVERY] != RECOVERED or flat[ELIGIBLE:] not in NO_ELR
-    if is_reassigning or has_tags or not isr_count <= replica_count == len(directories) <= SHORT_LIST:
+    if (
+        is_reassigning
+        or has_tags
+        or not isr_count <= replica_count == len(directories) <= MAX_SHORT_LIST_LENGTH
+    ):
         return encode_record(as_record(flat))
     return _partition_packer(replica_count, isr_count)(
         FRAME_VERSION, PARTITION, flat[VERSION], flat[INDEX], flat[TOPIC_ID],

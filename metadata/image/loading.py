@@ -121,7 +121,7 @@ class SnapshotLoad:
             for batch in batches:
                 position = batch.kafka_entries_at
                 if position is None or batch.is_control or self._packed is not None:
-                    self._take(batch)
+                    self._load_batch(batch)
                     yield
                 else:
                     yield  # reading and hashing such a batch is a step of its own
@@ -144,7 +144,7 @@ class SnapshotLoad:
             offset=self._id.offset - 1, epoch=self._id.epoch, append_time_ms=self._append_time_ms
         )
 
-    def _take(self, batch: RecordBatch) -> None:
+    def _load_batch(self, batch: RecordBatch) -> None:
         if batch.is_control:
             control = batch.records()[0]
             if isinstance(control, SnapshotHeaderRecord):
@@ -160,12 +160,12 @@ class SnapshotLoad:
             self._replay(records_and_runs(batch), batch.base_offset)
             self.record_count += batch.record_count
         else:
-            self._take_packed(self._packed, batch)
+            self._load_packed_batch(self._packed, batch)
 
     def _load_kafka_batch(self, batch: RecordBatch, position: int) -> Iterator[None]:
         """Replays a batch in Kafka's record format in steps, using the fast path of `kafka_pages` where it applies."""
         # These imports are slow, and most processes never need them.
-        from quorate.metadata.image.kafka_pages import PageReader, read_plainly
+        from quorate.metadata.image.kafka_pages import PageReader, read_one_by_one
         from quorate.metadata.records.kafka_records import check_end
 
         self._kafka_page_reader = reader = self._kafka_page_reader or PageReader()
@@ -178,7 +178,7 @@ class SnapshotLoad:
                     index, position = stop, stretch.end
                 yield
                 while index < stop:
-                    records, position = read_plainly(batch.data, position, range(index, stop))
+                    records, position = read_one_by_one(batch.data, position, range(index, stop))
                     self._replay(records, batch.base_offset + index)
                     index += len(records)
                     yield
@@ -204,7 +204,7 @@ class SnapshotLoad:
         self._image = attrs.evolve(self._image, topics=topics)
         return True
 
-    def _take_packed(self, reader: PackedReader, batch: RecordBatch) -> None:
+    def _load_packed_batch(self, reader: PackedReader, batch: RecordBatch) -> None:
         records: list[AnyRecord] = []
         for item in reader.read(batch):
             if not isinstance(item, Block):

@@ -28,7 +28,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from immutables import Map
 
-from quorate.metadata.image.patterns import MAX_LIST, NOBODY, PATTERNS, Numbers, Pattern, Positions
+from quorate.metadata.image.patterns import MAX_LIST, NO_OTHER_BROKERS, PATTERNS, Numbers, Pattern, Positions
 from quorate.metadata.image.sorted_keys import SortedKeys
 from quorate.metadata.image.table import (
     BROKER_BYTES,
@@ -106,7 +106,7 @@ def topic_blocks(topics: TopicsImage, block_bytes: int = BLOCK_BYTES) -> Iterato
     spans: list[Span] = []
     room = block_bytes
     for topic in topics:
-        for weight, span in _weighed(topic, block_bytes):
+        for weight, span in _sized_spans(topic, block_bytes):
             if weight > room and parts:
                 yield OpaqueRecord(data=_encode(parts, spans))
                 parts = []
@@ -132,7 +132,7 @@ def _is_continued(part: Part, key: bytes, index: int) -> bool:
     return part.key == key and part.first + part.size == index
 
 
-def _weighed(topic: TopicImage, limit: int) -> Iterator[tuple[int, Span]]:
+def _sized_spans(topic: TopicImage, limit: int) -> Iterator[tuple[int, Span]]:
     """Yields the topic's spans, each with an upper bound of its size. A span above the limit is split into rows."""
     part_weight = _SIZES.size + _PART.size + len(topic.name.encode())
     if not topic.rows:
@@ -148,14 +148,14 @@ def _weighed(topic: TopicImage, limit: int) -> Iterator[tuple[int, Span]]:
 
 def _encode(parts: list[Part], spans: list[Span]) -> bytes:
     rows = columns(spans)
-    patterns, pattern_numbers = _coded(rows.patterns)
-    directories, directory_numbers = _coded(rows.directories)
+    patterns, pattern_numbers = _dictionary_encode(rows.patterns)
+    directories, directory_numbers = _dictionary_encode(rows.directories)
     sections = _Sections(
         parts=b"".join(_encode_parts(parts)),
         patterns=b"".join([_encode_pattern(pattern.positions) for pattern in patterns]),
         directories=b"".join(directories),
         pattern_numbers=pattern_numbers,
-        epochs=in_other_order(rows.epochs).tobytes(),
+        epochs=swap_big_endian(rows.epochs).tobytes(),
         brokers=bytes(rows.brokers),
         directory_numbers=directory_numbers,
     )
@@ -177,13 +177,13 @@ def _encode_pattern(positions: Positions) -> bytes:
     )
 
 
-def _coded(column: Sequence[_T]) -> tuple[Iterable[_T], bytes]:
+def _dictionary_encode(column: Sequence[_T]) -> tuple[Iterable[_T], bytes]:
     """Dictionary-encodes a column. Returns its distinct values, and each entry's index into them as bytes."""
     numbers = {value: number for number, value in enumerate(dict.fromkeys(column))}
     return numbers.keys(), _packed("H", [*map(numbers.__getitem__, column)])
 
 
-def _decoded(values: Sequence[_T], column: bytes) -> list[_T]:
+def _dictionary_decode(values: Sequence[_T], column: bytes) -> list[_T]:
     """Rebuilds a dictionary-encoded column from its distinct values and its indexes."""
     numbers = _unpacked("H", column)
     if len(numbers) > 1:  # only then does `itemgetter` return a tuple
@@ -199,7 +199,7 @@ def _unpacked(kind: str, data: bytes) -> Numbers:
     return struct.unpack(f">{len(data) // struct.calcsize(kind)}{kind}", data)
 
 
-def in_other_order(numbers: "array[int]") -> "array[int]":
+def swap_big_endian(numbers: "array[int]") -> "array[int]":
     """Converts between this machine's byte order and big-endian, in place."""
     if sys.byteorder == "little":
         numbers.byteswap()
@@ -237,7 +237,7 @@ class BlockReader:
         known_patterns = _read_patterns(
             _unpacked("i", sections.patterns), len(sections.brokers) // BROKER_BYTES
         )
-        patterns = _decoded(tuple(known_patterns), sections.pattern_numbers)
+        patterns = _dictionary_decode(tuple(known_patterns), sections.pattern_numbers)
         starts = [*accumulate([pattern.size for pattern in patterns], initial=0)]
         row_count = len(patterns)
         replica_count = starts[-1]
@@ -262,9 +262,9 @@ class BlockReader:
             indexes=int_array(indexes),
             starts=int_array(starts),
             brokers=bytearray(sections.brokers),
-            directories=_decoded(directories, sections.directory_numbers),
+            directories=_dictionary_decode(directories, sections.directory_numbers),
             patterns=patterns,
-            epochs=in_other_order(array("i", sections.epochs)),
+            epochs=swap_big_endian(array("i", sections.epochs)),
         )
         return Block(parts, page)
 
@@ -307,7 +307,7 @@ def _read_patterns(numbers: Numbers, replica_count: int) -> Iterator[Pattern]:
             or begin > len(numbers)
             or max([size, *map(len, lists)]) > MAX_LIST
             or max(positions) >= size + len(others)
-            or others[-1:] != NOBODY
+            or others[-1:] != NO_OTHER_BROKERS
             or recovery not in (RECOVERED, RECOVERING)
         ):
             raise MalformedRecord("it has an impossible pattern")

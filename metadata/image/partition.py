@@ -104,13 +104,13 @@ def merge(before: PartitionRegistration, change: PartitionChangeRecord) -> Parti
     return PartitionRegistration(
         replicas=replicas,
         directories=directories,
-        isr=_new(change.isr, before.isr),
-        removing_replicas=_new(change.removing_replicas, before.removing_replicas),
-        adding_replicas=_new(change.adding_replicas, before.adding_replicas),
-        eligible_leader_replicas=_new(change.eligible_leader_replicas, before.eligible_leader_replicas),
-        last_known_elr=_new(change.last_known_elr, before.last_known_elr),
-        leader=_new(change.leader, before.leader),
-        leader_recovery_state=_new(change.leader_recovery_state, before.leader_recovery_state),
+        isr=_updated(change.isr, before.isr),
+        removing_replicas=_updated(change.removing_replicas, before.removing_replicas),
+        adding_replicas=_updated(change.adding_replicas, before.adding_replicas),
+        eligible_leader_replicas=_updated(change.eligible_leader_replicas, before.eligible_leader_replicas),
+        last_known_elr=_updated(change.last_known_elr, before.last_known_elr),
+        leader=_updated(change.leader, before.leader),
+        leader_recovery_state=_updated(change.leader_recovery_state, before.leader_recovery_state),
         leader_epoch=leader_epoch,
         partition_epoch=partition_epoch,
     )
@@ -127,7 +127,7 @@ def _names_a_directory(partition: PartitionRegistration) -> bool:
     return any(directory != MIGRATING_DIRECTORY for directory in partition.directories)
 
 
-def _new(update: Any, before: Any) -> Any:
+def _updated(update: Any, before: Any) -> Any:
     return before if update is UNCHANGED else update
 
 

@@ -41,7 +41,7 @@ Picker: TypeAlias = Callable[[Numbers], Numbers]
 
 MAX_LIST: Final = 2**16 - 1
 """The most brokers in one list of a partition, because snapshots and digests count them in 16 bits."""
-NOBODY: Final = (NO_LEADER,)
+NO_OTHER_BROKERS: Final = (NO_LEADER,)
 """`Positions.others` has this value if a partition names no broker beside its replicas, which is usual."""
 WHOLE_PARTITION: Final = -1
 """A trait of the partition is listed with this position. It selects the last member, which is always NO_LEADER."""
@@ -220,14 +220,14 @@ _SHARED: Final = Memo(_shared, _shared_bytes)
 
 # --- finding a pattern --------------------------------------------------------------------------------------
 
-_ALIVE: Final = WeakValueDictionary[Positions, Pattern]()
+_LIVE_PATTERNS: Final = WeakValueDictionary[Positions, Pattern]()
 """All patterns in use, so that `PATTERNS` returns the same objects after it has been emptied."""
 
 
 def _interned(positions: Positions) -> Pattern:
-    pattern = _ALIVE.get(positions)
+    pattern = _LIVE_PATTERNS.get(positions)
     if pattern is None:
-        pattern = _ALIVE.setdefault(positions, Pattern(positions))
+        pattern = _LIVE_PATTERNS.setdefault(positions, Pattern(positions))
     return pattern
 
 
@@ -237,12 +237,14 @@ def _pattern_bytes(_key: object, pattern: Pattern) -> int:
 
 
 def _healthy(size: int) -> Pattern:
-    return PATTERNS[Positions(size, leader=0, recovery=RECOVERED, others=NOBODY, isr=tuple(range(size)))]
+    return PATTERNS[
+        Positions(size, leader=0, recovery=RECOVERED, others=NO_OTHER_BROKERS, isr=tuple(range(size)))
+    ]
 
 
 PATTERNS: Final = Memo[Positions, Pattern](_interned, _pattern_bytes)
 """`PATTERNS[positions]` is the pattern with this value."""
-FREE: Final = Pattern(Positions(size=0, leader=0, recovery=RECOVERED, others=NOBODY, isr=()))
+FREE: Final = Pattern(Positions(size=0, leader=0, recovery=RECOVERED, others=NO_OTHER_BROKERS, isr=()))
 """Marks a row without a partition. It is not in `PATTERNS`, so a partition without replicas has another object."""
 _HEALTHY: Final = Memo[int, Pattern](_healthy, _pattern_bytes)
 
@@ -263,7 +265,7 @@ def pattern_of(flat: FlatPartition) -> Pattern:
     ):
         return _HEALTHY[len(replicas)]
     lists = (flat[ISR], flat[REMOVING], flat[ADDING], *flat[ELIGIBLE:])
-    non_replicas = {leader}.union(*lists).difference(replicas, NOBODY)
+    non_replicas = {leader}.union(*lists).difference(replicas, NO_OTHER_BROKERS)
     others = (*sorted(non_replicas), NO_LEADER)
     members = replicas + others
     # An imported assignment may list a broker twice. The dict is filled backwards, so that its first position counts.

@@ -72,7 +72,7 @@ RUN_RECORDS: Final = 250
 _OBJECT_WORK: Final = 4
 """The cost of a Topic record or a short Config record, measured in records of a run."""
 _SHORT_VALUE_CHARACTERS: Final = 1_000
-_FEW_RECORDS: Final = 4
+_MIN_RECORDS_FOR_RUNS: Final = 4
 """The smallest batch that is read as runs, so that most commands never compile the regular expressions."""
 _KAFKA_RECORDS_PER_STEP: Final = 50
 _STEP_BYTES: Final = 4_096
@@ -264,7 +264,7 @@ def records_and_runs(batch: RecordBatch) -> Sequence[AnyRecord | Run]:
     Raises:
         MalformedRecord: `RecordBatch.records` rejects the batch.
     """
-    if batch.record_count < _FEW_RECORDS:
+    if batch.record_count < _MIN_RECORDS_FOR_RUNS:
         return batch.records()
     return finish(read_in_steps(batch))
 
@@ -299,7 +299,7 @@ def read_kafka_entries(data: bytes, position: int, indexes: range) -> Iterator[A
         MalformedRecord: an entry cannot be decoded, or bytes are left over.
     """
     # These imports are slow, and most processes never need them.
-    from quorate.metadata.image.kafka_flats import decode_flat, read_alike
+    from quorate.metadata.image.kafka_flats import decode_flat, read_same_shape
     from quorate.metadata.records.kafka_records import check_end, decode_record, read_value
 
     flats: list[Flat] = []
@@ -319,7 +319,7 @@ def read_kafka_entries(data: bytes, position: int, indexes: range) -> Iterator[A
         # An entry begins with its length, so another first byte rules out that the next one is alike.
         if flat[RECORD_TYPE] == PARTITION and data.startswith(first_byte, position):
             stop = min(indexes.stop, index + RUN_RECORDS - len(flats))
-            alike, position = read_alike(cast("FlatPartition", flat), data, position, range(index, stop))
+            alike, position = read_same_shape(cast("FlatPartition", flat), data, position, range(index, stop))
             flats += alike
             index += len(alike)
     check_end(data, position)

@@ -19,7 +19,7 @@ from struct import Struct, iter_unpack
 from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar, cast
 
 from quorate.metadata.errors import check
-from quorate.metadata.image.patterns import NOBODY, Pattern
+from quorate.metadata.image.patterns import NO_OTHER_BROKERS, Pattern
 from quorate.metadata.image.table import BROKER_BYTES, Page
 
 MAX_REPLICAS: Final = 9
@@ -74,7 +74,7 @@ class RowTemplates(Generic[_Kind]):
         templates = [*map(self._templates.get, kinds)]
         if all(templates):
             return self._copy(page, cast(list[_Template], templates))
-        self._learn(page, kinds, encode_sample)
+        self._derive_templates(page, kinds, encode_sample)
         templates = [*map(self._templates.get, kinds)]
         if not any(templates):
             return map(encode, repeat(page), range(len(kinds)))
@@ -98,7 +98,7 @@ class RowTemplates(Generic[_Kind]):
         )
         return map(bytes.translate, map(itemgetter(0), templates), sources)
 
-    def _learn(
+    def _derive_templates(
         self, page: Page, kinds: Sequence[_Kind], encode_sample: Callable[[Page, _Kind], bytes]
     ) -> None:
         """Counts the rows of each kind, and derives templates for the kinds that have become frequent."""
@@ -107,12 +107,12 @@ class RowTemplates(Generic[_Kind]):
             self._templates.clear()
         derivations = count(1)
         for kind, pattern in zip(kinds, page.patterns, strict=True):
-            if kind in self._templates or not fits_a_source(pattern):
+            if kind in self._templates or not can_use_template(pattern):
                 continue
             seen = self._rows_seen[kind] = self._rows_seen.get(kind, 0) + 1
             if seen >= ROWS_BEFORE_A_TEMPLATE and next(derivations) <= MAX_TEMPLATES_PER_PAGE:
-                first = encode_sample(_made_up(pattern, first_byte=0), kind)
-                second = encode_sample(_made_up(pattern, first_byte=1), kind)
+                first = encode_sample(_synthetic_page(pattern, first_byte=0), kind)
+                second = encode_sample(_synthetic_page(pattern, first_byte=1), kind)
                 self._templates[kind] = _template(first, second)
 
 
@@ -127,14 +127,14 @@ def by_row(page: Page, column: bytes, width: int) -> Iterable[bytes]:
     return [column[width * begin : width * end] for begin, end in pairwise(page.starts)]
 
 
-def fits_a_source(pattern: Pattern) -> bool:
+def can_use_template(pattern: Pattern) -> bool:
     """Whether rows with this pattern can use a template: their lists are short, and name only replicas."""
-    if pattern.size > MAX_REPLICAS or pattern.others != NOBODY:
+    if pattern.size > MAX_REPLICAS or pattern.others != NO_OTHER_BROKERS:
         return False
     return max(map(len, pattern.positions.lists)) <= MAX_REPLICAS
 
 
-def _made_up(pattern: Pattern, first_byte: int) -> Page:
+def _synthetic_page(pattern: Pattern, first_byte: int) -> Page:
     """Returns a page with one row, whose source counts up from this byte."""
     source = bytes(range(first_byte, first_byte + _FIRST_CONSTANT)) + bytes(_CONSTANT_BYTES)
     index, topic_id, leader_epoch, partition_epoch, brokers, directories, _ = _SOURCE.unpack(source)

@@ -49,7 +49,7 @@ from quorate.metadata.image.partition import LAST_EPOCH, PartitionRegistration
 from quorate.metadata.image.patch import patched
 from quorate.metadata.image.patterns import (
     FREE,
-    NOBODY,
+    NO_OTHER_BROKERS,
     SUCCESSORS,
     WHOLE_PARTITION,
     Pattern,
@@ -310,15 +310,15 @@ class TableEdit:
             first_row = page_number * PAGE_ROWS + gap.start
             used_ranges.append(range(first_row, first_row + end - begin))
             begin = end
-        self._count(new, range(count), 1)
+        self._queue_for_counting(new, range(count), 1)
         return _joined(used_ranges, count)
 
     def replace(self, row: int, new: Page) -> None:
         """Replaces a row with the single row of the page `new`."""
         page_number, slot = divmod(row, PAGE_ROWS)
-        self._count(self.pages[page_number], [slot], -1)
+        self._queue_for_counting(self.pages[page_number], [slot], -1)
         self._with_own_assignments(page_number).write(slot, new, 0, 1)
-        self._count(new, [0], 1)
+        self._queue_for_counting(new, [0], 1)
 
     def remove(self, rows: Sequence[int]) -> None:
         """Removes rows. Neighbouring topics are freed together, so the last rows stay until `free_removed`."""
@@ -357,11 +357,11 @@ class TableEdit:
         epochs = page.epochs
         leader_epoch_at = 2 * slot
         partition_epoch_at = leader_epoch_at + 1
-        if pattern.others != NOBODY:
+        if pattern.others != NO_OTHER_BROKERS:
             return False  # the change may drop a broker from `others`, which would move the positions
         if epochs[leader_epoch_at] == LAST_EPOCH or epochs[partition_epoch_at] == LAST_EPOCH:
             return False
-        members = pattern.read_replicas(page.brokers, BROKER_BYTES * page.starts[slot]) + NOBODY
+        members = pattern.read_replicas(page.brokers, BROKER_BYTES * page.starts[slot]) + NO_OTHER_BROKERS
         position_of = members.index
         if leader == NO_LEADER and position_of(NO_LEADER) < pattern.size:
             return False  # a replica -1 would pass for the leader
@@ -393,9 +393,9 @@ class TableEdit:
         epochs = page.epochs
         cleared: dict[Pattern, Pattern] = {}
         for pattern in set(map(patterns.__getitem__, slots)):
-            if pattern.others == NOBODY:
+            if pattern.others == NO_OTHER_BROKERS:
                 cleared[pattern], _ = SUCCESSORS[pattern, None, None, (), ()]
-        self._count(page, slots, -1)
+        self._queue_for_counting(page, slots, -1)
         unusual = []
         for slot in slots:
             successor = cleared.get(patterns[slot])
@@ -405,7 +405,7 @@ class TableEdit:
             else:
                 patterns[slot] = successor
                 epochs[partition_epoch_at] += 1
-        self._count(page, slots, 1)
+        self._queue_for_counting(page, slots, 1)
         return unusual
 
     def finish(self) -> Table:
@@ -414,7 +414,7 @@ class TableEdit:
         while self.pages and not self.pages[-1].patterns:
             self.pages.pop()
         for sign in [*self._uncounted]:
-            self._count_noted(sign)
+            self._flush_counts(sign)
         new_counts: dict[tuple[Trait, int], int | None] = {}
         for key, difference in self._count_changes.items():
             count = self._base.counts.get(key, 0) + difference
@@ -433,7 +433,7 @@ class TableEdit:
     def _free(self, rows: Sequence[int]) -> None:
         for page_number, slots in by_page(rows).items():
             page = self.pages[page_number]
-            self._count(page, slots, -1)
+            self._queue_for_counting(page, slots, -1)
             self._full[page_number] = False
             is_empty = len(slots) == len(page.patterns)  # then the page need not be copied
             if not is_empty:
@@ -446,7 +446,7 @@ class TableEdit:
                 self._own_states.discard(page_number)
                 self._own_assignments.discard(page_number)
 
-    def _count(self, page: Page, slots: Sequence[int], sign: int) -> None:
+    def _queue_for_counting(self, page: Page, slots: Sequence[int], sign: int) -> None:
         """Queues added (1) or removed (-1) rows for counting. Counts are batched, because each visits every broker."""
         patterns, brokers = self._uncounted[sign]
         starts = page.starts
@@ -461,9 +461,9 @@ class TableEdit:
                 patterns.append(page.patterns[slot])
                 brokers += page.brokers[BROKER_BYTES * starts[slot] : BROKER_BYTES * starts[slot + 1]]
         if len(patterns) + len(brokers) // BROKER_BYTES >= _COUNTED_AT_ONCE:
-            self._count_noted(sign)
+            self._flush_counts(sign)
 
-    def _count_noted(self, sign: int) -> None:
+    def _flush_counts(self, sign: int) -> None:
         patterns, brokers = self._uncounted.pop(sign)
         for trait, broker_id, count in count_traits(patterns, brokers):
             self._count_changes[trait, broker_id] += sign * count

@@ -309,7 +309,7 @@ TopicsImage.EMPTY = TopicsImage(Map(), SortedKeys(), Table.EMPTY, 0)
 class TopicsDelta:
     """Changes to topics, replayed in order. The base image is not modified.
 
-    New partitions wait in `_waiting`, and enter the table together. So a method calls `_table` before it looks for a
+    New partitions wait in `_buffered`, and enter the table together. So a method calls `_table` before it looks for a
     partition. Replay may go on after `apply`; the next records then begin a new edit of the table.
     """
 
@@ -324,7 +324,7 @@ class TopicsDelta:
         """The keys of the new topics by name."""
         self._topics = base.by_key.mutate()
         self._partition_count = base.partition_count
-        """The number of partitions, excluding those in `_waiting`."""
+        """The number of partitions, excluding those in `_buffered`."""
         self._written_rows = array("i")
 
         self._applied = base
@@ -332,9 +332,9 @@ class TopicsDelta:
         self._edit: TableEdit | None = None
         self._own_topics: set[bytes] = set()
         """The topics that these records have made or copied. No image has them yet, so they may be changed."""
-        self._waiting: dict[bytes, list[FlatPartition]] = {}
+        self._buffered: dict[bytes, list[FlatPartition]] = {}
         """The new partitions of each topic, which are buffered because each write to the table is costly."""
-        self._waiting_count = 0
+        self._buffered_count = 0
 
     def deleted(self) -> Mapping[uuid.UUID, TopicImage]:
         """Returns each deleted topic as the base image has it."""
@@ -357,7 +357,7 @@ class TopicsDelta:
 
     def apply(self) -> TopicsImage:
         """Returns the image after the records so far."""
-        if self._edit is None and not self._own_topics and not self._waiting:
+        if self._edit is None and not self._own_topics and not self._buffered:
             return self._applied
         table = self._table().finish()
         names = self._base._names
@@ -409,8 +409,8 @@ class TopicsDelta:
         check_recovery_state(record.leader_recovery_state, record)
         flat = flat_partition(topic.key, index, record)
         _check_lengths(flat)
-        if self._can_wait(topic, [flat]):
-            self._let_wait(topic, [flat])
+        if self._can_buffer(topic, [flat]):
+            self._buffer(topic, [flat])
             return
         table = self._table()
         row = self._row(topic.key, index)
@@ -457,8 +457,8 @@ class TopicsDelta:
         for key, group in groupby(run.partitions, itemgetter(TOPIC_ID)):
             topic = self._topics.get(key)
             flats = [*group]
-            if topic is not None and self._can_wait(topic, flats):
-                self._let_wait(topic, flats)
+            if topic is not None and self._can_buffer(topic, flats):
+                self._buffer(topic, flats)
             else:
                 for flat in flats:
                     self.replay_partition(as_record(flat))
@@ -481,7 +481,7 @@ class TopicsDelta:
             self._written_rows.extend([page_number * PAGE_ROWS + slot for slot in slots])
             unusual_slots = table.clear_elr(page_number, slots)
             for slot in unusual_slots:
-                self.replay_change(_clearing_elr(page.topic_ids[slot], page.indexes[slot]))
+                self.replay_change(_clear_elr_change(page.topic_ids[slot], page.indexes[slot]))
 
     def _replay_changes(self, flats: Sequence[FlatChange]) -> None:
         table = self._table()
@@ -497,17 +497,17 @@ class TopicsDelta:
             else:
                 self.replay_change(as_record(flat))
 
-    def _can_wait(self, topic: Topic, flats: list[FlatPartition]) -> bool:
+    def _can_buffer(self, topic: Topic, flats: list[FlatPartition]) -> bool:
         """Tells whether the records continue the topic's numbers, and name a directory for each replica."""
-        first = len(topic.rows) + len(self._waiting.get(topic.key, ()))
+        first = len(topic.rows) + len(self._buffered.get(topic.key, ()))
         end = first + len(flats)
         complete_indexes = [flat[INDEX] for flat in flats if len(flat[REPLICAS]) == len(flat[DIRECTORIES])]
         return end <= MAX_PARTITIONS_PER_TOPIC and complete_indexes == [*range(first, end)]
 
-    def _let_wait(self, topic: Topic, flats: list[FlatPartition]) -> None:
-        self._waiting.setdefault(topic.key, []).extend(flats)
-        self._waiting_count += len(flats)
-        if self._waiting_count >= RUN_RECORDS:
+    def _buffer(self, topic: Topic, flats: list[FlatPartition]) -> None:
+        self._buffered.setdefault(topic.key, []).extend(flats)
+        self._buffered_count += len(flats)
+        if self._buffered_count >= RUN_RECORDS:
             self._table()  # adds the waiting partitions while they are still few
 
     def _add(self, table: TableEdit, new: Mapping[bytes, Sequence[FlatPartition]]) -> None:
@@ -545,10 +545,10 @@ class TopicsDelta:
         """Writes the waiting partitions, and returns the table with all records so far."""
         if self._edit is None:
             self._edit = TableEdit(self._applied.table)
-        if self._waiting:
-            self._add(self._edit, self._waiting)
-            self._waiting = {}
-            self._waiting_count = 0
+        if self._buffered:
+            self._add(self._edit, self._buffered)
+            self._buffered = {}
+            self._buffered_count = 0
         return self._edit
 
 
@@ -567,7 +567,7 @@ def _if_set(value: _T | Unchanged) -> _T | None:
     return None if value is UNCHANGED else value
 
 
-def _clearing_elr(topic_id: bytes, index: int) -> PartitionChangeRecord:
+def _clear_elr_change(topic_id: bytes, index: int) -> PartitionChangeRecord:
     return PartitionChangeRecord(
         version=FULL_VERSION,
         partition_id=index,

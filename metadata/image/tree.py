@@ -76,20 +76,20 @@ class NoSuchPath(LookupError):
 def browse(image: MetadataImage) -> Directory:
     """Returns the root of an image."""
     image = image_without_secrets(image)
-    return _fixed(
+    return _lazy_directory(
         {
             "provenance": lambda: Leaf(_provenance(image.provenance)),
             "features": lambda: _features(image),
-            "cluster": lambda: _fixed(
+            "cluster": lambda: _lazy_directory(
                 {"brokers": lambda: _brokers(image), "controllers": lambda: _controllers(image)}
             ),
-            "topics": lambda: _fixed(
+            "topics": lambda: _lazy_directory(
                 {"byName": lambda: _topics_by_name(image), "byId": lambda: _topics_by_id(image)}
             ),
             "configs": lambda: _configs(image),
             "clientQuotas": lambda: _quotas(image),
             "producerIds": lambda: _values({"nextProducerId": image.producer_ids.next_producer_id}),
-            "acls": lambda: _fixed({"byId": lambda: _acls(image)}),
+            "acls": lambda: _lazy_directory({"byId": lambda: _acls(image)}),
             "scram": lambda: _scram(image),
             "delegationToken": lambda: _tokens(image),
             "migration": lambda: Leaf(image.migration.name),
@@ -134,11 +134,11 @@ def matching(root: Directory, pattern: str) -> Iterator[tuple[str, Node]]:
     """Yields the path and the node of every match of a path with `*`, `?` and `[…]` in its parts."""
     matches: list[tuple[str, Node]] = [("", root)]
     for part in _split(pattern):
-        matches = [step for path, node in matches for step in _below(path, node, part)]
+        matches = [step for path, node in matches for step in _matching_children(path, node, part)]
     yield from ((path or "/", node) for path, node in matches)
 
 
-def _below(path: str, node: Node, part: str) -> Iterator[tuple[str, Node]]:
+def _matching_children(path: str, node: Node, part: str) -> Iterator[tuple[str, Node]]:
     if isinstance(node, Leaf):
         return
     if node.get(part) is not None:
@@ -189,7 +189,7 @@ def _split(path: str) -> list[str]:
     return [part for part in path.split("/") if part]
 
 
-def _fixed(children: Mapping[str, Callable[[], Node]]) -> Directory:
+def _lazy_directory(children: Mapping[str, Callable[[], Node]]) -> Directory:
     def get(name: str) -> Node | None:
         make = children.get(name)
         return None if make is None else make()
@@ -356,14 +356,16 @@ def _configs(image: MetadataImage) -> Directory:
         kind, name = resource
         return f"{RESOURCE_TYPES.get(kind, str(kind))}:{_quoted(name)}"
 
-    return _fixed({title(resource): settings(resource) for resource, _ in image.configs.resources()})
+    return _lazy_directory({title(resource): settings(resource) for resource, _ in image.configs.resources()})
 
 
 def _quotas(image: MetadataImage) -> Directory:
     def values(quotas: Mapping[str, float]) -> Callable[[], Node]:
         return lambda: _values({key: quotas[key] for key in sorted(quotas)})
 
-    return _fixed({_entity_name(entity): values(quotas) for entity, quotas in image.quotas.entities()})
+    return _lazy_directory(
+        {_entity_name(entity): values(quotas) for entity, quotas in image.quotas.entities()}
+    )
 
 
 def _entity_name(entity: QuotaKey) -> str:
@@ -413,7 +415,7 @@ def _scram(image: MetadataImage) -> Directory:
         }
         return lambda: _values(values)
 
-    return _fixed({name: users(mechanism) for mechanism, name in SCRAM_MECHANISMS.items()})
+    return _lazy_directory({name: users(mechanism) for mechanism, name in SCRAM_MECHANISMS.items()})
 
 
 def _credential_json(credential: ScramCredential) -> dict[str, Json]:

@@ -104,10 +104,10 @@ def _records_at(
     for controller_id in sorted(image.cluster.controllers):
         yield controller_record(image.cluster.controllers[controller_id])
     yield from topic_records
-    yield from _small_parts(image)
+    yield from _records_after_topics(image)
 
 
-def _small_parts(image: MetadataImage) -> Iterator[AnyDataRecord]:
+def _records_after_topics(image: MetadataImage) -> Iterator[AnyDataRecord]:
     """Yields the records after those of the topics."""
     for (kind, resource), settings in image.configs.resources():
         for name in sorted(settings):

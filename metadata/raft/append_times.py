@@ -40,11 +40,14 @@ class AppendTimes:
 
     def __init__(self, log: Log) -> None:
         self._log = log
-        self._asked: tuple[Offset, int] | None = None
-        self._found = UNKNOWN_TIME
+        self._cached_key: tuple[Offset, int] | None = None
+        self._cached_time_ms = UNKNOWN_TIME
 
     def before(self, offset: Offset, generation: int) -> int:
         """Returns the append time before `offset`. A new log `generation`, as after a truncation, forces a lookup."""
-        if self._asked != (offset, generation) or self._found == UNKNOWN_TIME:
-            self._asked, self._found = (offset, generation), append_time_before(self._log, offset)
-        return self._found
+        if self._cached_key != (offset, generation) or self._cached_time_ms == UNKNOWN_TIME:
+            self._cached_key, self._cached_time_ms = (
+                (offset, generation),
+                append_time_before(self._log, offset),
+            )
+        return self._cached_time_ms

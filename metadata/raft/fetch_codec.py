@@ -126,11 +126,11 @@ class FetchCodec:
         """
         watermark, template = request.high_watermark, self._request_template
         if watermark is None or request.read_round:
-            return self._general(request, version, number)
+            return self._encode_without_template(request, version, number)
         if template is None or not template.matches(request, version):
             template = self._request_template = self._new_template(request, version)
             if template is None:
-                return self._general(request, version, number)
+                return self._encode_without_template(request, version, number)
         return template.layout.write(number, request.max_wait_ms, request.offset, watermark)
 
     def read(self, version: int, frame: bytes) -> FetchResponse | wire.FetchResponse:
@@ -151,7 +151,7 @@ class FetchCodec:
             self._known_response = None
         return response
 
-    def _general(self, request: FetchRequest, version: int, number: int) -> bytes:
+    def _encode_without_template(self, request: FetchRequest, version: int, number: int) -> bytes:
         return encode_request(request_to_wire(request, self._cluster_id), version, number, self._client_id)
 
     def _new_template(self, request: FetchRequest, version: int) -> "_SentTemplate | None":
@@ -162,7 +162,7 @@ class FetchCodec:
             high_watermark=Offset(_MARK_WATERMARK),
         )
         try:
-            layout = _request_layout(self._general(marked, version, _MARK_NUMBER))
+            layout = _request_layout(self._encode_without_template(marked, version, _MARK_NUMBER))
         except _NotTemplatable:
             return None
         return _SentTemplate(layout, request, version)
@@ -203,16 +203,16 @@ def _request_layout(marked: bytes) -> _RequestLayout:
     Raises:
         _NotTemplatable: the version lacks one of the fields, or another field contains a marker.
     """
-    number = _place(marked, _MARK_NUMBER.to_bytes(_NUMBER_BYTES))
-    wait = _place(marked, _MARK_WAIT.to_bytes(_NUMBER_BYTES))
-    offset = _place(marked, _LONG.pack(_MARK_OFFSET))
-    watermark = _place(marked, _LONG.pack(_MARK_WATERMARK))
+    number = _marker_position(marked, _MARK_NUMBER.to_bytes(_NUMBER_BYTES))
+    wait = _marker_position(marked, _MARK_WAIT.to_bytes(_NUMBER_BYTES))
+    offset = _marker_position(marked, _LONG.pack(_MARK_OFFSET))
+    watermark = _marker_position(marked, _LONG.pack(_MARK_WATERMARK))
     if not number < wait < offset < watermark:
         raise _NotTemplatable
     return _RequestLayout(marked, number, wait, offset, watermark)
 
 
-def _place(frame: bytes, mark: bytes) -> int:
+def _marker_position(frame: bytes, mark: bytes) -> int:
     if frame.count(mark) != 1:
         raise _NotTemplatable
     return frame.index(mark)
@@ -393,11 +393,11 @@ class _ResponseLayout:
 def _response_layout(version: int, response: wire.FetchResponse) -> _ResponseLayout:
     """Derives a response's byte layout. Raises _NotTemplatable if the version lacks a field or cannot encode it."""
     try:
-        empty = _written(version, response, records=b"")
-        none = _written(version, response, records=None)
+        empty = _encode_marked(version, response, records=b"")
+        none = _encode_marked(version, response, records=None)
     except UnencodableValue:
         raise _NotTemplatable from None
-    watermark_at = _place(empty, _LONG.pack(_MARK_WATERMARK))
+    watermark_at = _marker_position(empty, _LONG.pack(_MARK_WATERMARK))
     records_at = _first_difference(empty, none)
     return _ResponseLayout(
         watermark_at=watermark_at,
@@ -408,7 +408,7 @@ def _response_layout(version: int, response: wire.FetchResponse) -> _ResponseLay
     )
 
 
-def _written(version: int, response: wire.FetchResponse, *, records: bytes | None) -> bytes:
+def _encode_marked(version: int, response: wire.FetchResponse, *, records: bytes | None) -> bytes:
     """The response with a marker as high watermark, and these records; without length prefix."""
     topic = response.responses[0]
     partition = attrs.evolve(

@@ -49,7 +49,7 @@ WireResponse = (
 )
 
 _NONE: Final = -1
-_NOWHERE: Final = wire.FetchPartitionData(partition_index=0)
+_EMPTY_PARTITION: Final = wire.FetchPartitionData(partition_index=0)
 """An empty partition response. Its fields are the defaults for "none", which the encoder omits."""
 
 
@@ -194,7 +194,7 @@ def _begin_from_wire(request: wire.BeginQuorumEpochRequest) -> raft.BeginQuorumE
         leader_id=NodeId(partition.leader_id),
         voter=_key(request.voter_id, partition.voter_directory_id),
         endpoints=_endpoints(request.leader_endpoints),
-        leader_directory_id=_known(request.leader_directory_id),
+        leader_directory_id=_none_if_zero(request.leader_directory_id),
         new_endpoint=_endpoint_from_wire(request.new_endpoint),
         participants=_uuids_from_wire(request.participants),
         history_id=_time_from_wire(request.history_id),
@@ -421,7 +421,7 @@ def fetched_to_wire(response: raft.FetchResponse, topic_id: uuid.UUID, records: 
         high_watermark=watermark,
         last_stable_offset=watermark,
         log_start_offset=response.log_start,
-        diverging_epoch=_NOWHERE.diverging_epoch
+        diverging_epoch=_EMPTY_PARTITION.diverging_epoch
         if diverging is None
         else wire.EpochEndOffset(epoch=diverging.epoch, end_offset=diverging.offset),
         current_leader=wire.LeaderIdAndEpoch(leader_id=leader_id, leader_epoch=response.leader.epoch),
@@ -581,10 +581,10 @@ def _endpoints(listeners: Sequence[wire.Listener]) -> tuple[Endpoint, ...]:
 
 
 def _key(node_id: int, directory_id: uuid.UUID) -> ReplicaKey:
-    return ReplicaKey(NodeId(node_id), _known(directory_id))
+    return ReplicaKey(NodeId(node_id), _none_if_zero(directory_id))
 
 
-def _known(directory_id: uuid.UUID) -> uuid.UUID | None:
+def _none_if_zero(directory_id: uuid.UUID) -> uuid.UUID | None:
     return None if directory_id == ZERO_UUID else directory_id
 
 
@@ -620,7 +620,7 @@ def _endpoint_from_wire(text: str) -> Endpoint | None:
 
 def _snapshot_id(snapshot_id: OffsetAndEpoch | None) -> wire.SnapshotId:
     if snapshot_id is None:
-        return _NOWHERE.snapshot_id
+        return _EMPTY_PARTITION.snapshot_id
     return wire.SnapshotId(end_offset=snapshot_id.offset, epoch=snapshot_id.epoch)
 
 
@@ -649,4 +649,4 @@ def _leader(
     if node is None:
         return raft.LeaderAndEpoch(Epoch(epoch), NodeId(leader_id))
     endpoint = Endpoint(listener, node.host, node.port)
-    return raft.LeaderAndEpoch(Epoch(epoch), NodeId(leader_id), endpoint, _known(node.directory_id))
+    return raft.LeaderAndEpoch(Epoch(epoch), NodeId(leader_id), endpoint, _none_if_zero(node.directory_id))

@@ -36,7 +36,7 @@ from quorate.metadata.raft.state_machine import StateMachine
 from quorate.metadata.slices import Slices
 
 _LONG_TURN_MS: Final = 5
-_TURNS_OF_OTHERS: Final = 4
+_YIELDS_AFTER_LONG_TURN: Final = 4
 """How often the node yields to trio after a long turn. A new connection needs this many loop iterations until its
 first response, and would otherwise wait for as many turns.
 """
@@ -107,7 +107,7 @@ class RaftNode(Replica):
         self._snapshot_queue, self._queued_snapshots = trio.open_memory_channel[SnapshotWrite](1)
         self._handed_over = trio.Event()
         self._stopped = trio.Event()
-        self._notes = structlog.get_logger("raft").bind(node=core.id)
+        self._logger = structlog.get_logger("raft").bind(node=core.id)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Runs the replica's loop until `stop`. After any exception except Superseded, the process must exit.
@@ -135,9 +135,9 @@ class RaftNode(Replica):
                 if self._unfinished or (until is not None and until <= began):
                     self._take_turn()
                     if self.now_ms() - began >= _LONG_TURN_MS:
-                        for _ in range(_TURNS_OF_OTHERS):
+                        for _ in range(_YIELDS_AFTER_LONG_TURN):
                             await trio.lowlevel.checkpoint()
-                await self._rest()
+                await self._wait_for_work()
             nursery.cancel_scope.cancel()
 
     async def hand_over(self) -> None:
@@ -156,7 +156,7 @@ class RaftNode(Replica):
 
     # ---- wake-ups ------------------------------------------------------------------------------------
 
-    async def _rest(self) -> None:
+    async def _wait_for_work(self) -> None:
         if self._unfinished:
             await trio.lowlevel.checkpoint()
             return
@@ -226,13 +226,13 @@ class RaftNode(Replica):
         self._transport.send(request)
 
     def note(self, text: str) -> None:
-        self._notes.info(text)
+        self._logger.info(text)
 
     def warn(self, text: str) -> None:
-        self._notes.warning(text)
+        self._logger.warning(text)
 
     def report_error(self, text: str, **details: object) -> None:
-        self._notes.error(text, **details)
+        self._logger.error(text, **details)
 
     def on_loaded_slice(self) -> None:
         gc.freeze()  # full garbage collections must not traverse the state
@@ -273,7 +273,7 @@ class RaftNode(Replica):
             await trio.sleep(_DISK_CHECK_S)
             status_change = self.flushes.speed.status_change(self.now_ms(), self.flush_overdue_ms)
             if status_change is not None:
-                self._notes.warning(status_change)
+                self._logger.warning(status_change)
             if self._suspended is None:  # otherwise a thread is changing the files
                 self._check_files()
                 self.check_space()

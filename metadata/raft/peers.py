@@ -67,7 +67,7 @@ _FAILURES: Final = {
 }
 """The core's failure for each kind of connection failure. All other kinds count as a timeout."""
 
-_LOGGED: Final = (
+_LOGGED_FAILURES: Final = (
     FailureKind.AUTHENTICATION_FAILED,
     FailureKind.DISCONNECTED,
     FailureKind.REFUSED,
@@ -77,7 +77,7 @@ _LOGGED: Final = (
 )
 """The failures that are logged. The others occur on an open connection, and the next attempt explains more."""
 
-_STAYS_S: Final = 0.25
+_MIN_CONNECTION_AGE_S: Final = 0.25
 """The minimum age of a connection before it is dropped as unhelpful. Replicas without a leader retry very often."""
 
 Submit = Callable[[Event], None]
@@ -119,7 +119,9 @@ class PeerLinks:
         self._fetches = FetchCodec(cluster_id=cluster_id, client_id=self._client_id, listener=listener)
         self._timeout_ms = request_timeout_ms
         self._security = security
-        self._pool = LinkPool(self._find, self._put, self.fail, timeout_ms=request_timeout_ms)
+        self._pool = LinkPool(
+            self._connect_to_replica, self._send_on, self.fail, timeout_ms=request_timeout_ms
+        )
         self._warned: dict[tuple[str, int], str] = {}
         self._outcomes: dict[tuple[str, int], LeaderAndEpoch | str] = {}
         self._submit: Submit | None = None
@@ -165,7 +167,9 @@ class PeerLinks:
             check=check,
         )
 
-    async def _find(self, destination: tuple[str, int, ReplicaKey | None], timeout_ms: int) -> Connection:
+    async def _connect_to_replica(
+        self, destination: tuple[str, int, ReplicaKey | None], timeout_ms: int
+    ) -> Connection:
         """Connects to a replica at any of the addresses to which its host name resolves.
 
         Raises:
@@ -211,9 +215,9 @@ class PeerLinks:
             return None
         return _wrong_replica(peer.endpoint, peer.replica, connection.replica, self._remedies).failure
 
-    def _put(self, connection: Connection, request: SendRequest) -> None:
+    def _send_on(self, connection: Connection, request: SendRequest) -> None:
         """Writes a request to an open connection and reports its result."""
-        why = self._why_not(connection, request.peer)
+        why = self._why_wrong_peer(connection, request.peer)
         if why is None and isinstance(request.request, VersionsRequest):
             why = self._why_not_identified(connection, request.peer)
         if why is not None:
@@ -254,7 +258,7 @@ class PeerLinks:
         metadata. A Vote without partitions needs neither, and has no effect. Kafka checks its cluster id first.
         """
         if self._kafka is None or connection.peer.quorum_name:
-            self._tell(ResponseReceived(request.correlation, _versions_response(connection)))
+            self._submit_event(ResponseReceived(request.correlation, _versions_response(connection)))
             return
         on_response = partial(self._on_cluster_checked, connection, request)
         connection.send(
@@ -267,7 +271,7 @@ class PeerLinks:
         if isinstance(response, Failure):
             self.fail(request, response)
         elif response.error_code is ErrorCode.invalid_request:
-            self._tell(ResponseReceived(request.correlation, _versions_response(connection)))
+            self._submit_event(ResponseReceived(request.correlation, _versions_response(connection)))
         else:
             why = (
                 f"{connection.address} does not accept this node as a voter of cluster {self._cluster_id} "
@@ -277,7 +281,7 @@ class PeerLinks:
             _pass_over(connection)
             self.fail(request, Failure(kind=FailureKind.WRONG_REPLICA, written=True, text=why))
 
-    def _why_not(self, connection: Connection, peer: Peer) -> Failure | None:
+    def _why_wrong_peer(self, connection: Connection, peer: Peer) -> Failure | None:
         """Returns why the process at the other end must not get a request for this peer, or None if it may."""
         actual = connection.replica
         is_accepted = peer.accepts(actual) or (actual is not None and self._is_another_log(connection))
@@ -294,7 +298,7 @@ class PeerLinks:
 
     def _on_arriving(self, connection: Connection, correlation: Correlation, bytes_per_s: int) -> None:
         if correlation == self._awaited_fetch:
-            self._tell(ResponseArriving(correlation, bytes_per_s))
+            self._submit_event(ResponseArriving(correlation, bytes_per_s))
         else:
             connection.close()
 
@@ -315,7 +319,7 @@ class PeerLinks:
             self._named_by_kafka = response.leader
         if self._warned:
             self._warned.pop((endpoint.host, endpoint.port), None)
-        self._tell(ResponseReceived(request.correlation, response))
+        self._submit_event(ResponseReceived(request.correlation, response))
 
     def _read(self, connection: Connection, endpoint: Endpoint, received: Any) -> Response | Failure:
         try:
@@ -338,14 +342,20 @@ class PeerLinks:
         was_sought = is_another_node and (peer.is_guess or peer.must_identify)
         if failure.kind is not FailureKind.CLOSED and not was_sought:  # CLOSED: by this node, not by the peer
             self._outcomes[peer.endpoint.host, peer.endpoint.port] = failure.text
-        if failure.kind in _LOGGED and not was_sought and not (is_another_node and peer.replica is None):
+        if (
+            failure.kind in _LOGGED_FAILURES
+            and not was_sought
+            and not (is_another_node and peer.replica is None)
+        ):
             self._warn_once("request to peer failed", peer.endpoint, failure.text)
-        self._tell(RequestFailed(request.correlation, _FAILURES.get(failure.kind, PeerFailure.TIMED_OUT)))
+        self._submit_event(
+            RequestFailed(request.correlation, _FAILURES.get(failure.kind, PeerFailure.TIMED_OUT))
+        )
 
-    def last_said(self) -> dict[Address, str]:
+    def last_outcomes(self) -> dict[Address, str]:
         """The result of the last request to each address, for operators."""
         return {
-            Address(*where): outcome if isinstance(outcome, str) else _leader_named(outcome, self._node_id)
+            Address(*where): outcome if isinstance(outcome, str) else _describe_leader(outcome, self._node_id)
             for where, outcome in self._outcomes.items()
         }
 
@@ -377,7 +387,7 @@ class PeerLinks:
             self._warned[where] = why
             _log.warning(event, peer=f"{peer.host}:{peer.port}", why=why)
 
-    def _tell(self, event: Event) -> None:
+    def _submit_event(self, event: Event) -> None:
         if self._submit is not None:
             self._submit(event)
 
@@ -399,7 +409,7 @@ def _kraft_versions(connection: Connection) -> tuple[int, int] | None:
 
 
 def _pass_over(connection: Connection) -> None:
-    if connection.route.age_s >= _STAYS_S:
+    if connection.route.age_s >= _MIN_CONNECTION_AGE_S:
         connection.pass_over()
 
 
@@ -443,7 +453,7 @@ def _wrong_replica(
     return ConnectFailed(FailureKind.WRONG_REPLICA, f"{where} is {who}, not node {expected}: {advice}")
 
 
-def _leader_named(leader: LeaderAndEpoch, own_id: NodeId) -> str:
+def _describe_leader(leader: LeaderAndEpoch, own_id: NodeId) -> str:
     if leader.leader_id is None:
         return f"knows of no active controller in epoch {leader.epoch}"
     where = "" if leader.endpoint is None else f" at {Address(leader.endpoint.host, leader.endpoint.port)}"

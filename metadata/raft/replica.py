@@ -42,7 +42,7 @@ from quorate.metadata.raft.core.messages import FetchRequest, LeaderAndEpoch, Re
 from quorate.metadata.raft.core.roles import Leader
 from quorate.metadata.raft.core.state import LogState, QuorumConfig
 from quorate.metadata.raft.core.voters import VoterHistory
-from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
+from quorate.metadata.raft.disk.free_space import FreeSpace, InsufficientDiskSpace
 from quorate.metadata.raft.effects_executor import effect_steps
 from quorate.metadata.raft.fetched_snapshot import ChooseConverter, FetchedSnapshot
 from quorate.metadata.raft.limits import ReplicaLimits
@@ -101,8 +101,8 @@ class Replica(ABC):
         self._fetched_snapshot = FetchedSnapshot(log, convert_snapshot)
         self._inbox: deque[Event] = deque()
         self._core_due_ms: int | None = None  # cached until the next step
-        self._core_asked = False
-        self._wanted = 0
+        self._has_core_deadline = False
+        self._turn_requests = 0
         """How often the state machine requested a turn since the last one."""
         self._single_client = False
         """Whether the last proposal came from a single request: then there is nothing to batch."""
@@ -153,7 +153,7 @@ class Replica(ABC):
         if self.active_epoch is None or self._core.replaying:
             self._become_active_if_current()
             self._report_replay()
-        turn_requests, self._wanted = self._wanted, 0
+        turn_requests, self._turn_requests = self._turn_requests, 0
         batches = self._machine.take_turn(self._core.log.end.offset, now)
         if batches:
             self._single_client = turn_requests <= 1
@@ -181,13 +181,13 @@ class Replica(ABC):
                 return
 
     def _core_deadline(self) -> int | None:
-        if not self._core_asked:
-            self._core_due_ms, self._core_asked = self._core.next_deadline(), True
+        if not self._has_core_deadline:
+            self._core_due_ms, self._has_core_deadline = self._core.next_deadline(), True
         return self._core_due_ms
 
     def step(self, event: Event) -> None:
         """Steps the core and executes its effects. Only `start` and a turn call it."""
-        self._core_asked = False
+        self._has_core_deadline = False
         if isinstance(event, RequestReceived):
             request = event.request
             if isinstance(request, FetchRequest) and request.last_append_ms and self._core.leads:
@@ -342,8 +342,12 @@ class Replica(ABC):
 
         The turn is delayed to batch other requests, unless this one would be alone in its batch anyway.
         """
-        self._wanted += 1
-        if self._single_client and self._wanted == 1 and self._applier.committed == self._core.log.end.offset:
+        self._turn_requests += 1
+        if (
+            self._single_client
+            and self._turn_requests == 1
+            and self._applier.committed == self._core.log.end.offset
+        ):
             self.turn_soon()
         else:
             self.turn_later()
@@ -558,7 +562,7 @@ class Replica(ABC):
             f"snapshot {snapshot_id} could not be written; the log is kept, and the node tries again",
             why=str(error.__cause__ or error),
             retry_ms=self.snapshots.on_failed(self.now_ms()),
-            exc_info=None if isinstance(error, StorageFailed | NoRoom) else error,
+            exc_info=None if isinstance(error, StorageFailed | InsufficientDiskSpace) else error,
         )
 
     def check_retention(self) -> None:

@@ -5,10 +5,10 @@ from typing import TypeVar
 
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 
-_One = TypeVar("_One")
+_Item = TypeVar("_One")
 
 
-def only(items: Sequence[_One]) -> _One:
+def only(items: Sequence[_Item]) -> _Item:
     if len(items) != 1:
         raise RequestRejected(
             ErrorCode.invalid_request,
@@ -17,7 +17,7 @@ def only(items: Sequence[_One]) -> _One:
     return items[0]
 
 
-def only_response(items: Sequence[_One]) -> _One:
+def only_response(items: Sequence[_Item]) -> _Item:
     if len(items) != 1:
         raise RemoteProtocolError(
             f"the request named one topic and partition, but the response has {len(items)}"

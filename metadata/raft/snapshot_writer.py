@@ -93,7 +93,7 @@ class SnapshotSchedule:
         if self.is_short_of_space and self.bytes_since >= max(self.max_bytes // 8, 4 * self.snapshot_bytes):
             return True
         if self.snapshot_bytes >= _LARGE_BYTES:
-            if self._is_large_one_due(now_ms):
+            if self._is_large_snapshot_due(now_ms):
                 return True
         elif self.bytes_since >= self.max_bytes - self.early_bytes:
             return True
@@ -125,7 +125,7 @@ class SnapshotSchedule:
         self._last_yield_ms = now_ms
         return True
 
-    def _is_large_one_due(self, now_ms: int) -> bool:
+    def _is_large_snapshot_due(self, now_ms: int) -> bool:
         pause_ms = self.snapshot_bytes * 1000 // _LARGE_BYTES
         if not self._is_log_busy(now_ms):
             return self.bytes_since > self.max_bytes // 16 and now_ms - self.last_ms >= pause_ms // 8

@@ -6,7 +6,7 @@ from typing import Protocol
 import attrs
 
 from quorate.metadata.ids import Epoch, Offset, OffsetAndEpoch
-from quorate.metadata.raft.core.log_interface import nothing_more
+from quorate.metadata.raft.core.log_interface import no_callback
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
 from quorate.metadata.records.batch import RecordBatch
 from quorate.metadata.records.codec import EncodedRecords
@@ -114,5 +114,5 @@ class SnapshotSource:
     append_time_ms: int
     """The wall-clock append time of the last batch in the state."""
     records: Iterator[Record | EncodedRecords]
-    close: Callable[[], None] = nothing_more
+    close: Callable[[], None] = no_callback
     """Called once, whether the records were read or not. A mutable state copies on write until then."""

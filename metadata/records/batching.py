@@ -78,7 +78,7 @@ def _pieces(records: Iterable[Record | EncodedRecords], limit: BatchLimit) -> It
             yield from _pieces(decode_payload(record.payload), limit)
 
 
-def cut_if_too_large(records: Sequence[Record]) -> Iterable[EncodedRecords]:
+def split_if_too_large(records: Sequence[Record]) -> Iterable[EncodedRecords]:
     """Encodes the records as one batch if they fit, and otherwise as several."""
     data = encode_records(records)
     if fits_one_batch(len(records), len(data), kafka_size(records, len(data))):
@@ -86,7 +86,7 @@ def cut_if_too_large(records: Sequence[Record]) -> Iterable[EncodedRecords]:
     return split_into_batches(records, LOG_BATCH)
 
 
-def cut_snapshot_batch(batch: RecordBatch) -> Iterable[RecordBatch]:
+def split_snapshot_batch(batch: RecordBatch) -> Iterable[RecordBatch]:
     """Splits a stored batch, keeping its offsets, so that each part fits in Kafka's record format.
 
     Earlier releases limited batches only by record count.

@@ -21,7 +21,7 @@ from quorate.metadata.records.declare import (
     ArrayOf,
     ControlRecord,
     kafka,
-    ours,
+    quorate_only,
     struct_of,
 )
 from quorate.metadata.values import value_class
@@ -66,8 +66,8 @@ class SnapshotHeaderRecord(ControlRecord):
     last_contained_log_timestamp: int = field(
         metadata=kafka(INT64, "Append time of the last batch that the snapshot covers, wall clock ms.")
     )
-    end_offset: int = field(default=0, metadata=ours(INT64, "The end offset of the snapshot's id."))
-    epoch: int = field(default=0, metadata=ours(INT32, "The epoch of the snapshot's id."))
+    end_offset: int = field(default=0, metadata=quorate_only(INT64, "The end offset of the snapshot's id."))
+    epoch: int = field(default=0, metadata=quorate_only(INT32, "The epoch of the snapshot's id."))
 
 
 @value_class(kw_only=True)
@@ -77,9 +77,11 @@ class SnapshotFooterRecord(ControlRecord):
     control_type: ClassVar = 4
     versions: ClassVar = (0, 0)
 
-    record_count: int = field(default=0, metadata=ours(INT64, "The number of data records before it."))
+    record_count: int = field(
+        default=0, metadata=quorate_only(INT64, "The number of data records before it.")
+    )
     digest: bytes = field(
-        default=b"", metadata=ours(BYTES, "The SHA-256 of all bytes before the footer's batch.")
+        default=b"", metadata=quorate_only(BYTES, "The SHA-256 of all bytes before the footer's batch.")
     )
 
 

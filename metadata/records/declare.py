@@ -125,7 +125,7 @@ class Declared:
     """The number for UNCHANGED in Kafka's record format. Array fields use null or an empty array instead."""
     codes: Mapping[bool, int] | None = None
     """The int8 that Kafka's format has for each bool."""
-    ours: bool = False
+    quorate_only: bool = False
     """Whether only Quorate's record format has the field."""
     secret: Secret | None = None
 
@@ -187,9 +187,11 @@ def kafka(
     return {_DECLARED: declared}
 
 
-def ours(kind: Kind, about: str, *, since: int = 0, secret: Secret | None = None) -> dict[str, Declared]:
+def quorate_only(
+    kind: Kind, about: str, *, since: int = 0, secret: Secret | None = None
+) -> dict[str, Declared]:
     """The attrs metadata of a field that only Quorate has."""
-    return {_DECLARED: Declared(kind=kind, about=about, since=since, ours=True, secret=secret)}
+    return {_DECLARED: Declared(kind=kind, about=about, since=since, quorate_only=True, secret=secret)}
 
 
 def fields_of(declaring: type[Any]) -> tuple[Field, ...]:

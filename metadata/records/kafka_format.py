@@ -104,10 +104,10 @@ def decode_batches(data: bytes) -> Iterator[KafkaBatch]:
     return map(decoded, read_batches(data))
 
 
-def read_batches(data: bytes, *, may_be_cut: bool = False) -> Iterator[KafkaRecordBatch]:
+def read_batches(data: bytes, *, may_be_truncated: bool = False) -> Iterator[KafkaRecordBatch]:
     """Every batch of a segment, a snapshot or a Fetch response. Zeros at the end are preallocated space.
 
-    `may_be_cut`: the data may end inside a batch after the first one, as Kafka's Fetch responses do.
+    `may_be_truncated`: the data may end inside a batch after the first one, as Kafka's Fetch responses do.
 
     Raises:
         MalformedRecord: a batch is cut off, compressed or damaged.
@@ -117,7 +117,7 @@ def read_batches(data: bytes, *, may_be_cut: bool = False) -> Iterator[KafkaReco
         try:
             size = batch_size(header, len(data) - at)
         except MalformedRecord:
-            if may_be_cut and at:
+            if may_be_truncated and at:
                 return
             raise
         yield read_batch(data[at : at + size])

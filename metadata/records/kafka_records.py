@@ -234,7 +234,7 @@ class _Body:
 
     @classmethod
     def of(cls, fields: Sequence[Field], version: int) -> "_Body":
-        present = [f for f in fields if f.declared.since <= version and not f.declared.ours]
+        present = [f for f in fields if f.declared.since <= version and not f.declared.quorate_only]
         tagged = [
             (f.declared.tag, f.name, f.default, _field_codec(f, version))
             for f in present

@@ -11,7 +11,7 @@ from typing import ClassVar
 
 from attrs import field
 
-from quorate.metadata.records.declare import BOOL, INT8, INT64, STRING, UUID, DataRecord, ours
+from quorate.metadata.records.declare import BOOL, INT8, INT64, STRING, UUID, DataRecord, quorate_only
 from quorate.metadata.values import value_class
 
 
@@ -42,15 +42,17 @@ class MigrationOrderRecord(DataRecord):
     versions: ClassVar = (0, 0)
     in_kafka: ClassVar = False
 
-    order: int = field(metadata=ours(INT8, "A number of MigrationOrder."))
+    order: int = field(metadata=quorate_only(INT8, "A number of MigrationOrder."))
     attempt: uuid.UUID = field(
-        metadata=ours(UUID, "Names this attempt at a migration; the znode /migration carries it too.")
+        metadata=quorate_only(UUID, "Names this attempt at a migration; the znode /migration carries it too.")
     )
     forced: bool = field(
-        metadata=ours(BOOL, "Do not wait for brokers that still need the side that is given up.")
+        metadata=quorate_only(BOOL, "Do not wait for brokers that still need the side that is given up.")
     )
-    time_ms: int = field(metadata=ours(INT64, "When, wall clock ms."))
-    operator: str = field(metadata=ours(STRING, "Who: a principal; empty for the driver's own steps."))
+    time_ms: int = field(metadata=quorate_only(INT64, "When, wall clock ms."))
+    operator: str = field(
+        metadata=quorate_only(STRING, "Who: a principal; empty for the driver's own steps.")
+    )
 
     @property
     def is_claim(self) -> bool:

@@ -4,7 +4,7 @@ from typing import ClassVar
 
 from attrs import field
 
-from quorate.metadata.records.declare import BYTES, SECRET, DataRecord, ours
+from quorate.metadata.records.declare import BYTES, SECRET, DataRecord, quorate_only
 from quorate.metadata.values import value_class
 
 
@@ -17,5 +17,5 @@ class OpaqueRecord(DataRecord):
     in_kafka: ClassVar = False
 
     data: bytes = field(
-        metadata=ours(BYTES, "The state machine's own encoding of one change.", secret=SECRET)
+        metadata=quorate_only(BYTES, "The state machine's own encoding of one change.", secret=SECRET)
     )

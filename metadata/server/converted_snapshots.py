@@ -28,10 +28,10 @@ from quorate.metadata.ids import OffsetAndEpoch
 from quorate.metadata.image.packed import RECORDS_FORMAT, WRAPPED_FORMAT
 from quorate.metadata.network.call import Call
 from quorate.metadata.protocol import raft
-from quorate.metadata.raft.core.holds import MAX_HELD
+from quorate.metadata.raft.core.holds import MAX_HELD_SNAPSHOTS
 from quorate.metadata.raft.core.log_interface import Log, SnapshotNotFound
 from quorate.metadata.raft.core.messages import FetchSnapshotRequest, FetchSnapshotResponse, Response
-from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
+from quorate.metadata.raft.disk.free_space import FreeSpace, InsufficientDiskSpace
 from quorate.metadata.raft.messages_codec import request_from_wire, response_to_wire
 from quorate.metadata.raft.node import RaftNode
 from quorate.metadata.records.batch import CorruptBatch, RecordBatch
@@ -39,7 +39,7 @@ from quorate.metadata.records.codec import MalformedRecord
 from quorate.metadata.server.snapshot_formats import format_to_fetch, in_small_batches
 from quorate.metadata.slices import in_fair_slices
 
-_FILES: Final = MAX_HELD + 1
+_FILES: Final = MAX_HELD_SNAPSHOTS + 1
 """How many converted snapshots the LRU cache holds: the newest one, and those that slow readers still need."""
 _WRITE_BYTES: Final = 1024 * 1024
 """The most bytes that one step writes. A batch written by Kafka may have up to 8 MiB."""
@@ -162,7 +162,7 @@ class ConvertedSnapshots:
             converted = self._cached(request.snapshot_id) or await self._convert(request.snapshot_id)
         except SnapshotNotFound:
             request.on_chunk(0, b"")
-        except (OSError, NoRoom, CorruptBatch, MalformedRecord) as error:
+        except (OSError, InsufficientDiskSpace, CorruptBatch, MalformedRecord) as error:
             _log.error(
                 f"snapshot {request.snapshot_id} could not be converted for {self._readers}", why=str(error)
             )

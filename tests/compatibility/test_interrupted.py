@@ -39,7 +39,7 @@ def test_a_released_recovery_keeps_its_running_and_absent_brokers(run, tmp_path)
 def test_a_released_successor_file_applies_until_it_is_forgotten(run, tmp_path):
     directory = tmp_path / "replaced"
     cluster_id = read_meta(RealFiles(), directory).cluster_id
-    assert MetSuccessors(directory, cluster_id).by_place
+    assert MetSuccessors(directory, cluster_id).by_address
 
     (tmp_path / "controller.properties").write_text(
         f"process.roles=controller\nnode.id=2\nmetadata.log.dir={directory}\ncontroller.listener.names=CONTROLLER\n"
@@ -47,7 +47,7 @@ def test_a_released_successor_file_applies_until_it_is_forgotten(run, tmp_path):
     )
     run("storage forget-successor controller.properties")
 
-    assert not MetSuccessors(directory, cluster_id).by_place
+    assert not MetSuccessors(directory, cluster_id).by_address
 
 
 @pytest.mark.e2e

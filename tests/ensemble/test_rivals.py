@@ -195,6 +195,6 @@ def test_member_remembers_a_successor_across_restarts_until_it_is_told_to_forget
     rivals_of_member_1("successor own")
 
     assert NEW in (rivals_of_member_1("silent own").why_not_serving or "")
-    assert MetSuccessors(tmp_path, NEW).by_place == {}, "a later log in this directory is not bound"
+    assert MetSuccessors(tmp_path, NEW).by_address == {}, "a later log in this directory is not bound"
     assert forget_successors(RealFiles(), tmp_path)
     assert rivals_of_member_1("silent own").why_not_serving is None

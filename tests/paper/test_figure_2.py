@@ -339,7 +339,7 @@ def test_a_candidate_draws_a_new_timeout() -> None:
     """Figure 2, candidates: "Reset election timer"; 5.2: "restarts its randomized election timeout"."""
     drawn = set()
     rig = CoreRig()
-    for factor in (1, 1, 1, 3, 5, 5, 5, 5):  # `election_patience`, which the paper lacks
+    for factor in (1, 1, 1, 3, 5, 5, 5, 5):  # `election_timeout_factor`, which the paper lacks
         rig.become_candidate()
         left = deadline(rig) - rig.now_ms
         assert 1_000 <= left / factor < 2_000

@@ -402,14 +402,14 @@ def restarted_leader_leads_the_same_epoch() -> Iterator[None]:
     worlds=rivals,
 )
 def pre_votes_counted_as_votes() -> Iterator[None]:
-    real = elections._stand
+    real = elections._become_candidate
 
     def stand(core: RaftCore, why: Why, now_ms: int) -> None:
         before = core.role
         real(core, why, now_ms)
         if isinstance(before, Prospective) and isinstance(core.role, Candidate):
             core.role.granted |= before.granted
-            elections._maybe_lead(core, core.role, now_ms)
+            elections._maybe_become_leader(core, core.role, now_ms)
 
     with patch.object(elections, "_stand", stand):
         yield
@@ -459,7 +459,7 @@ def older_epoch_believed() -> Iterator[None]:
     worlds=overtaken,
 )
 def match_regresses_on_reordered_fetches() -> Iterator[None]:
-    real = replication._valid_fetch
+    real = replication._record_valid_fetch
 
     def valid_fetch(
         core: RaftCore, role: Leader, progress: Progress, request: FetchRequest, now_ms: int

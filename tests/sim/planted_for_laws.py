@@ -469,7 +469,7 @@ def last_batch_of_a_snapshot_not_read() -> Iterator[None]:
     only="… leads epoch … with the votes of",
 )
 def elected_by_half_of_the_voters() -> Iterator[None]:
-    real = elections._maybe_lead
+    real = elections._maybe_become_leader
 
     def lead(core: RaftCore, role: Candidate, now_ms: int) -> None:
         with half_is_enough():
@@ -564,7 +564,7 @@ def flush_that_does_nothing() -> Iterator[None]:
     only="… leads and is not a voter",
 )
 def observer_elected() -> Iterator[None]:
-    real_stand, real_lead = elections._maybe_stand, elections._maybe_lead
+    real_stand, real_lead = elections._maybe_become_candidate, elections._maybe_become_leader
 
     def stand(core: RaftCore, role: Prospective, now_ms: int) -> None:
         role.granted.intersection_update(core.voters.ids)

@@ -261,14 +261,14 @@ def slow_to_the_leader(seed: int) -> str | None:
     trial=slow_to_the_leader,
 )
 def delayed_fetch_confirms_a_read() -> Iterator[None]:
-    real = replication._seen
+    real = replication._update_check_quorum
 
     def seen(core: RaftCore, role: Leader, progress: Progress, now_ms: int) -> None:
         real(core, role, progress, now_ms)
         current = role.read_round
         if current is not None and core.voters.contains(progress.key):
             current.agreed.add(progress.key.id)
-            read_index._settle(core, role, current, now_ms)
+            read_index._complete_or_retry(core, role, current, now_ms)
 
     with patch.object(replication, "_seen", seen):
         yield
@@ -373,7 +373,7 @@ def batch_after_snapshot_skipped() -> Iterator[None]:
     def replay(committed: CommittedImage, batch: RecordBatch) -> Iterator[object]:
         if committed in loaded and not batch.is_control:
             loaded.discard(committed)
-            committed._reached = batch, batch.end_offset - 1
+            committed._last_visible = batch, batch.end_offset - 1
             return iter(())
         return real_replay(committed, batch)
 
@@ -524,6 +524,6 @@ def damaged_snapshot_believed() -> Iterator[None]:
     only="…: the table at offset",
 )
 def counts_keep_deleted_rows() -> Iterator[None]:
-    real = TableEdit._count
+    real = TableEdit._queue_for_counting
     with patch.object(TableEdit, "_count", lambda *given: given[-1] > 0 and real(*given)):
         yield

@@ -39,4 +39,4 @@ def test_a_bare_majority_elects_a_stable_leader_while_each_fsync_takes_a_second(
     epoch = world.leader().replica.active_epoch
     run_for(world, 20_000)
     assert world.leader().replica.active_epoch == epoch
-    assert [node.core.election_patience for node in world.nodes if node.up] == [1, 1]
+    assert [node.core.election_timeout_factor for node in world.nodes if node.up] == [1, 1]

@@ -146,7 +146,7 @@ class Bootstrap:
             objections=objections,
             noun="controller",
         )
-        why = why or "; ".join(self._silent_addresses(answers))
+        why = why or "; ".join(self._unresponsive_addresses(answers))
         if why:
             return Wait(why)
         voters = tuple(voter.with_directory(empty[voter.id]) for voter in self._own.listed_voters)
@@ -156,7 +156,7 @@ class Bootstrap:
         cluster_id = self._own.quorum_name or uuid_to_text(random_uuid(self._rng))
         return Format(quorum_name=cluster_id, initial_voters=voters, creates_quorum=True)
 
-    def _silent_addresses(self, answers: Answers) -> Iterator[str]:
+    def _unresponsive_addresses(self, answers: Answers) -> Iterator[str]:
         """Describes the unresponsive addresses that might have a log, once the other listed voters have responded.
 
         A bootstrap server may be a voter that was added later. If this controller's own address does not respond,

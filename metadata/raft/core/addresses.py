@@ -34,7 +34,7 @@ from quorate.metadata.raft.core.roles import Candidate, Follower, Leader, Prospe
 from quorate.metadata.raft.core.state import CoreState, KnownAddresses
 from quorate.metadata.raft.core.voters import VoterSet
 
-_FOUND_SHARE: Final = 0.9
+_JUST_FOUND_PROBABILITY: Final = 0.9
 
 
 # ---- finding -----------------------------------------------------------------------------------------
@@ -83,7 +83,7 @@ def any_server(core: CoreState) -> Peer | None:
     """
     voters = other_voters(core)
     just_found = [peer for peer in voters if core.addresses[peer.id].just_found]
-    if just_found and core.rng.random() < _FOUND_SHARE:
+    if just_found and core.rng.random() < _JUST_FOUND_PROBABILITY:
         chosen = core.rng.choice(just_found)
         core.addresses[chosen.id].just_found = False
         return chosen
@@ -120,7 +120,9 @@ def _candidates(core: CoreState, addresses: KnownAddresses) -> list[Endpoint]:
     return list(dict.fromkeys(candidates))
 
 
-def look_for(core: CoreState, replica: ReplicaKey, now_ms: int, silent: Endpoint | None = None) -> None:
+def probe_addresses(
+    core: CoreState, replica: ReplicaKey, now_ms: int, silent: Endpoint | None = None
+) -> None:
     """Probes all candidate addresses except `silent` at once for their identity, unless the current one works.
 
     A host that is down does not refuse connections: sequential tries would take a request timeout each.
@@ -139,10 +141,10 @@ def look_for(core: CoreState, replica: ReplicaKey, now_ms: int, silent: Endpoint
             core.send(Peer(replica.id, endpoint, replica, must_identify=True), VersionsRequest(), now_ms)
 
 
-def look_for_voters(core: CoreState, now_ms: int, silent: Endpoint | None = None) -> None:
+def probe_voter_addresses(core: CoreState, now_ms: int, silent: Endpoint | None = None) -> None:
     for node_id, replica in core.voters.keys.items():
         if node_id != core.id:
-            look_for(core, replica, now_ms, silent)
+            probe_addresses(core, replica, now_ms, silent)
 
 
 # ---- learning ----------------------------------------------------------------------------------------
@@ -176,7 +178,7 @@ def on_advertised(core: CoreState, replica: ReplicaKey, endpoint: Endpoint | Non
     addresses = known_addresses(core, replica)
     if addresses.advertised != endpoint:
         addresses.advertised = endpoint
-        _look_again(addresses)
+        _restart_search(addresses)
 
 
 def on_leader_announced(core: CoreState, endpoint: Endpoint | None) -> None:
@@ -186,7 +188,7 @@ def on_leader_announced(core: CoreState, endpoint: Endpoint | None) -> None:
         on_advertised(core, core.leader_key(core.role), endpoint)
 
 
-def _look_again(addresses: KnownAddresses) -> None:
+def _restart_search(addresses: KnownAddresses) -> None:
     """Restarts the search for a replica after a new address became known, unless the current address works."""
     if addresses.responded is None or addresses.failures:
         addresses.failures, addresses.current = 0, None
@@ -197,8 +199,8 @@ def _look_again(addresses: KnownAddresses) -> None:
 
 def new_endpoint(core: CoreState) -> Endpoint | None:
     """The address that this replica advertises, if the log has another one."""
-    configured = _configured(core)
-    return None if configured is None or configured == _logged(core) else configured
+    configured = _configured_endpoint(core)
+    return None if configured is None or configured == _logged_endpoint(core) else configured
 
 
 def try_new_endpoint(core: CoreState, replica: ReplicaKey, endpoint: Endpoint, now_ms: int) -> bool:
@@ -240,12 +242,12 @@ def _resend_to(core: CoreState, identified: Peer, now_ms: int) -> None:
             core.role.resend_at_ms[identified.id] = now_ms
 
 
-def look_for_itself(core: CoreState, now_ms: int) -> None:
+def probe_own_addresses(core: CoreState, now_ms: int) -> None:
     """Tests whether this replica is reached at its logged or its new address, before it may become leader."""
     if len(core.voters) < 2 or not core.is_voter:
         return
     entry = core.voters.voters.get(core.id)
-    if entry is not None and _logged(core) is None:
+    if entry is not None and _logged_endpoint(core) is None:
         names = ", ".join(endpoint.name for endpoint in entry.endpoints)
         core.warn_once(
             f"may not find the other voters: controller.listener.names begins with {core.config.listener}, and in the "
@@ -253,7 +255,7 @@ def look_for_itself(core: CoreState, now_ms: int) -> None:
         )
     if new_endpoint(core) is None:
         return
-    for endpoint in (_logged(core), _configured(core)):
+    for endpoint in (_logged_endpoint(core), _configured_endpoint(core)):
         if endpoint is not None:
             core.send(
                 Peer(core.id, endpoint, core.config.replica, must_identify=True), VersionsRequest(), now_ms
@@ -262,9 +264,9 @@ def look_for_itself(core: CoreState, now_ms: int) -> None:
 
 def own_endpoint(core: CoreState) -> Endpoint | None:
     """The address that this replica reports as leader."""
-    logged, configured = _logged(core), _configured(core)
+    logged, configured = _logged_endpoint(core), _configured_endpoint(core)
     if logged is None or configured is None:
-        return logged or configured or _last_listing(core).endpoint(core.id, core.config.listener)
+        return logged or configured or _last_own_voter_set(core).endpoint(core.id, core.config.listener)
     sole = core.voters.ids == (core.id,)
     moved = configured in core.found_at and logged not in core.found_at
     return configured if sole or moved else logged
@@ -276,7 +278,7 @@ def announced(core: CoreState, role: Leader) -> tuple[Endpoint, ...]:
     A Kafka controller exits if its leader announces no address for the listener that it uses itself, and so does a
     broker that asks that controller. So the address of this epoch stands in for a listener that this leader lacks.
     """
-    entry = _last_listing(core).voters.get(core.id)
+    entry = _last_own_voter_set(core).voters.get(core.id)
     reported = () if role.endpoint is None else (role.endpoint,)
     by_name: dict[str, Endpoint] = {}
     for endpoint in (*reported, *(entry.endpoints if entry else ()), *core.config.endpoints):
@@ -290,21 +292,23 @@ def announced(core: CoreState, role: Leader) -> tuple[Endpoint, ...]:
 def reports_old_endpoint(core: CoreState, role: Leader) -> bool:
     """Whether this leader has moved away from the address that it reports in this epoch."""
     return (
-        new_endpoint(core) is None and role.endpoint != _logged(core) and role.endpoint not in core.found_at
+        new_endpoint(core) is None
+        and role.endpoint != _logged_endpoint(core)
+        and role.endpoint not in core.found_at
     )
 
 
-def _last_listing(core: CoreState) -> VoterSet:
+def _last_own_voter_set(core: CoreState) -> VoterSet:
     """Returns the newest voter set that has this replica. It may lead until its removal is committed."""
     newest_first = (voters for _, voters in reversed(core.log.voters.sets))
     return next((voters for voters in newest_first if voters.contains(core.config.replica)), core.voters)
 
 
-def _logged(core: CoreState) -> Endpoint | None:
+def _logged_endpoint(core: CoreState) -> Endpoint | None:
     return core.voters.endpoint(core.id, core.config.listener)
 
 
-def _configured(core: CoreState) -> Endpoint | None:
+def _configured_endpoint(core: CoreState) -> Endpoint | None:
     return next(
         (endpoint for endpoint in core.config.endpoints if endpoint.name == core.config.listener), None
     )

@@ -135,17 +135,17 @@ class RaftCore(CoreState):
             deadlines.append(self.log.flush_began_ms + self.flush_timeout_ms)
         if self.duplicate.is_passive:
             deadlines.append(self.duplicate.until_ms)
-        if self.handover.stands_aside_until_ms is not None:
-            deadlines.append(self.handover.stands_aside_until_ms)
+        if self.handover.no_candidacy_until_ms is not None:
+            deadlines.append(self.handover.no_candidacy_until_ms)
         if self._may_change_voters():
             deadlines += [membership.deadline(self), joining.deadline(self)]
         if not isinstance(role, Leader):
             deadlines.append(self.fetch_at_ms if fetching.may_fetch(self) else None)
         match role:
             case Unattached():
-                deadlines.append(role.election_deadline_ms if self.may_stand else None)
+                deadlines.append(role.election_deadline_ms if self.may_start_election else None)
             case Prospective():
-                deadlines += [role.election_deadline_ms, role.stand_at_ms, *role.resend_at_ms.values()]
+                deadlines += [role.election_deadline_ms, role.candidacy_at_ms, *role.resend_at_ms.values()]
             case Candidate():
                 deadlines += [role.election_deadline_ms, role.retry_at_ms, *role.resend_at_ms.values()]
             case Leader():
@@ -158,11 +158,13 @@ class RaftCore(CoreState):
                     if progress.parked is not None
                 ]
             case Follower():
-                if self.may_stand:
+                if self.may_start_election:
                     deadlines += [role.fetch_deadline_ms, role.suspect_at_ms]
             case Resigned():
                 has_election_timer = (
-                    self.may_stand or not self.is_electable or (self.shutting_down and not self.handed_over)
+                    self.may_start_election
+                    or not self.is_electable
+                    or (self.shutting_down and not self.handed_over)
                 )
                 deadlines += [
                     role.election_deadline_ms if has_election_timer else None,
@@ -233,7 +235,7 @@ class RaftCore(CoreState):
             if pending.deadline_ms <= now_ms:
                 self._on_failure(correlation, PeerFailure.TIMED_OUT, now_ms)
         if self.duplicate.held or self.duplicate.is_passive:
-            for event in duplicates.released(self, now_ms):
+            for event in duplicates.take_deferred_votes(self, now_ms):
                 self._on_request(event, now_ms)
             duplicates.poll(self, now_ms)
         if self.log.flush_running:

@@ -24,7 +24,7 @@ from quorate.metadata.raft.core.state import CoreState, HandoverBackoff
 _DRAIN_INTERVAL_FACTOR: Final = 10
 """The interval between drains, in drain durations. Writes wait for at most a tenth of the time."""
 _MAX_HANDOVER_BACKOFF_MS: Final = 300_000
-_REASON: Final = "its disk is almost full, another voter has room"
+_RESIGN_REASON: Final = "its disk is almost full, another voter has room"
 
 
 def on_space_changed(core: CoreState, event: SpaceChanged, now_ms: int) -> None:
@@ -49,14 +49,14 @@ def poll_space(core: CoreState, now_ms: int) -> None:
         return
     if core.disk_low:
         if _can_others_serve(core, role, now_ms):
-            resignation.resign(core, now_ms, _REASON)
+            resignation.resign(core, now_ms, _RESIGN_REASON)
     elif now_ms >= core.space_handover.not_before_ms:
         _hand_over(core, role, now_ms)
 
 
 def _can_others_serve(core: CoreState, role: Leader, now_ms: int) -> bool:
     """Tells whether the other voters can elect an active leader, and commit without this one."""
-    fetching = _voters_since(core, role, now_ms - core.config.fetch_timeout_ms // 2)
+    fetching = _voters_fetching_since(core, role, now_ms - core.config.fetch_timeout_ms // 2)
     is_any_willing = any(role.unfit.get(voter.key.id) is False for voter in fetching)
     return is_any_willing and len(fetching) >= core.voters.majority
 
@@ -66,11 +66,11 @@ def _hand_over(core: CoreState, role: Leader, now_ms: int) -> None:
 
     That voter may be unable to win or to stay the leader. Repeated handovers therefore back off exponentially.
     """
-    if any(_may_succeed(role, voter_id) for voter_id in takeover.ready_voters(core, role)):
+    if any(_can_take_over(role, voter_id) for voter_id in takeover.ready_voters(core, role)):
         doubled_ms = max(2 * core.space_handover.delay_ms, core.config.fetch_timeout_ms)
         delay_ms = min(doubled_ms, _MAX_HANDOVER_BACKOFF_MS)
         core.space_handover = HandoverBackoff(now_ms + delay_ms, delay_ms)
-        resignation.resign(core, now_ms, _REASON)
+        resignation.resign(core, now_ms, _RESIGN_REASON)
     elif now_ms >= role.next_drain_ms and _has_close_successor(core, role, now_ms):
         drain_ms = core.config.fetch_timeout_ms // 2
         role.drains_until_ms = now_ms + drain_ms
@@ -82,7 +82,7 @@ def is_draining(core: CoreState, now_ms: int) -> bool:
     return core.short_of_space and isinstance(core.role, Leader) and now_ms < core.role.drains_until_ms
 
 
-def _may_succeed(role: Leader, voter_id: NodeId) -> bool:
+def _can_take_over(role: Leader, voter_id: NodeId) -> bool:
     """Whether a voter could take over: it is reachable, has disk space, and would become active at once."""
     has_room = role.short_of_space.get(voter_id) is False
     would_serve = not role.replaying.get(voter_id) and not role.unfit.get(voter_id)
@@ -93,8 +93,8 @@ def _has_close_successor(core: CoreState, role: Leader, now_ms: int) -> bool:
     """Tells whether a voter with room keeps up with the log, and lacks only its newest records."""
     since_ms = now_ms - core.config.fetch_timeout_ms
     return any(
-        _may_succeed(role, voter.key.id)
-        for voter in _voters_since(core, role, since_ms)
+        _can_take_over(role, voter.key.id)
+        for voter in _voters_fetching_since(core, role, since_ms)
         if voter.last_caught_up_ms is not None and voter.last_caught_up_ms >= since_ms
     )
 
@@ -111,7 +111,7 @@ def poll_flush(core: CoreState, now_ms: int) -> None:
     if not isinstance(role, Leader):
         return
     # Half the timeout: a voter that has died since the flush began must not count.
-    alive = _voters_since(core, role, now_ms - core.config.fetch_timeout_ms // 2)
+    alive = _voters_fetching_since(core, role, now_ms - core.config.fetch_timeout_ms // 2)
     ahead = [voter for voter in alive if (voter.end_offset or 0) > core.log.flushed_end]
     if len(ahead) >= core.voters.majority:
         resignation.resign(
@@ -119,7 +119,7 @@ def poll_flush(core: CoreState, now_ms: int) -> None:
         )
 
 
-def _voters_since(core: CoreState, role: Leader, since_ms: int) -> list[Progress]:
+def _voters_fetching_since(core: CoreState, role: Leader, since_ms: int) -> list[Progress]:
     """Returns the progress of the other voters that have fetched since `since_ms`."""
     voters = (role.progress.get(key) for key in core.voters.keys.values())
     return [

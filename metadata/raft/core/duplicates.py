@@ -30,7 +30,7 @@ _SEARCH_TIMEOUT_MS: Final = 500
 _REPORT_EVERY_MS: Final = 5_000
 
 
-def look(core: CoreState, now_ms: int) -> None:
+def start_search(core: CoreState, now_ms: int) -> None:
     """Starts the search for a duplicate, by asking this voter's own address in the log for its identity."""
     endpoint = core.voters.endpoint(core.id, core.config.listener)
     if core.config.incarnation_id is None or endpoint is None or not core.is_voter:
@@ -107,7 +107,7 @@ def end_search(core: CoreState, correlation: Correlation) -> None:
         core.duplicate.asked = None
 
 
-def released(core: CoreState, now_ms: int) -> list[RequestReceived]:
+def take_deferred_votes(core: CoreState, now_ms: int) -> list[RequestReceived]:
     """Returns the Vote requests that were deferred during the search, once the search is over."""
     search = core.duplicate
     if search.asked is not None and search.until_ms <= now_ms:

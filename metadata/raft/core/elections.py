@@ -1,6 +1,6 @@
 """Leader election: Vote, BeginQuorumEpoch, EndQuorumEpoch, resignation (KIP-595, KIP-996; Raft paper 5.2, 5.4).
 
-A voter without a leader goes through `_ask_for_pre_votes`, `_stand` and `_maybe_lead`. The others decide in
+A voter without a leader goes through `_ask_for_pre_votes`, `_become_candidate` and `_maybe_become_leader`. The others decide in
 `_grants_pre_vote` and `_grants_vote`. The winner announces itself with BeginQuorumEpoch, because followers must know
 whom to fetch from. The safety rules are in `start`, `_grants_vote` and `observe`; timers only decide how soon a leader
 is found. Three additions to KRaft make that faster:
@@ -63,8 +63,8 @@ def start(core: CoreState, now_ms: int) -> None:
     if newest is not None:
         core.high_watermark = newest.offset
         core.effects.committed = newest.offset
-    addresses.look_for_itself(core, now_ms)
-    duplicates.look(core, now_ms)
+    addresses.probe_own_addresses(core, now_ms)
+    duplicates.start_search(core, now_ms)
     # Pre-votes disrupt nothing, so the first requests need not wait for an election timeout.
     soon = now_ms + core.rng.randint(*core.config.suspicion_delay_ms)
     if core.election.leader_id == core.id:
@@ -105,7 +105,7 @@ def poll(core: CoreState, now_ms: int) -> None:
 def _poll_unattached(core: CoreState, role: Unattached, deadline: int | None, now_ms: int) -> None:
     if not core.is_electable:
         role.election_deadline_ms = None
-    elif not core.may_stand:
+    elif not core.may_start_election:
         return
     elif deadline is None:  # a record in its log made it a voter
         role.election_deadline_ms = now_ms + core.election_timeout()
@@ -116,7 +116,7 @@ def _poll_unattached(core: CoreState, role: Unattached, deadline: int | None, no
 def _poll_follower(core: CoreState, role: Follower, now_ms: int) -> None:
     overdue = role.fetch_deadline_ms <= now_ms
     suspected = role.suspect_at_ms is not None and role.suspect_at_ms <= now_ms
-    if not (overdue or suspected) or not core.may_stand:
+    if not (overdue or suspected) or not core.may_start_election:
         return  # an observer that cannot reach its leader fetches from the bootstrap servers instead
     _ask_for_pre_votes(core, Why.FETCH_TIMEOUT if overdue else Why.SUSPICION, now_ms)
 
@@ -129,16 +129,16 @@ def _poll_prospective(core: CoreState, role: Prospective, now_ms: int) -> None:
     elif role.election_deadline_ms <= now_ms:
         _pre_votes_lost(core, role, now_ms)
         return
-    for peer in _due(core, role.resend_at_ms, now_ms):
+    for peer in _pop_due_retries(core, role.resend_at_ms, now_ms):
         core.send(peer, _vote_request(core, peer, pre_vote=True), now_ms)
-    _maybe_stand(core, role, now_ms)
+    _maybe_become_candidate(core, role, now_ms)
 
 
 def _poll_candidate(core: CoreState, role: Candidate, now_ms: int) -> None:
     if role.election_deadline_ms <= now_ms or (role.retry_at_ms is not None and role.retry_at_ms <= now_ms):
         _ask_for_pre_votes(core, Why.VOTES_LOST, now_ms)
         return
-    for peer in _due(core, role.resend_at_ms, now_ms):
+    for peer in _pop_due_retries(core, role.resend_at_ms, now_ms):
         core.send(peer, _vote_request(core, peer, pre_vote=False), now_ms)
 
 
@@ -160,14 +160,14 @@ def _poll_resigned(core: CoreState, role: Resigned, now_ms: int) -> None:
     elif is_expired and not core.is_electable:
         # With a new epoch, this replica is no longer reported as its leader.
         _to_unattached(core, Why.NO_LONGER_VOTER, core.next_epoch(), now_ms)
-    elif is_expired and core.may_stand:
+    elif is_expired and core.may_start_election:
         _ask_for_pre_votes(core, Why.ELECTION_TIMEOUT, now_ms)
     else:
-        for peer in _due(core, role.resend_at_ms, now_ms):
+        for peer in _pop_due_retries(core, role.resend_at_ms, now_ms):
             core.send(peer, resignation.end_request(core, role), now_ms)
 
 
-def _due(core: CoreState, resend_at_ms: dict[NodeId, int], now_ms: int) -> list[Peer]:
+def _pop_due_retries(core: CoreState, resend_at_ms: dict[NodeId, int], now_ms: int) -> list[Peer]:
     """Returns the peers whose retry is due, and removes them from `resend_at_ms`."""
     due = [peer for peer in addresses.other_voters(core) if resend_at_ms.get(peer.id, now_ms + 1) <= now_ms]
     for peer in due:
@@ -202,41 +202,41 @@ def _ask_for_pre_votes(core: CoreState, why: Why, now_ms: int) -> None:
     core.become(why, role, core.election, now_ms)
     for peer in addresses.other_voters(core):
         core.send(peer, _vote_request(core, peer, pre_vote=True), now_ms)
-    addresses.look_for_voters(core, now_ms)
-    _maybe_stand(core, role, now_ms)
+    addresses.probe_voter_addresses(core, now_ms)
+    _maybe_become_candidate(core, role, now_ms)
 
 
-def _maybe_stand(core: CoreState, role: Prospective, now_ms: int) -> None:
+def _maybe_become_candidate(core: CoreState, role: Prospective, now_ms: int) -> None:
     """Becomes a candidate once a majority has granted its pre-vote and no delay is left."""
     if len(role.granted) < core.voters.majority or role.awaits_leader:
         return
-    if role.stand_at_ms is None and (head_start_ms := takeover.head_start_ms(core)):
-        role.stand_at_ms = now_ms + head_start_ms + core.rng.randint(*core.config.suspicion_delay_ms)
+    if role.candidacy_at_ms is None and (head_start_ms := takeover.head_start_ms(core)):
+        role.candidacy_at_ms = now_ms + head_start_ms + core.rng.randint(*core.config.suspicion_delay_ms)
         role.election_deadline_ms = max(
-            role.election_deadline_ms, role.stand_at_ms + core.config.election_timeout_ms
+            role.election_deadline_ms, role.candidacy_at_ms + core.config.election_timeout_ms
         )
         core.note("still replays its log: waits for another candidate")
-    if role.granted_equal and role.stand_at_ms is None:
-        role.stand_at_ms = now_ms + core.rng.randint(*core.config.suspicion_delay_ms)
+    if role.granted_equal and role.candidacy_at_ms is None:
+        role.candidacy_at_ms = now_ms + core.rng.randint(*core.config.suspicion_delay_ms)
         core.note("granted a pre-vote to a peer with an equal log: waits before it stands for election")
-    if role.stand_at_ms is None or role.stand_at_ms <= now_ms:
-        _stand(core, Why.PRE_VOTES_WON, now_ms)
+    if role.candidacy_at_ms is None or role.candidacy_at_ms <= now_ms:
+        _become_candidate(core, Why.PRE_VOTES_WON, now_ms)
 
 
-def _stand(core: CoreState, why: Why, now_ms: int) -> None:
+def _become_candidate(core: CoreState, why: Why, now_ms: int) -> None:
     """Raises the epoch, votes for itself, and requests the other votes."""
     if core.election.epoch == MAX_EPOCH and isinstance(core.role, Prospective):  # it lost the last election
         _pre_votes_lost(core, core.role, now_ms)
         return
-    role = Candidate(now_ms + core.election_timeout() * core.election_patience, core.own_votes)
+    role = Candidate(now_ms + core.election_timeout() * core.election_timeout_factor, core.own_votes)
     election = ElectionState(core.next_epoch(), None, core.config.replica)
     core.become(why, role, election, now_ms)
     for peer in addresses.other_voters(core):
         core.send(peer, _vote_request(core, peer, pre_vote=False), now_ms)
-    _maybe_lead(core, role, now_ms)
+    _maybe_become_leader(core, role, now_ms)
 
 
-def _maybe_lead(core: CoreState, role: Candidate, now_ms: int) -> None:
+def _maybe_become_leader(core: CoreState, role: Candidate, now_ms: int) -> None:
     """Becomes the leader once a majority has voted for it, appends the epoch's first record, and announces itself."""
     if len(role.granted) < core.voters.majority:
         return
@@ -246,7 +246,7 @@ def _maybe_lead(core: CoreState, role: Candidate, now_ms: int) -> None:
         begin_quorum_at_ms=now_ms,
         check_quorum_at_ms=None
         if core.voters.ids == (core.id,)
-        else now_ms + core.election_patience * config.fetch_timeout_ms * 3 // 2,
+        else now_ms + core.election_timeout_factor * config.fetch_timeout_ms * 3 // 2,
         endpoint=addresses.own_endpoint(core),
         began_ms=core.wall_ms(now_ms),
         may_serve=core.fitness is Fitness.FIT and not core.handover.preferred_voters,
@@ -294,14 +294,14 @@ def on_vote_response(
     if isinstance(role, Prospective) and request.pre_vote:
         if role.leader is not None and role.leader.leader_id == peer.id:
             _stop_awaiting_leader(core, role, now_ms)  # it responded, and is no longer the leader
-        _count(role, peer.id, granted)
+        _record_vote(role, peer.id, granted)
         if _cannot_win(core, role):
             _pre_votes_lost(core, role, now_ms)
         else:
-            _maybe_stand(core, role, now_ms)
+            _maybe_become_candidate(core, role, now_ms)
     elif isinstance(role, Candidate) and not request.pre_vote:
-        _count(role, peer.id, granted)
-        _maybe_lead(core, role, now_ms)
+        _record_vote(role, peer.id, granted)
+        _maybe_become_leader(core, role, now_ms)
         if core.role is role and _cannot_win(core, role) and role.retry_at_ms is None:
             role.retry_at_ms = now_ms + _backoff(core)
             core.note("cannot win this epoch any more")
@@ -314,7 +314,7 @@ def _stop_awaiting_leader(core: CoreState, role: Prospective, now_ms: int) -> No
         role.election_deadline_ms = max(role.election_deadline_ms, now_ms + core.config.election_timeout_ms)
 
 
-def _count(role: Prospective | Candidate, peer_id: NodeId, granted: bool) -> None:
+def _record_vote(role: Prospective | Candidate, peer_id: NodeId, granted: bool) -> None:
     """Records a peer's vote. The last response counts, since a peer may decide differently on a repeated pre-vote."""
     (role.granted if granted else role.rejected).add(peer_id)
     (role.rejected if granted else role.granted).discard(peer_id)
@@ -342,15 +342,15 @@ def on_vote_failure(
         # Kafka 3.9 has no pre-vote. If that counted as a rejection, a voter that alone has the last commit could never
         # stand, and nobody else could win.
         if isinstance(role, Prospective) and request.pre_vote:
-            _count(role, peer.id, granted=True)
-            _maybe_stand(core, role, now_ms)
+            _record_vote(role, peer.id, granted=True)
+            _maybe_become_candidate(core, role, now_ms)
         return
     role.resend_at_ms[peer.id] = now_ms + (1 if failure is PeerFailure.WRONG_REPLICA else _REFUSED_RETRY_MS)
     if not isinstance(role, Prospective):
         return
     if failure in _LEADER_GONE and role.leader is not None and role.leader.leader_id == peer.id:
         _stop_awaiting_leader(core, role, now_ms)
-        _maybe_stand(core, role, now_ms)
+        _maybe_become_candidate(core, role, now_ms)
 
 
 # ---- Vote requests -----------------------------------------------------------------------------------
@@ -456,7 +456,7 @@ def _grants_vote(core: CoreState, request: VoteRequest, now_ms: int) -> bool:
     if not request.last.at_least(core.log.end):
         return False
     election = ElectionState(core.election.epoch, None, request.candidate)
-    deadline = now_ms + core.election_timeout() * core.election_patience if core.is_electable else None
+    deadline = now_ms + core.election_timeout() * core.election_timeout_factor if core.is_electable else None
     core.become(Why.VOTE_GIVEN, Unattached(deadline), election, now_ms)
     return True
 
@@ -548,7 +548,7 @@ def on_end_quorum_epoch(core: CoreState, token: Token, request: EndQuorumEpochRe
     error = ErrorCode.none
     if request.epoch < core.election.epoch:
         error = ErrorCode.fenced_leader_epoch
-    elif request.leader_id < 0 or request.leader_id == core.id or not _is_ours(core, request):
+    elif request.leader_id < 0 or request.leader_id == core.id or not _is_from_this_quorum(core, request):
         error = ErrorCode.invalid_request
     else:
         observe(core, LeaderAndEpoch(request.epoch, request.leader_id), now_ms)
@@ -558,14 +558,14 @@ def on_end_quorum_epoch(core: CoreState, token: Token, request: EndQuorumEpochRe
         return
     role.has_fetched, role.leader_resigned = False, True
     position = _position(request.preferred, core.config.replica)
-    if position == 0 and core.may_stand:
-        _stand(core, Why.SUCCESSOR, now_ms)
+    if position == 0 and core.may_start_election:
+        _become_candidate(core, Why.SUCCESSOR, now_ms)
     else:
         wait = _successor_wait(core.config.election_backoff_max_ms, position or None, len(request.preferred))
         role.fetch_deadline_ms = min(role.fetch_deadline_ms, now_ms + wait)
 
 
-def _is_ours(core: CoreState, request: EndQuorumEpochRequest) -> bool:
+def _is_from_this_quorum(core: CoreState, request: EndQuorumEpochRequest) -> bool:
     """Whether the sender belongs to this quorum: it is a known voter, or lists this replica as a successor."""
     return (
         request.leader_id in core.voters.keys or _position(request.preferred, core.config.replica) is not None
@@ -588,7 +588,7 @@ def _announce(core: CoreState, role: Leader, now_ms: int) -> None:
     role.begin_quorum_at_ms = now_ms + core.config.fetch_timeout_ms // 2
     for peer in addresses.other_voters(core):
         announce_to(core, role, peer, now_ms)
-    addresses.look_for_voters(core, now_ms)
+    addresses.probe_voter_addresses(core, now_ms)
 
 
 def announce_to(core: CoreState, role: Leader, peer: Peer, now_ms: int) -> Correlation:
@@ -656,5 +656,5 @@ def _to_follower(
     core.become(why, role, ElectionState(epoch, leader.id, voted), now_ms)
     addresses.on_advertised(core, leader, endpoint)
     if core.is_voter:
-        addresses.look_for(core, core.leader_key(role), now_ms)
+        addresses.probe_addresses(core, core.leader_key(role), now_ms)
     core.elections_lost = 0

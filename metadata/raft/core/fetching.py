@@ -162,7 +162,7 @@ def on_fetch_response(
         return
     if not isinstance(role, Follower) or request.offset != core.log.end.offset:
         return
-    if not _continue(core, response.batches):
+    if not _continues_log(core, response.batches):
         core.note(
             f"{peer.id} responded to a Fetch with batches that do not continue the log at {core.log.end}"
         )
@@ -211,7 +211,7 @@ def _has_leaders_id(core: CoreState, response: FetchResponse) -> bool:
     return is_from_leader and response.leader.leader_id == core.id
 
 
-def _continue(core: CoreState, batches: Sequence[RecordBatch]) -> bool:
+def _continues_log(core: CoreState, batches: Sequence[RecordBatch]) -> bool:
     """Whether the batches follow the log's end without a gap, with epochs in order. If not, the peer is faulty."""
     end, epoch = core.log.end.offset, core.log.end.epoch
     for batch in batches:
@@ -233,7 +233,7 @@ def on_fetch_failure(core: CoreState, peer: Peer, failure: PeerFailure, now_ms: 
     elif not isinstance(role, Follower):
         core.fetch_at_ms = now_ms + _RETRY_WITHOUT_LEADER_MS
     if failure is PeerFailure.TIMED_OUT and not core.is_voter:
-        addresses.look_for_voters(core, now_ms, silent=peer.endpoint)
+        addresses.probe_voter_addresses(core, now_ms, silent=peer.endpoint)
 
 
 def _follow_high_watermark(core: CoreState, reported: Offset | None) -> None:
@@ -263,7 +263,7 @@ def _loss_of_commits(core: CoreState, response: FetchResponse) -> str | None:
     Truncating might then destroy the last copy of those records, so the follower objects (`set_back`).
     """
     if response.diverging is not None:
-        committed, end = set_back.committed_end(core), _cut(core, response.diverging)
+        committed, end = set_back.committed_end(core), _truncation_offset(core, response.diverging)
         if end < committed:
             return f"the leader lacks its committed records from offset {end} on, below the high watermark {committed}"
         if committed == core.log.end.offset > 0:
@@ -277,7 +277,7 @@ def _loss_of_commits(core: CoreState, response: FetchResponse) -> str | None:
     return None
 
 
-def _cut(core: CoreState, diverging: OffsetAndEpoch) -> Offset:
+def _truncation_offset(core: CoreState, diverging: OffsetAndEpoch) -> Offset:
     """Returns the offset to truncate to. `diverging` is the end of an epoch in the leader's log.
 
     If epoch 3 ends at offset 10 on the leader and at 14 here, the result is 10. If this log has no epoch 3, the
@@ -294,7 +294,7 @@ def _cut(core: CoreState, diverging: OffsetAndEpoch) -> Offset:
 
 def _truncate(core: CoreState, diverging: OffsetAndEpoch) -> None:
     """Truncates a log that diverges from the leader's. Can take several rounds."""
-    log, end = core.log, _cut(core, diverging)
+    log, end = core.log, _truncation_offset(core, diverging)
     if end >= log.end.offset:
         return
     was_voter = core.is_voter
@@ -332,7 +332,7 @@ def _on_leader_denies(core: CoreState, role: Follower, now_ms: int) -> None:
 
 def _suspect(core: CoreState, role: Follower, why: str, now_ms: int) -> None:
     """Schedules an early pre-vote, because the leader seems to be down."""
-    if not core.may_stand or now_ms < role.no_suspicion_before_ms or role.suspect_at_ms is not None:
+    if not core.may_start_election or now_ms < role.no_suspicion_before_ms or role.suspect_at_ms is not None:
         return
     role.no_suspicion_before_ms = now_ms + core.config.suspicion_interval_ms
     role.suspect_at_ms = now_ms + _suspicion_delay_ms(core, role)

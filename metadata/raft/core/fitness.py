@@ -22,19 +22,19 @@ _HEAD_START_ELECTION_TIMEOUTS: Final = {Fitness.YIELDING: 2, Fitness.UNFIT: 4}
 _HANDOVER_FETCH_TIMEOUTS: Final = 10
 """How long a preferred voter gets to catch up and win. It may respond, and yet be unable to."""
 _RETRY_HANDOVER_MS: Final = 300_000
-_REASON: Final = "another voter is better suited to be the active controller"
+_RESIGN_REASON: Final = "another voter is better suited to be the active controller"
 
 
 def on_changed(core: CoreState, event: FitnessChanged, now_ms: int) -> None:
     """Applies a new leadership preference. An active leader resigns if it may no longer serve."""
     if event.fitness is not core.fitness:
         core.fitness = event.fitness
-        core.handover.stands_aside_until_ms = now_ms + _head_start_ms(core) if _head_start_ms(core) else None
+        core.handover.no_candidacy_until_ms = now_ms + _head_start_ms(core) if _head_start_ms(core) else None
     core.handover.preferred_voters = event.preferred_voters
     if not core.handover.preferred_voters:
         core.handover.began_ms = core.handover.yielded_ms = None
     if isinstance(core.role, Leader) and core.role.may_serve and not _is_willing(core):
-        resignation.resign(core, now_ms, _REASON)
+        resignation.resign(core, now_ms, _RESIGN_REASON)
     poll(core, now_ms)
 
 
@@ -46,7 +46,7 @@ def on_begin_response(core: CoreState, voter_id: NodeId, response: Response) -> 
 def poll(core: CoreState, now_ms: int) -> None:
     """Decides whether a leader serves or resigns, and delays the candidacy of a voter that yields."""
     role = core.role
-    until_ms = core.handover.stands_aside_until_ms or 0
+    until_ms = core.handover.no_candidacy_until_ms or 0
     if isinstance(role, Leader):
         until_ms = now_ms + _head_start_ms(core)
         _poll_leader(core, role, now_ms)
@@ -55,7 +55,7 @@ def poll(core: CoreState, now_ms: int) -> None:
         has_lasted = role.heard_ms >= (core.handover.yielded_ms or 0) + 2 * core.config.fetch_timeout_ms
         if role.leader_id in core.handover.preferred_voters and role.has_fetched and has_lasted:
             core.handover.began_ms = core.handover.yielded_ms = None
-    core.handover.stands_aside_until_ms = until_ms if until_ms > now_ms else None
+    core.handover.no_candidacy_until_ms = until_ms if until_ms > now_ms else None
 
 
 def fit_followers(core: CoreState, now_ms: int) -> list[Progress]:
@@ -83,7 +83,7 @@ def _poll_leader(core: CoreState, role: Leader, now_ms: int) -> None:
         role.may_serve = True
         core.handover.began_ms = core.handover.yielded_ms = None
     elif core.fitness is Fitness.UNFIT and led_ms >= _head_start_ms(core):
-        resignation.resign(core, now_ms, _REASON)  # a fit voter may be able to reach another leader
+        resignation.resign(core, now_ms, _RESIGN_REASON)  # a fit voter may be able to reach another leader
 
 
 def _hand_over(core: CoreState, role: Leader, successors: list[Progress], now_ms: int) -> None:
@@ -100,7 +100,7 @@ def _hand_over(core: CoreState, role: Leader, successors: list[Progress], now_ms
     ready = [voter for voter in successors if not role.replaying.get(voter.key.id)]
     if role.high_watermark_known and any((voter.end_offset or 0) >= needed for voter in ready):
         core.handover.yielded_ms = now_ms
-        resignation.resign(core, now_ms, _REASON)
+        resignation.resign(core, now_ms, _RESIGN_REASON)
 
 
 def _is_willing(core: CoreState) -> bool:

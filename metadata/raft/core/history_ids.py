@@ -51,13 +51,13 @@ def cannot_vouch_for(core: CoreState, peer_history: int | None) -> bool:
 def on_first_commit(core: CoreState) -> None:
     """Derives the history id once this leader has committed a record of its epoch, and so the log's first batch."""
     if core.election.history_id is None:
-        _keep(core, _first_append_ms(core))
+        _store_history_id(core, _first_append_ms(core))
 
 
 def on_fetched(core: CoreState, response: FetchResponse) -> None:
     """Adopts the leader's history id, once the leader has accepted this replica's log or is replacing it."""
     if core.election.history_id is None and response.diverging is None:
-        _keep(core, response.history_id)
+        _store_history_id(core, response.history_id)
 
 
 def on_other_history(core: CoreState, peer: Peer, peer_history: int) -> None:
@@ -83,6 +83,6 @@ def _first_append_ms(core: CoreState) -> int | None:
     return next((start.time_ms for start in core.log.epochs.starts if start.offset == origin), None)
 
 
-def _keep(core: CoreState, history_id: int | None) -> None:
+def _store_history_id(core: CoreState, history_id: int | None) -> None:
     if history_id is not None and history_id >= 0:
         core.election = core.effects.election = attrs.evolve(core.election, history_id=history_id)

@@ -22,7 +22,7 @@ snapshot does not count, because that one is kept anyway.
 """
 OFFER_LIMIT_MS: Final = 10 * 60 * 1000
 """How long an older snapshot is offered at most. Its conversion may fail where that of a newer one succeeds."""
-MAX_HELD: Final = 3
+MAX_HELD_SNAPSHOTS: Final = 3
 """The maximum number of held snapshots. Voters' come first, then the oldest, whose readers are closest to the end."""
 
 
@@ -52,7 +52,7 @@ class SnapshotHolds:
         A Kafka broker starts again with a Fetch if the conversion outlasts its timeout. If it were offered the newest
         snapshot each time, it would never get one from a busy leader.
         """
-        if reader is None or not self._lasts(reader, now_ms):
+        if reader is None or not self._has_active_hold(reader, now_ms):
             return None
         hold = self._holds[reader]
         if not hold.is_converted or hold.snapshot_id not in snapshots:
@@ -69,7 +69,7 @@ class SnapshotHolds:
         """Holds an offered snapshot. An existing hold stays instead, because the replica may resume that transfer."""
         if (
             reader is None
-            or not self._lasts(reader, now_ms)
+            or not self._has_active_hold(reader, now_ms)
             or self._holds[reader].snapshot_id not in snapshots
         ):
             self.on_snapshot_read(reader, snapshot_id, snapshots, now_ms)
@@ -108,7 +108,7 @@ class SnapshotHolds:
                 (
                     snapshot
                     for snapshot in reversed(snapshots)
-                    if snapshot.offset <= offset and self._lasts(snapshot, now_ms)
+                    if snapshot.offset <= offset and self._has_active_hold(snapshot, now_ms)
                 ),
                 None,
             )
@@ -137,10 +137,10 @@ class SnapshotHolds:
             for snapshot in older
             if snapshot in read and now_ms - self._began_ms[snapshot] < READER_LIMIT_MS
         ]
-        within_limit = sorted(in_use, key=lambda snapshot: snapshot not in by_voters)[:MAX_HELD]
+        within_limit = sorted(in_use, key=lambda snapshot: snapshot not in by_voters)[:MAX_HELD_SNAPSHOTS]
         return [snapshot for snapshot in in_use if snapshot in within_limit]
 
-    def _lasts(self, key: ReplicaKey | OffsetAndEpoch, now_ms: int) -> bool:
+    def _has_active_hold(self, key: ReplicaKey | OffsetAndEpoch, now_ms: int) -> bool:
         hold = self._holds.get(key)
         return hold is not None and now_ms < hold.until_ms
 

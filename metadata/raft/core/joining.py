@@ -27,7 +27,7 @@ from quorate.metadata.raft.core.messages import (
 from quorate.metadata.raft.core.roles import Follower
 from quorate.metadata.raft.core.state import CoreState
 
-ASK_EVERY = 3
+JOIN_INTERVAL_FETCH_TIMEOUTS = 3
 """The interval between requests to join, in fetch timeouts. Updates of a voter's entry use the same interval."""
 _BUSY_BACKOFFS: Final = 10
 """The first wait after a busy leader's response, in retry backoffs. It then doubles.
@@ -57,7 +57,7 @@ def poll(core: CoreState, now_ms: int) -> None:
     role = _joining_follower(core)
     if role is None or role.update_at_ms > now_ms:
         return
-    role.update_at_ms = now_ms + ASK_EVERY * core.config.fetch_timeout_ms
+    role.update_at_ms = now_ms + JOIN_INTERVAL_FETCH_TIMEOUTS * core.config.fetch_timeout_ms
     if core.election.was_voter:
         _note_once(
             core, "was removed from the voters and stays an observer; `add-controller` lets it vote again"
@@ -104,7 +104,7 @@ def on_response(
             role.update_at_ms = now_ms + core.config.retry_backoff_ms
     if response.error is ErrorCode.request_timed_out and isinstance(role, Follower):
         wait_ms = max(2 * role.join_backoff_ms, _BUSY_BACKOFFS * core.config.retry_backoff_ms)
-        role.join_backoff_ms = min(wait_ms, ASK_EVERY * core.config.fetch_timeout_ms)
+        role.join_backoff_ms = min(wait_ms, JOIN_INTERVAL_FETCH_TIMEOUTS * core.config.fetch_timeout_ms)
         role.update_at_ms = now_ms + role.join_backoff_ms
     if response.error is ErrorCode.none:
         _note_once(core, f"asked {request_text}: done")

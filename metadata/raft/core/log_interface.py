@@ -114,7 +114,7 @@ class SnapshotWriter(Protocol):
         ...
 
 
-def nothing_more() -> None:
+def no_callback() -> None:
     """The callback for callers that only wait for `flush` to return."""
 
 
@@ -132,7 +132,7 @@ class Log(Protocol):
         """
         ...
 
-    def flush(self, durable: Callable[[], None] = nothing_more) -> None:
+    def flush(self, durable: Callable[[], None] = no_callback) -> None:
         """Makes everything durable that was appended before the call. Runs in a worker thread.
 
         `durable` is called as soon as it is; the rest of the call only serves the next start.

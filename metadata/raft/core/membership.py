@@ -43,9 +43,9 @@ from quorate.metadata.records.control import Voter
 
 Rejection = tuple[ErrorCode, str]
 
-_UPDATE_EVERY: Final = 3
+_UPDATE_INTERVAL_FETCH_TIMEOUTS: Final = 3
 """The interval between a follower's requests to update its own entry, in fetch timeouts (as in Kafka)."""
-_DUPLICATES_FOR: Final = 3 * _UPDATE_EVERY
+_DUPLICATE_EXPIRY_FETCH_TIMEOUTS: Final = 3 * _UPDATE_INTERVAL_FETCH_TIMEOUTS
 """How long detected duplicates are remembered, in fetch timeouts. One of them asks again within this time."""
 
 
@@ -77,7 +77,7 @@ def on_versions(core: CoreState, correlation: Correlation, response: Response, n
         trial = role.trials.pop(correlation)
         if isinstance(response, VersionsResponse):
             trial.found[correlation] = response
-        _on_tried(core, role, trial, correlation, now_ms)
+        _on_address_probed(core, role, trial, correlation, now_ms)
         return
     change = role.change if isinstance(role, Leader) else None
     if not isinstance(role, Leader) or change is None or change.asked != correlation:
@@ -110,7 +110,7 @@ def on_versions_failure(
         trial = role.trials.pop(correlation)
         if correlation == trial.at_new:
             trial.failure = failure
-        _on_tried(core, role, trial, correlation, now_ms)
+        _on_address_probed(core, role, trial, correlation, now_ms)
         return
     change = role.change if isinstance(role, Leader) else None
     if not isinstance(role, Leader) or change is None or change.asked != correlation:
@@ -167,7 +167,7 @@ def on_update_voter(core: CoreState, token: Token, request: UpdateVoterRequest, 
             trial.at_new = trial.at_new or correlation
 
 
-def _on_tried(
+def _on_address_probed(
     core: CoreState, role: Leader, trial: AddressTrial, correlation: Correlation, now_ms: int
 ) -> None:
     """Completes the test of a voter's new address, once every probe has responded or failed.
@@ -190,7 +190,9 @@ def _on_tried(
         f"Neither counts while both run. Stop one of them, and {core.config.remedies.copied_directory}"
     )
     core.warn_once(text)
-    role.duplicates[voter] = DuplicateVoter(text, now_ms + _DUPLICATES_FOR * core.config.fetch_timeout_ms)
+    role.duplicates[voter] = DuplicateVoter(
+        text, now_ms + _DUPLICATE_EXPIRY_FETCH_TIMEOUTS * core.config.fetch_timeout_ms
+    )
     core.respond(
         trial.token, UpdateVoterResponse(leader=core.leader_and_epoch, error=ErrorCode.request_timed_out)
     )
@@ -400,7 +402,7 @@ def deadline(core: CoreState) -> int | None:
 
 
 def _ask_for_update(core: CoreState, role: Follower, now_ms: int) -> None:
-    role.update_at_ms = now_ms + _UPDATE_EVERY * core.config.fetch_timeout_ms
+    role.update_at_ms = now_ms + _UPDATE_INTERVAL_FETCH_TIMEOUTS * core.config.fetch_timeout_ms
     if not role.has_fetched or (role.has_updated_entry and _differs_only_in_order(core)):
         return
     request = UpdateVoterRequest(

@@ -55,15 +55,15 @@ def _begin_round(core: CoreState, role: Leader, now_ms: int) -> None:
     reads, role.waiting_reads = role.waiting_reads, []
     role.rounds_begun += 1
     role.read_round = ReadRound(reads, role.rounds_begun)
-    _ask(core, role, role.read_round, now_ms)
+    _request_confirmations(core, role, role.read_round, now_ms)
 
 
-def _ask(core: CoreState, role: Leader, current: ReadRound, now_ms: int) -> None:
+def _request_confirmations(core: CoreState, role: Leader, current: ReadRound, now_ms: int) -> None:
     for peer in addresses.other_voters(core):
         current.asked[elections.announce_to(core, role, peer, now_ms)] = peer.id
     if role.undialable:
         replication.complete_prompt(core, now_ms)
-    _settle(core, role, current, now_ms)
+    _complete_or_retry(core, role, current, now_ms)
 
 
 def on_response(
@@ -81,7 +81,7 @@ def on_response(
     follows = leader.epoch == core.election.epoch and leader.leader_id == core.id
     if isinstance(response, BeginQuorumEpochResponse) and response.error is ErrorCode.none and follows:
         current.agreed.add(peer_id)  # a replica with another directory id does not count (INVALID_VOTER_KEY)
-    _settle(core, role, current, now_ms)
+    _complete_or_retry(core, role, current, now_ms)
 
 
 def on_failure(core: CoreState, peer_id: NodeId, correlation: Correlation, now_ms: int) -> None:
@@ -95,7 +95,7 @@ def on_failure(core: CoreState, peer_id: NodeId, correlation: Correlation, now_m
         return
     replication.complete_prompt(core, now_ms)
     if current.asked.pop(correlation, None) is not None:
-        _settle(core, role, current, now_ms)
+        _complete_or_retry(core, role, current, now_ms)
 
 
 def on_fetch(core: CoreState, request: FetchRequest, now_ms: int) -> None:
@@ -112,10 +112,10 @@ def on_fetch(core: CoreState, request: FetchRequest, now_ms: int) -> None:
     voter = request.replica
     if voter.id != core.id and core.voters.contains(voter) and voter not in role.duplicates:
         current.agreed.add(voter.id)
-        _settle(core, role, current, now_ms)
+        _complete_or_retry(core, role, current, now_ms)
 
 
-def _settle(core: CoreState, role: Leader, current: ReadRound, now_ms: int) -> None:
+def _complete_or_retry(core: CoreState, role: Leader, current: ReadRound, now_ms: int) -> None:
     """Confirms the reads of the round, or schedules a retry if it failed."""
     voters = core.voters
     agreed = len(current.agreed.intersection(voters.ids)) + (1 if core.is_voter else 0)
@@ -137,4 +137,4 @@ def poll(core: CoreState, role: Leader, now_ms: int) -> None:
     if current is not None and (current.retry_at_ms or now_ms + 1) <= now_ms:
         # The round keeps its number, because a Fetch may take longer than the backoff to repeat it.
         current.retry_at_ms = None
-        _ask(core, role, current, now_ms)
+        _request_confirmations(core, role, current, now_ms)

@@ -43,7 +43,7 @@ from quorate.metadata.records.control import (
 )
 
 EPOCHS_SKIPPED: Final = 1_000
-_ASK_AGAIN_MS: Final = 1_000
+_RETRY_BACKOFF_MS: Final = 1_000
 """The backoff after a response from another log: without it there would be fifty requests a second."""
 
 
@@ -70,7 +70,9 @@ def reject(core: CoreState, event: RequestReceived) -> None:
     """Rejects a request. A replica of another log of this cluster gets this log's recovery id in the response."""
     requested_quorum, own_history = event.cluster_id or core.quorum_name, core.election.history_id
     if requested_quorum != core.quorum_name:
-        core.warn_once(f"rejects requests for {_named(requested_quorum)}: this is {_named(core.quorum_name)}")
+        core.warn_once(
+            f"rejects requests for {_describe_quorum(requested_quorum)}: this is {_describe_quorum(core.quorum_name)}"
+        )
     elif own_history is not None:
         peer_history = history_ids.of_request(event.request)
         core.warn_once(
@@ -97,11 +99,11 @@ def is_from_another_log(core: CoreState, response: Response) -> bool:
 
 def on_other_log(core: CoreState, peer: Peer, response: FetchResponse, now_ms: int) -> None:
     """Handles a response from a log with another recovery id or history id. The rest of the response is ignored."""
-    core.fetch_at_ms = now_ms + _ASK_AGAIN_MS
+    core.fetch_at_ms = now_ms + _RETRY_BACKOFF_MS
     role, peer_recovery = core.role, response.recovery_id
     if isinstance(role, Follower) and not core.is_voter:
         role.reconnecting = True  # the next Fetch goes to another server
-    name = _named(quorum_name(core.config.cluster_id, peer_recovery))
+    name = _describe_quorum(quorum_name(core.config.cluster_id, peer_recovery))
     if peer_recovery == core.config.recovery_id and response.history_id is not None:
         history_ids.on_other_history(core, peer, response.history_id)
     elif peer_recovery is None or response.leader.epoch <= core.election.epoch:
@@ -175,6 +177,6 @@ def unelected_epoch(end: OffsetAndEpoch, epoch: Epoch, voters: VotersRecord, tim
 # ---- texts -------------------------------------------------------------------------------------------
 
 
-def _named(quorum: str) -> str:
+def _describe_quorum(quorum: str) -> str:
     cluster, recovery = split_quorum_name(quorum)
     return f"cluster {cluster}" + (f", recovery {recovery}" if recovery else "")

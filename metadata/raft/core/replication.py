@@ -139,7 +139,7 @@ def after_leader_append(core: CoreState, now_ms: int) -> None:
 
 def after_proposed(core: CoreState, now_ms: int) -> None:
     """Sends proposed records to the waiting Fetches. A log without flushes may also commit them at once."""
-    _reached(core, core.log.flushed_end, now_ms)
+    _on_stored_up_to(core, core.log.flushed_end, now_ms)
     complete_prompt(core, now_ms)
 
 
@@ -165,7 +165,7 @@ def on_flushed(core: CoreState, event: LogFlushed, now_ms: int) -> None:
         return
     check(event.end_offset <= log.end.offset, "a flush ended beyond the log")
     log.flushed_end = max(log.flushed_end, event.end_offset)
-    _reached(core, log.flushed_end, now_ms)
+    _on_stored_up_to(core, log.flushed_end, now_ms)
 
 
 # ---- committing ---------------------------------------------------------------------------------------
@@ -218,7 +218,7 @@ def _advance_high_watermark(core: CoreState, now_ms: int) -> None:
     _on_commit(core, role, now_ms)
 
 
-def _reached(core: CoreState, end: Offset, now_ms: int) -> None:
+def _on_stored_up_to(core: CoreState, end: Offset, now_ms: int) -> None:
     """Advances the high watermark if possible, after a replica has stored everything below `end`."""
     if end > (core.high_watermark or 0):
         _advance_high_watermark(core, now_ms)
@@ -271,7 +271,7 @@ def on_fetch(core: CoreState, token: Token, request: FetchRequest, now_ms: int) 
         return
     role.holds.on_log_read(reader, request.offset, core.high_watermark or 0, core.log.snapshots, now_ms)
     if progress is None:
-        limit = _limit(core, is_voter=core.voters.contains(request.replica))
+        limit = _readable_end(core, is_voter=core.voters.contains(request.replica))
         max_bytes = response_bytes(core, request.replica, request.max_bytes)
         core.respond(token, _response(core, role, request, limit, max_bytes))
         return
@@ -293,7 +293,7 @@ def _park(core: CoreState, role: Leader, progress: Progress, parked: Parked, now
         role.prompt.pop(progress.key, None)
     else:
         role.prompt[progress.key] = progress
-    _valid_fetch(core, role, progress, request, now_ms)
+    _record_valid_fetch(core, role, progress, request, now_ms)
     if paced and role.pace.is_busy(now_ms) and request.offset == progress.high_watermark_sent:
         role.pace.wake_by(now_ms + pacing.STEP_MS)
         return
@@ -323,7 +323,7 @@ def track(core: CoreState, role: Leader, replica: ReplicaKey, now_ms: int) -> Pr
     """Records a Fetch or a FetchSnapshot as a heartbeat of that replica, and returns its progress."""
     progress = _progress(core, role, replica)
     if progress is not None:
-        _seen(core, role, progress, now_ms)
+        _update_check_quorum(core, role, progress, now_ms)
     return progress
 
 
@@ -340,7 +340,7 @@ def on_begin_response(core: CoreState, voter_id: NodeId, response: Response, now
         track(core, role, key, now_ms)
 
 
-def _seen(core: CoreState, role: Leader, progress: Progress, now_ms: int) -> None:
+def _update_check_quorum(core: CoreState, role: Leader, progress: Progress, now_ms: int) -> None:
     """Postpones the leader's resignation each time that a majority of the voters has fetched (check quorum)."""
     progress.last_fetch_ms = now_ms
     voters = core.voters
@@ -395,7 +395,7 @@ def _diverging(core: CoreState, request: FetchRequest) -> OffsetAndEpoch | None:
     return epoch_end
 
 
-def _valid_fetch(
+def _record_valid_fetch(
     core: CoreState, role: Leader, progress: Progress, request: FetchRequest, now_ms: int
 ) -> None:
     """Records a Fetch that continues the log: its offset may advance the high watermark."""
@@ -408,10 +408,10 @@ def _valid_fetch(
     progress.leader_end_at_last_fetch = end
     if progress.end_offset is None or request.offset > progress.end_offset:
         progress.end_offset = request.offset
-        _reached(core, request.offset, now_ms)
+        _on_stored_up_to(core, request.offset, now_ms)
 
 
-def _limit(core: CoreState, *, is_voter: bool) -> Offset:
+def _readable_end(core: CoreState, *, is_voter: bool) -> Offset:
     """The end of what a replica may read: the log end offset for voters, otherwise the high watermark.
 
     Voters need uncommitted records in order to commit them. Observers do not, so what they fetch is never truncated.
@@ -468,7 +468,7 @@ def _complete_if_ready(core: CoreState, role: Leader, progress: Progress, now_ms
         return
     request = parked.request
     is_voter = core.voters.contains(request.replica)
-    limit = _limit(core, is_voter=is_voter)
+    limit = _readable_end(core, is_voter=is_voter)
     reported = _reported_high_watermark(core, role)
     known_watermark = (
         progress.high_watermark_sent if request.high_watermark is None else request.high_watermark

@@ -63,7 +63,7 @@ class Prospective:
     """
     granted_equal: bool = False
     """Whether it granted a pre-vote to a peer with an equal log. It then waits once more, to avoid a split vote."""
-    stand_at_ms: int | None = None
+    candidacy_at_ms: int | None = None
     """When it becomes a candidate, if it has to wait after winning the pre-vote."""
     name = RoleName.PROSPECTIVE
 

@@ -59,8 +59,8 @@ from quorate.metadata.raft.core.voters import VoterHistory, VoterSet, voter_entr
 from quorate.metadata.records.control import Voter
 from quorate.metadata.values import value_class
 
-_TEXTS_KEPT: Final = 64
-_PATIENCE: Final = (1, 1, 1, 3, 5)
+_MAX_WARNING_TEXTS: Final = 64
+_TIMEOUT_FACTORS: Final = (1, 1, 1, 3, 5)
 """The timeout factor by the number of epochs entered since replication last worked. One split vote is normal."""
 MIN_FLUSH_TIMEOUT_MS: Final = 2_000
 """A flush is overdue after the fetch timeout, but not before this."""
@@ -132,7 +132,7 @@ class CoreState:
         self.found_at: set[Endpoint] = set()
         """The addresses at which this replica has reached itself."""
         self.duplicate = DuplicateSearch()
-        self._named = LeaderAndEpoch(Epoch(0))
+        self._cached_leader = LeaderAndEpoch(Epoch(0))
         """The last result of `leader_and_epoch`: reusing the object makes comparisons fast."""
         self.effects = Effects()
         """What the current step has asked for so far."""
@@ -150,14 +150,14 @@ class CoreState:
             leader_id, endpoint = self.id, role.endpoint
         elif isinstance(role, Follower):
             leader_id, endpoint = role.leader_id, role.endpoint
-        cached = self._named
+        cached = self._cached_leader
         if cached.endpoint is not endpoint or cached.epoch != epoch or cached.leader_id != leader_id:
             directory_id = None
             if isinstance(role, Leader):
                 directory_id = self.config.replica.directory_id
             elif isinstance(role, Follower):
                 directory_id = self.leader_key(role).directory_id
-            cached = self._named = LeaderAndEpoch(epoch, leader_id, endpoint, directory_id)
+            cached = self._cached_leader = LeaderAndEpoch(epoch, leader_id, endpoint, directory_id)
         return cached
 
     @property
@@ -212,9 +212,9 @@ class CoreState:
         return not self.duplicate.is_passive and not self.election.has_lost_log
 
     @property
-    def may_stand(self) -> bool:
+    def may_start_election(self) -> bool:
         """Whether it may start an election: not with a bad disk, during shutdown, or without a vote."""
-        if self.handover.stands_aside_until_ms is not None:
+        if self.handover.no_candidacy_until_ms is not None:
             return False
         is_hindered = self.disk_low or self.flush_overdue or self.shutting_down or not self.may_vote
         return self.is_electable and not is_hindered and self.election.epoch < MAX_EPOCH
@@ -242,13 +242,13 @@ class CoreState:
         return base + self.rng.randrange(base)
 
     @property
-    def election_patience(self) -> int:
+    def election_timeout_factor(self) -> int:
         """The factor by which the timeouts of a new epoch grow after elections that gave no working leader.
 
         An election stores the quorum-state file four times in a row, with two fsyncs each. With fixed timeouts, a
         majority that includes a slow disk would start the next election before it has finished one, for ever.
         """
-        return _PATIENCE[min(self.epochs_without_fetch, len(_PATIENCE) - 1)]
+        return _TIMEOUT_FACTORS[min(self.epochs_without_fetch, len(_TIMEOUT_FACTORS) - 1)]
 
     def leader_key(self, role: Follower) -> ReplicaKey:
         """The leader with the directory id that it reported, otherwise the one in the log."""
@@ -390,7 +390,7 @@ class CoreState:
 
     def warn_once(self, text: str) -> None:
         """Warns once per text. The number of texts is limited, because they quote other nodes."""
-        if text not in self.warned and len(self.warned) < _TEXTS_KEPT:
+        if text not in self.warned and len(self.warned) < _MAX_WARNING_TEXTS:
             self.warned.add(text)
             self.effects.warnings.append(text)
 
@@ -583,7 +583,7 @@ class Handover:
     """The voters that should lead instead of this one, and its attempt to hand over to them (`fitness`)."""
 
     preferred_voters: frozenset[NodeId] = frozenset()
-    stands_aside_until_ms: int | None = None
+    no_candidacy_until_ms: int | None = None
     """Until then, this replica does not stand for election."""
     began_ms: int | None = None
     """When the attempt began. It ends when a preferred voter leads, or none responds."""

@@ -17,11 +17,11 @@ from typing import Final
 
 import attrs
 
-LEAST_BYTES: Final = 16 * 1024
+MIN_TRANSFER_BYTES: Final = 16 * 1024
 _NO_LIMIT_FROM: Final = 64 * 1024 * 1024
 _TURNS_PER_TIMEOUT: Final = 4
 _REQUEST_GROWTH: Final = 4
-_RETRY_SHARE: Final = 8
+_RETRY_DIVISOR: Final = 8
 
 
 @attrs.define(eq=False)
@@ -36,7 +36,7 @@ class RequestSize:
         return configured if self.limit is None else min(configured, self.limit)
 
     def on_arriving(self, bytes_per_s: int, timeout_ms: int) -> None:
-        self.limit = max(LEAST_BYTES, bytes_per_s * timeout_ms // (1000 * _TURNS_PER_TIMEOUT))
+        self.limit = max(MIN_TRANSFER_BYTES, bytes_per_s * timeout_ms // (1000 * _TURNS_PER_TIMEOUT))
         self.was_slow = True
 
     def on_complete(self, byte_count: int) -> None:
@@ -62,7 +62,7 @@ class ResponseSize:
             return
         _, sent_position, max_bytes, sent_ms = sent
         if position <= sent_position:
-            self.limit = max(LEAST_BYTES, max_bytes // _RETRY_SHARE)
+            self.limit = max(MIN_TRANSFER_BYTES, max_bytes // _RETRY_DIVISOR)
         elif self.limit is not None and (now_ms - sent_ms) * _TURNS_PER_TIMEOUT < timeout_ms:
             self.limit = 2 * self.limit if self.limit < _NO_LIMIT_FROM else None
 

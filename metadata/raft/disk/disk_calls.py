@@ -14,14 +14,14 @@ import trio
 from quorate.metadata.clock import now_ms
 from quorate.metadata.network.workers import run_blocking
 
-PATIENCE_S: Final = 0.25
+INLINE_WAIT_S: Final = 0.25
 
 
 class DiskCall:
     """A blocking disk call that runs in a worker thread. Creating the object starts it."""
 
     def __init__(self, call: Callable[[], None], on_ended: Callable[[], None]) -> None:
-        """Returns when the call has ended, or after `PATIENCE_S`. The event loop calls `on_ended` in both cases."""
+        """Returns when the call has ended, or after `INLINE_WAIT_S`. The event loop calls `on_ended` in both cases."""
         self.began_ms = now_ms()
         self._call = call
         self._on_ended = on_ended
@@ -29,10 +29,10 @@ class DiskCall:
         self._ended = threading.Event()
         self._error: BaseException | None = None
         try:
-            trio.lowlevel.start_thread_soon(self._make, lambda _: None, name="disk")
+            trio.lowlevel.start_thread_soon(self._run_call, lambda _: None, name="disk")
         except RuntimeError:  # the system has no thread left
-            self._make()
-        self._ended.wait(PATIENCE_S)
+            self._run_call()
+        self._ended.wait(INLINE_WAIT_S)
 
     def has_ended(self) -> bool:
         """Returns whether the call has ended, and re-raises its exception if it failed."""
@@ -47,7 +47,7 @@ class DiskCall:
             with trio.CancelScope(shield=True):
                 await run_blocking(self._ended.wait)
 
-    def _make(self) -> None:
+    def _run_call(self) -> None:
         try:
             self._call()
         except BaseException as error:  # noqa: BLE001  it must end the node, not this thread

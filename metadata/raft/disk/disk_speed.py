@@ -14,7 +14,7 @@ OBSERVED_FLUSH: Final = "quorate.observed.flush.median.ms"
 OBSERVED_OVERDUE: Final = "quorate.observed.flush.overdue.ms"
 LATENCY_WINDOW: Final = 20
 """The number of flushes in the median. One slow flush has no effect, and a recovery is soon visible."""
-_NEEDS: Final = 5
+_MIN_SAMPLES: Final = 5
 _REPORT_EVERY_MS: Final = 60_000
 
 
@@ -23,24 +23,24 @@ class DiskSpeed:
 
     def __init__(self, slow_ms: int) -> None:
         self.slow_ms = slow_ms
-        self._spent_ms: list[float] = []
-        self._at = 0
+        self._latencies_ms: list[float] = []
+        self._oldest_index = 0
         self._reported_slow = False
         self._reported_overdue = False
         self._report_at_ms = 0
 
     def add(self, seconds: float) -> None:
-        if len(self._spent_ms) < LATENCY_WINDOW:
-            self._spent_ms.append(seconds * 1000)
+        if len(self._latencies_ms) < LATENCY_WINDOW:
+            self._latencies_ms.append(seconds * 1000)
         else:
-            self._spent_ms[self._at] = seconds * 1000
-            self._at = (self._at + 1) % LATENCY_WINDOW
+            self._latencies_ms[self._oldest_index] = seconds * 1000
+            self._oldest_index = (self._oldest_index + 1) % LATENCY_WINDOW
 
     @property
     def median_ms(self) -> int | None:
         """The median latency of recent flushes, or None if there were too few."""
-        latencies_ms = list(self._spent_ms)
-        return round(median(latencies_ms)) if len(latencies_ms) >= _NEEDS else None
+        latencies_ms = list(self._latencies_ms)
+        return round(median(latencies_ms)) if len(latencies_ms) >= _MIN_SAMPLES else None
 
     @property
     def slow(self) -> bool:

@@ -26,7 +26,7 @@ from quorate.metadata.raft.core.effects import Flush
 from quorate.metadata.raft.disk.disk_speed import DiskSpeed
 from quorate.metadata.raft.disk.histogram import Histogram
 
-_PATIENCE_S: Final = 0.003
+_INLINE_WAIT_S: Final = 0.003
 _SKIPPED_FLUSHES: Final = 2
 _SKIPPED_AT_MOST: Final = 64
 _SLOW_MS: Final = 100
@@ -42,7 +42,7 @@ class FlushThread:
         flush_log: Callable[[Callable[[], None]], None],
         on_flushed: Callable[[Flush], None],
         *,
-        patience_s: float = _PATIENCE_S,
+        inline_wait_s: float = _INLINE_WAIT_S,
         speed: DiskSpeed | None = None,
     ) -> None:
         """`flush_log` is `Log.flush`. The node's task calls `on_flushed`, unless `start` waited for the flush."""
@@ -61,7 +61,7 @@ class FlushThread:
         self._handshake = threading.Lock()  # guards `_awaited`
         self._awaited = False
         self._waited_inline = False  # whether `start` waited for the running flush
-        self._patience_s = patience_s
+        self._inline_wait_s = inline_wait_s
         self._skip_inline = 0  # fast flushes still required before `start` waits inline again
         self._next_skip_inline = _SKIPPED_FLUSHES
         self._failed = trio.Event()
@@ -95,7 +95,7 @@ class FlushThread:
         self._queue.put(flush)
         if not wait_inline:
             return False
-        if self._ended.acquire(timeout=self._patience_s):
+        if self._ended.acquire(timeout=self._inline_wait_s):
             self._ended.release()
         with self._handshake:
             ended, self._awaited = not self._awaited, False
@@ -116,11 +116,11 @@ class FlushThread:
     def _work(self, token: trio.lowlevel.TrioToken) -> None:
         while (job := self._queue.get()) is not None:
             if isinstance(job, Flush):
-                self._carry_out(job, token)
+                self._run_flush(job, token)
             else:
                 job()
 
-    def _carry_out(self, flush: Flush, token: trio.lowlevel.TrioToken) -> None:
+    def _run_flush(self, flush: Flush, token: trio.lowlevel.TrioToken) -> None:
         began = time.perf_counter()
         reported = False
 
@@ -139,7 +139,7 @@ class FlushThread:
 
     def _end(self, flush: Flush, elapsed_s: float, token: trio.lowlevel.TrioToken) -> None:
         """Records a flush's latency, and reports its end to the inline waiter or to the event loop."""
-        slow = elapsed_s > self._patience_s
+        slow = elapsed_s > self._inline_wait_s
         self.seconds.add(elapsed_s)
         self.speed.add(elapsed_s)
         self.slow += slow

@@ -15,7 +15,7 @@ _RECLAIM_MS: Final = 500
 """How long a shortage is ignored if the files that are being deleted may end it."""
 
 
-class NoRoom(Exception):
+class InsufficientDiskSpace(Exception):
     """A snapshot would take disk space that the log needs."""
 
 
@@ -74,7 +74,7 @@ class FreeSpace:
         reserved = self.reserve.clears_at_bytes if self.is_low or is_urgent else self.floor.min_bytes
         free = self._measure()
         if free < reserved + size:
-            raise NoRoom(
+            raise InsufficientDiskSpace(
                 f"the disk has {free} bytes free, and {reserved} are kept for the log "
                 "(quorate.free.space.floor.bytes); make room on this file system"
             )

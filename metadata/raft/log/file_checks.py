@@ -16,7 +16,7 @@ from quorate.metadata.raft.log.files import File, Files, Mode, read_fully, stora
 
 _PROBE_BYTES: Final = 64
 _NO_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOMEM)
-_GONE: Final = (errno.ENOENT, errno.ENOTDIR, errno.EISDIR)
+_MISSING_FILE_ERRNOS: Final = (errno.ENOENT, errno.ENOTDIR, errno.EISDIR)
 
 
 class FileLost(StorageFailed):
@@ -41,13 +41,13 @@ def checking(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        if error.errno in _GONE:
+        if error.errno in _MISSING_FILE_ERRNOS:
             raise FileLost(path, "removed") from error
         if error.errno not in _NO_RESOURCES:
             raise storage_failed("Checking the files", path, error) from error
 
 
-def check_named(files: Files, path: Path, file: File, written: int) -> None:
+def check_same_file(files: Files, path: Path, file: File, written: int) -> None:
     """Checks that `path` still names the open file, with at least `written` bytes."""
     with checking(path), closing(files.open(path, "read")) as named:
         if named.identity() != file.identity():
@@ -77,7 +77,7 @@ class Fingerprint(NamedTuple):
         try:
             file = files.open(path, mode)
         except OSError as error:
-            if error.errno in _GONE:
+            if error.errno in _MISSING_FILE_ERRNOS:
                 raise FileLost(path, "removed") from error
             raise
         try:

@@ -180,7 +180,7 @@ def _free_in_steps(fd: int, directory: Path) -> None:
                 time.sleep(_FREE_PAUSE_S)
 
 
-def _held_if_large(path: Path) -> contextlib.AbstractContextManager[object]:
+def _keep_open_if_large(path: Path) -> contextlib.AbstractContextManager[object]:
     """Keeps a large file open while it is unlinked, so that `RealFile.close` frees its space."""
     with contextlib.suppress(OSError):
         if os.lstat(path).st_size > _LARGE_BYTES:
@@ -199,11 +199,11 @@ class RealFiles:
 
     def rename(self, source: Path, target: Path) -> None:
         ownership.copy_access(target, source)
-        with _held_if_large(target):
+        with _keep_open_if_large(target):
             os.replace(source, target)
 
     def remove(self, path: Path) -> None:
-        with _held_if_large(path):
+        with _keep_open_if_large(path):
             os.unlink(path)
 
     def sync_directory(self, directory: Path) -> None:

@@ -21,7 +21,7 @@ from quorate.metadata.records.declare import Record
 
 
 @attrs.frozen
-class HeldSnapshot:
+class StoredSnapshot:
     """The metadata of a complete snapshot that the log stores, including its KRaftVersion and Voters records."""
 
     id: OffsetAndEpoch
@@ -64,9 +64,9 @@ class LogHistory:
         self.end_offset = Offset(0)
         self._epochs = EpochHistory()
         self._control: list[tuple[Offset, Record]] = []
-        self._snapshots: tuple[HeldSnapshot, ...] = ()
+        self._snapshots: tuple[StoredSnapshot, ...] = ()
         # Cached with its snapshots: a worker thread may add a snapshot, which makes it stale.
-        self._summary: tuple[tuple[HeldSnapshot, ...], LogSummary] | None = None
+        self._summary: tuple[tuple[StoredSnapshot, ...], LogSummary] | None = None
 
     def copy(self) -> Self:
         clone = type(self)()
@@ -91,7 +91,7 @@ class LogHistory:
         return newest.epoch if newest else Epoch(0)
 
     @property
-    def held_snapshots(self) -> tuple[HeldSnapshot, ...]:
+    def stored_snapshots(self) -> tuple[StoredSnapshot, ...]:
         return self._snapshots
 
     def snapshot_use(self) -> tuple[SnapshotUse, ...]:
@@ -152,7 +152,7 @@ class LogHistory:
         self._control = [entry for entry in self._control if entry[0] >= start]
         self._summary = None
 
-    def add_snapshot(self, snapshot: HeldSnapshot) -> None:
+    def add_snapshot(self, snapshot: StoredSnapshot) -> None:
         others = [other for other in self._snapshots if other.id != snapshot.id]
         self._snapshots = tuple(
             sorted((*others, snapshot), key=lambda entry: (entry.id.offset, entry.id.epoch))
@@ -177,7 +177,7 @@ class LogHistory:
         self._summary = (snapshots, summary)
         return summary
 
-    def _all_epochs(self, snapshots: tuple[HeldSnapshot, ...]) -> tuple[EpochStart, ...]:
+    def _all_epochs(self, snapshots: tuple[StoredSnapshot, ...]) -> tuple[EpochStart, ...]:
         """Adds, from snapshots at or before the log start, the epoch of the record before their end."""
         before = [
             EpochStart(snapshot.id.epoch, Offset(snapshot.id.offset - 1))
@@ -190,7 +190,7 @@ class LogHistory:
                 epoch_starts.append(entry)
         return tuple(epoch_starts)
 
-    def _all_control(self, snapshots: tuple[HeldSnapshot, ...]) -> tuple[tuple[Offset, Record], ...]:
+    def _all_control(self, snapshots: tuple[StoredSnapshot, ...]) -> tuple[tuple[Offset, Record], ...]:
         if not snapshots:
             return tuple(self._control)
         newest = snapshots[-1]

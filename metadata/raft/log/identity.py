@@ -54,7 +54,7 @@ ENSEMBLE_FORMAT: Final = "zookeeper-1"
 """The format of a ZooKeeper member's directory, whose log has other records."""
 _FORMAT_KEY: Final = "quorate.format"
 _RECOVERY_KEY: Final = "quorate.recovery.id"
-_TRIES: Final = 5
+_LOCK_ATTEMPTS: Final = 5
 _PAUSE_S: Final = 0.01
 
 
@@ -267,9 +267,9 @@ def locked_by(files: Files, directory: Path) -> str | None:
             file.close()
 
 
-def _locked(file: File) -> bool:
+def _try_lock(file: File) -> bool:
     """Takes the lock, retrying for a moment because `locked_by` in another process holds it briefly."""
-    for _ in range(_TRIES):
+    for _ in range(_LOCK_ATTEMPTS):
         if file.try_lock():
             return True
         time.sleep(_PAUSE_S)
@@ -296,7 +296,7 @@ class DirectoryLock:
         path = directory / LOCK
         with failing_storage("Locking the directory", path):
             file = files.open(path, "update")
-            if not _locked(file):
+            if not _try_lock(file):
                 holder = _holder(file)
                 file.close()
                 raise DirectoryLocked(

@@ -18,10 +18,10 @@ from quorate.metadata.raft.core.log_interface import (
     LogUse,
     SnapshotNotFound,
     SnapshotWriter,
-    nothing_more,
+    no_callback,
 )
 from quorate.metadata.raft.log.batch_run import BatchRun
-from quorate.metadata.raft.log.history import HeldSnapshot, LogHistory
+from quorate.metadata.raft.log.history import LogHistory, StoredSnapshot
 from quorate.metadata.raft.log.snapshot_format import (
     BadSnapshot,
     CheckedSnapshot,
@@ -69,7 +69,7 @@ class MemoryLog:
             self._history.on_append(batch)
             self._batches.append(batch)
 
-    def flush(self, durable: Callable[[], None] = nothing_more) -> None:
+    def flush(self, durable: Callable[[], None] = no_callback) -> None:
         self._flushed_end = self.end_offset
         durable()
 
@@ -119,7 +119,7 @@ class MemoryLog:
             checked = checker.finish()
         except BadSnapshot as error:
             raise CorruptBatch(f"fetched snapshot {snapshot_id}: {error}") from error
-        self._hold(checked, data)
+        self._store_snapshot(checked, data)
         self._restart_at(snapshot_id.offset)
 
     def drop_prefix(self, start: Offset, snapshots: Sequence[OffsetAndEpoch]) -> None:
@@ -167,7 +167,7 @@ class MemoryLog:
         checked = CheckedSnapshot(
             id=LOG_START, control=(version, voters), last_contained_log_timestamp=0, data_records=0
         )
-        self._hold(checked, header.data + composer.footer().data)
+        self._store_snapshot(checked, header.data + composer.footer().data)
 
     def flush_to(self, end: Offset) -> None:
         """Ends a flush that started when the log ended at `end`; truncated batches stay truncated."""
@@ -192,9 +192,9 @@ class MemoryLog:
                 self.truncate_to(end)
         self._flushed_end = self.end_offset
 
-    def _hold(self, checked: CheckedSnapshot, data: bytes) -> None:
+    def _store_snapshot(self, checked: CheckedSnapshot, data: bytes) -> None:
         self._snapshots[checked.id] = data
-        self._history.add_snapshot(HeldSnapshot.of(checked, len(data)))
+        self._history.add_snapshot(StoredSnapshot.of(checked, len(data)))
 
     def _restart_at(self, offset: Offset) -> None:
         self._batches.clear()
@@ -241,7 +241,7 @@ class _MemorySnapshotWriter:
             checked = self._checker.finish()
         except BadSnapshot as error:
             raise InvariantViolated(f"snapshot {self._id} is malformed: {error}") from error
-        self._log._hold(checked, bytes(self._data))
+        self._log._store_snapshot(checked, bytes(self._data))
         self._data = None
 
     def abort(self) -> None:

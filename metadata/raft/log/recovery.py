@@ -33,9 +33,9 @@ from quorate.metadata.raft.log.layout import (
     snapshot_name,
     unpack_mark,
 )
-from quorate.metadata.raft.log.scan import Found, prefixes_behind, scan
+from quorate.metadata.raft.log.scan import ScannedBatch, prefixes_from, scan
 from quorate.metadata.raft.log.segment import Segment
-from quorate.metadata.raft.log.snapshot_files import held_snapshots
+from quorate.metadata.raft.log.snapshot_files import stored_snapshots
 from quorate.metadata.records.codec import MalformedRecord
 
 _DECODED_AT_START: Final = 5_000
@@ -159,7 +159,7 @@ def survey(files: Files, directory: Path, mode: Mode) -> Survey:
     """
     with failing_storage("Reading the log", directory):
         names = files.names(directory)
-        snapshots = held_snapshots(files, directory, names, mode)
+        snapshots = stored_snapshots(files, directory, names, mode)
         newest = snapshots[-1].id if snapshots else None
         mark = (unpack_mark(read_whole(files, directory / FLUSHED)) if FLUSHED in names else None) or Offset(
             0
@@ -193,7 +193,7 @@ def recover(files: Files, directory: Path, surveyed: Survey) -> Survey:
         remove_segments(files, directory, surveyed.after_tear)
         surveyed.after_tear = []
         if surveyed.torn is not None:
-            surveyed.segments[-1].cut(surveyed.torn.position, surveyed.torn.offset)
+            surveyed.segments[-1].truncate(surveyed.torn.position, surveyed.torn.offset)
         if surveyed.dropped is not None:
             surveyed.segments = [
                 reset_segments(files, directory, surveyed.segments, surveyed.dropped.snapshot.offset)
@@ -301,7 +301,7 @@ class _Surveyor:
 
     def finish(self, mark: Offset, newest: OffsetAndEpoch | None) -> Survey:
         """Returns the survey. Raises CorruptLog if data below a known flushed offset is missing."""
-        self._bound(mark, f"the file {FLUSHED}")
+        self._raise_flushed_bound(mark, f"the file {FLUSHED}")
         if not self._segments and newest is not None:
             self._history.on_reset(newest.offset)
         end = self._history.end_offset
@@ -332,18 +332,18 @@ class _Surveyor:
     def _read(self, segment: Segment) -> None:
         name = segment.path.name
         for entry in scan(segment.file, segment.base, 0, segment.file.size()):
-            if isinstance(entry, Found):
+            if isinstance(entry, ScannedBatch):
                 self._check_chain(segment, entry)
                 self._history.on_append(entry.batch)
-                segment.note(entry.batch)
+                segment.index_batch(entry.batch)
                 self._batches += 1
                 self._last_epoch = entry.batch.epoch
-                self._bound(entry.flushed_to, f"the batch at byte {entry.position} of {name}")
+                self._raise_flushed_bound(entry.flushed_to, f"the batch at byte {entry.position} of {name}")
             elif entry.bad is not None:
                 self._stop = (segment, entry.position, entry.bad)
                 self._look_for_bounds(segment, entry.position)
 
-    def _check_chain(self, segment: Segment, entry: Found) -> None:
+    def _check_chain(self, segment: Segment, entry: ScannedBatch) -> None:
         batch = entry.batch
         end = self._history.end_offset
         if batch.base_offset != end:
@@ -368,7 +368,7 @@ class _Surveyor:
         if (is_checked and batch.end_offset > self._replayed_from) or batch.is_control:
             self._check_records(segment, entry)
 
-    def _check_records(self, segment: Segment, entry: Found) -> None:
+    def _check_records(self, segment: Segment, entry: ScannedBatch) -> None:
         try:
             entry.batch.records()
         except MalformedRecord as error:
@@ -383,10 +383,10 @@ class _Surveyor:
 
     def _look_for_bounds(self, segment: Segment, position: int) -> None:
         size = segment.file.size()
-        for at, flushed_to in prefixes_behind(segment.file, segment.base, position, size):
-            self._bound(flushed_to, f"the batch at byte {at} of {segment.path.name}")
+        for at, flushed_to in prefixes_from(segment.file, segment.base, position, size):
+            self._raise_flushed_bound(flushed_to, f"the batch at byte {at} of {segment.path.name}")
 
-    def _bound(self, flushed_to: Offset, source: str) -> None:
+    def _raise_flushed_bound(self, flushed_to: Offset, source: str) -> None:
         """Raises the offset up to which the log is known to have been flushed, and remembers the evidence."""
         if flushed_to > self._flushed_to:
             self._flushed_to = flushed_to

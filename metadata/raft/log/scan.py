@@ -18,7 +18,7 @@ _LENGTH_BYTES: Final = 4
 
 
 @attrs.frozen
-class Found:
+class ScannedBatch:
     """A valid batch, its position, and the flushed end offset when it was written."""
 
     position: int
@@ -60,7 +60,7 @@ class Window:
         return memoryview(self._data)[begin:]
 
 
-def scan(file: File, base: Offset, position: int, size: int) -> Iterator[Found | Stop]:
+def scan(file: File, base: Offset, position: int, size: int) -> Iterator[ScannedBatch | Stop]:
     """Yields the valid batches from `position`, a batch boundary, up to `size`, and then one `Stop`."""
     window = Window(file, size)
     while position < size:
@@ -74,15 +74,15 @@ def scan(file: File, base: Offset, position: int, size: int) -> Iterator[Found |
     yield Stop(position, None)
 
 
-def _read_one(window: Window, base: Offset, position: int) -> Found:
+def _read_one(window: Window, base: Offset, position: int) -> ScannedBatch:
     head = window.at(position, SEALED_HEAD_BYTES)
     flushed_to = unpack_prefix(base, position, head)
     length = _LENGTH_BYTES + int.from_bytes(head[PREFIX_BYTES : PREFIX_BYTES + _LENGTH_BYTES], "big")
     whole = window.at(position, PREFIX_BYTES + min(length, MAX_STORED_BATCH_BYTES))
-    return Found(position, flushed_to, RecordBatch.decode(whole, PREFIX_BYTES))
+    return ScannedBatch(position, flushed_to, RecordBatch.decode(whole, PREFIX_BYTES))
 
 
-def prefixes_behind(file: File, base: Offset, position: int, size: int) -> Iterator[tuple[int, Offset]]:
+def prefixes_from(file: File, base: Offset, position: int, size: int) -> Iterator[tuple[int, Offset]]:
     """Yields the position and `flushed_to` of every valid prefix from `position` on, skipping corrupt bytes.
 
     A batch after a corrupt one may prove that the corrupt one had been flushed: its prefix has the flushed end offset

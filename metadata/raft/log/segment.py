@@ -9,10 +9,10 @@ from typing import Final, Self
 
 from quorate.metadata.errors import InvariantViolated, check
 from quorate.metadata.ids import Offset
-from quorate.metadata.raft.log.file_checks import Fingerprint, check_named, checking
+from quorate.metadata.raft.log.file_checks import Fingerprint, check_same_file, checking
 from quorate.metadata.raft.log.files import File, Files, Mode, read_fully, write_fully
 from quorate.metadata.raft.log.layout import PREFIX_BYTES, pack_prefix, segment_name
-from quorate.metadata.raft.log.scan import Found, Stop, scan
+from quorate.metadata.raft.log.scan import ScannedBatch, Stop, scan
 from quorate.metadata.records.batch import RecordBatch
 
 _INDEX_INTERVAL: Final = 64 * 1024
@@ -85,12 +85,12 @@ class Segment:
     def check_file(self) -> None:
         """Checks that the path still names this segment. Raises: FileLost, StorageFailed."""
         if self.is_open:
-            check_named(self._files, self.path, self.file, self.size)
+            check_same_file(self._files, self.path, self.file, self.size)
         else:
             with checking(self.path):
                 self._open_sealed("read").close()
 
-    def note(self, batch: RecordBatch) -> None:
+    def index_batch(self, batch: RecordBatch) -> None:
         """Adds a batch at the end to the index."""
         position = self.size
         if self.first_time_ms is None:
@@ -102,7 +102,7 @@ class Segment:
         self.end_offset = batch.end_offset
 
     def write(self, batches: Sequence[RecordBatch], flushed_to: Offset) -> None:
-        """Appends with one system call; does not call `note`, so it can be retried."""
+        """Appends with one system call; does not call `index_batch`, so it can be retried."""
         buffers: list[bytes] = []
         position = self.size
         for batch in batches:
@@ -117,7 +117,7 @@ class Segment:
             self.file.fallocate(self.allocated, upto - self.allocated)
             self.allocated = upto
 
-    def scan_from(self, offset: Offset) -> Iterator[Found | Stop]:
+    def scan_from(self, offset: Offset) -> Iterator[ScannedBatch | Stop]:
         """The batches from shortly before `offset` to the end."""
         at = bisect_right(self._offsets, offset) - 1
         position = self._positions[at] if at >= 0 else 0
@@ -137,7 +137,7 @@ class Segment:
         check(False, f"offset {end} does not lie in the segment {self.path.name}")
         raise AssertionError  # for type checkers: `check` has raised
 
-    def cut(self, position: int, end: Offset) -> None:
+    def truncate(self, position: int, end: Offset) -> None:
         """Durably truncates the segment at the byte `position`, where the offset `end` begins."""
         self.file.ftruncate(position)
         self.file.fsync()

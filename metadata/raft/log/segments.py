@@ -29,12 +29,12 @@ from quorate.metadata.raft.core.log_interface import (
     LogUse,
     SnapshotWriter,
     StorageFailed,
-    nothing_more,
+    no_callback,
 )
 from quorate.metadata.raft.log.batch_run import BatchRun
-from quorate.metadata.raft.log.file_checks import FileLost, TailProbe, check_named, checking
+from quorate.metadata.raft.log.file_checks import FileLost, TailProbe, check_same_file, checking
 from quorate.metadata.raft.log.files import Files, failing_storage, storage_failed, write_fully
-from quorate.metadata.raft.log.history import HeldSnapshot
+from quorate.metadata.raft.log.history import StoredSnapshot
 from quorate.metadata.raft.log.layout import FLUSHED, PREFIX_BYTES, pack_mark, snapshot_name
 from quorate.metadata.raft.log.recovery import (
     RecoveryReport,
@@ -46,7 +46,7 @@ from quorate.metadata.raft.log.recovery import (
     write_mark,
 )
 from quorate.metadata.raft.log.reserve import Reserve
-from quorate.metadata.raft.log.scan import Found, Stop
+from quorate.metadata.raft.log.scan import ScannedBatch, Stop
 from quorate.metadata.raft.log.segment import Segment
 from quorate.metadata.raft.log.snapshot_files import FetchedPart, FileSnapshotWriter, SnapshotReader
 from quorate.metadata.records.batch import RecordBatch
@@ -134,7 +134,7 @@ class SegmentedLog:
             raise InvariantViolated(f"the flushed offset {flushed_to} is beyond the log end")
         for batch in batches:
             self._history.on_append(batch)
-        for segment, group in self._placed(batches):
+        for segment, group in self._assign_to_segments(batches):
             try:  # not `_failing`: every write passes here
                 self._write(segment, group, flushed_to)
             except OSError as error:
@@ -143,7 +143,9 @@ class SegmentedLog:
             self._tail.append(batch)
         self._tail.shrink(self._config.tail_cache_bytes, self._config.tail_cache_batches)
 
-    def _placed(self, batches: Sequence[RecordBatch]) -> Iterator[tuple[Segment, list[RecordBatch]]]:
+    def _assign_to_segments(
+        self, batches: Sequence[RecordBatch]
+    ) -> Iterator[tuple[Segment, list[RecordBatch]]]:
         """Assigns batches to segments; creates new segments if needed."""
         active = self._segments[-1]
         group: list[RecordBatch] = []
@@ -178,7 +180,7 @@ class SegmentedLog:
             self._allocate(segment, end)
         self.reserve.retry_if_full(lambda: segment.write(group, flushed_to))
         for batch in group:
-            segment.note(batch)
+            segment.index_batch(batch)
         with self._lock:
             # After the write: otherwise a concurrent flush of the segment could count these bytes as flushed.
             self._unflushed[segment] = None
@@ -228,7 +230,7 @@ class SegmentedLog:
             for segment in old:
                 segment.close()
 
-    def flush(self, durable: Callable[[], None] = nothing_more) -> None:
+    def flush(self, durable: Callable[[], None] = no_callback) -> None:
         with self._lock:
             self._raise_if_failed()
             check(self._flushing is None, "two flushes at once")
@@ -300,7 +302,7 @@ class SegmentedLog:
             # the flushed end either: a crash may still lose what is left below the new end.
             write_mark(self._files, self._directory, min(self._flushed_end, end), durable=True)
             remove_segments(self._files, self._directory, removed)
-            last.cut(position, end)
+            last.truncate(position, end)
         self._segments = remaining
         self._tail.truncate_to(end)
         self._forget_unflushed(end)
@@ -345,7 +347,7 @@ class SegmentedLog:
             raise ValueError(f"no batch holds offset {start}")
         return batches
 
-    def _batches_from(self, first: int, start: Offset) -> Iterator[Found]:
+    def _batches_from(self, first: int, start: Offset) -> Iterator[ScannedBatch]:
         for segment in self._segments[first:]:
             for entry in segment.scan_from(start):
                 if isinstance(entry, Stop):
@@ -361,7 +363,7 @@ class SegmentedLog:
             self._files, self._directory, snapshot_id, self._add_snapshot, self._failing
         )
 
-    def _add_snapshot(self, snapshot: HeldSnapshot) -> None:
+    def _add_snapshot(self, snapshot: StoredSnapshot) -> None:
         with self._lock:
             self._history.add_snapshot(snapshot)
 
@@ -468,7 +470,7 @@ class SegmentedLog:
         """
         try:
             if self._mark_is_named:
-                check_named(self._files, self._directory / FLUSHED, self._mark, 0)
+                check_same_file(self._files, self._directory / FLUSHED, self._mark, 0)
         except FileLost as lost:
             if lost.how != "removed":
                 raise

@@ -22,7 +22,7 @@ from quorate.metadata.raft.log.files import (
     read_fully,
     write_fully,
 )
-from quorate.metadata.raft.log.history import HeldSnapshot
+from quorate.metadata.raft.log.history import StoredSnapshot
 from quorate.metadata.raft.log.layout import (
     FETCHED_PART_SUFFIX,
     OWN_PART_SUFFIX,
@@ -68,7 +68,7 @@ def read_batches(file: File) -> Iterator[tuple[int, RecordBatch]]:
 
 def _check_snapshot_file(
     file: File, snapshot_id: OffsetAndEpoch, mode: Mode, *, is_newest: bool
-) -> HeldSnapshot:
+) -> StoredSnapshot:
     """Reads and validates the file; see `_HASHED_AT_START`.
 
     Raises:
@@ -79,11 +79,11 @@ def _check_snapshot_file(
     for _, batch in read_batches(file):
         checker.add(batch)
         if not (is_thorough or is_newest):
-            return HeldSnapshot.of(checker.so_far(), file.size())
-    return HeldSnapshot.of(checker.finish(), file.size())
+            return StoredSnapshot.of(checker.so_far(), file.size())
+    return StoredSnapshot.of(checker.finish(), file.size())
 
 
-def held_snapshots(files: Files, directory: Path, names: Sequence[str], mode: Mode) -> list[HeldSnapshot]:
+def stored_snapshots(files: Files, directory: Path, names: Sequence[str], mode: Mode) -> list[StoredSnapshot]:
     """Validates every snapshot of the directory. `mode`: that of the survey.
 
     Raises:
@@ -121,7 +121,7 @@ class FileSnapshotWriter:
         files: Files,
         directory: Path,
         snapshot_id: OffsetAndEpoch,
-        on_finished: Callable[[HeldSnapshot], None],
+        on_finished: Callable[[StoredSnapshot], None],
         failing: Failing,
     ) -> None:
         self._files = files
@@ -164,7 +164,7 @@ class FileSnapshotWriter:
             file.close()
         with self._failing("Making a snapshot durable", self._target.parent):
             self._files.sync_directory(self._target.parent)
-        self._on_finished(HeldSnapshot.of(checked, self._position))
+        self._on_finished(StoredSnapshot.of(checked, self._position))
 
     def abort(self) -> None:
         if self._file is not None:
@@ -180,12 +180,12 @@ class _ChunkChecker:
 
     def __init__(self, snapshot_id: OffsetAndEpoch) -> None:
         self._checker = SnapshotChecker(snapshot_id)
-        self._rest = bytearray()
+        self._unparsed = bytearray()
         self._position = 0
         self._problem: str | None = None
 
     def add(self, chunk: bytes) -> None:
-        rest = self._rest
+        rest = self._unparsed
         if self._problem is None:
             rest += chunk
         while len(rest) >= (
@@ -195,20 +195,20 @@ class _ChunkChecker:
 
     def _take(self, size: int) -> None:
         try:
-            self._checker.add(RecordBatch.decode(bytes(self._rest[:size])))
+            self._checker.add(RecordBatch.decode(bytes(self._unparsed[:size])))
         except (CorruptBatch, BadSnapshot) as error:
             self._problem = f"byte {self._position}: {error}"
-            self._rest.clear()
-        del self._rest[:size]
+            self._unparsed.clear()
+        del self._unparsed[:size]
         self._position += size
 
-    def finish(self) -> HeldSnapshot:
+    def finish(self) -> StoredSnapshot:
         """Returns the snapshot's metadata. Raises BadSnapshot if it is damaged or incomplete."""
-        if self._rest:
-            self._take(len(self._rest))
+        if self._unparsed:
+            self._take(len(self._unparsed))
         if self._problem is not None:
             raise BadSnapshot(self._problem)
-        return HeldSnapshot.of(self._checker.finish(), self._position)
+        return StoredSnapshot.of(self._checker.finish(), self._position)
 
 
 class FetchedPart:
@@ -237,7 +237,7 @@ class FetchedPart:
                 file.fdatasync()
         self._checker.add(data)
 
-    def install(self, snapshot_id: OffsetAndEpoch) -> HeldSnapshot:
+    def install(self, snapshot_id: OffsetAndEpoch) -> StoredSnapshot:
         """Renames a complete snapshot to its final name.
 
         Raises:
@@ -306,9 +306,9 @@ class SnapshotReader:
 
     def batches(self, snapshot_id: OffsetAndEpoch) -> Iterator[RecordBatch]:
         """Returns a snapshot's batches. The file is opened at once, so a missing snapshot raises here."""
-        return self._each(self._open(snapshot_id), snapshot_id)
+        return self._checked_batches(self._open(snapshot_id), snapshot_id)
 
-    def _each(self, file: File, snapshot_id: OffsetAndEpoch) -> Iterator[RecordBatch]:
+    def _checked_batches(self, file: File, snapshot_id: OffsetAndEpoch) -> Iterator[RecordBatch]:
         checker = SnapshotChecker(snapshot_id)
         try:
             for _, batch in read_batches(file):

@@ -34,18 +34,18 @@ class MetSuccessors:
         self._files = files or RealFiles()
         self._path = directory / SUCCESSOR
         self._own_quorum = own_quorum
-        self.by_place: Mapping[str, str] = self._read()
+        self.by_address: Mapping[str, str] = self._read()
         """The name of each successor, by the address or the server line at which it was met."""
 
     def note(self, address: str, successor: str | None) -> None:
         """Records the successor that has responded at this address, or None if the node there belongs to none."""
-        if self.by_place.get(address) == successor:
+        if self.by_address.get(address) == successor:
             return
-        others = {where: name for where, name in self.by_place.items() if where != address}
-        self.by_place = others if successor is None else others | {address: successor}
+        others = {where: name for where, name in self.by_address.items() if where != address}
+        self.by_address = others if successor is None else others | {address: successor}
         try:
-            if self.by_place:
-                content = json.dumps({"quorum": self._own_quorum, "successors": self.by_place})
+            if self.by_address:
+                content = json.dumps({"quorum": self._own_quorum, "successors": self.by_address})
                 replace_file(self._files, self._path, f"{content}\n".encode())
             else:
                 _remove(self._files, self._path)

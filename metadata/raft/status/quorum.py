@@ -62,7 +62,7 @@ def quorum_status(core: CoreState, now_ms: int, wall_ms: int) -> QuorumStatus:
             high_watermark=None,
             voters=tuple([ReplicaStatus(replica=key) for key in core.voters.keys.values()]),
             observers=(),
-            remarks=(*_idle(core), *duplicates.copies(core, now_ms), *_full_disk(core)),
+            remarks=(*_duplicate_warning(core), *duplicates.copies(core, now_ms), *_full_disk(core)),
             endpoints=endpoints,
         )
     voters = []
@@ -99,7 +99,7 @@ def quorum_status(core: CoreState, now_ms: int, wall_ms: int) -> QuorumStatus:
     )
 
 
-def _idle(core: CoreState) -> tuple[str, ...]:
+def _duplicate_warning(core: CoreState) -> tuple[str, ...]:
     """Why this node takes no part in the quorum, if it does not."""
     duplicate = duplicates.describe(core)
     return () if duplicate is None else (f"Controller {core.id} takes no part: {duplicate}.",)

@@ -20,7 +20,7 @@ from quorate.metadata.raft.core.log_interface import Log
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.records import AnyDataRecord, PartitionRecord, TopicRecord
 from quorate.metadata.records.batch import RecordBatch
-from quorate.metadata.records.batching import SNAPSHOT_BATCH, cut_snapshot_batch
+from quorate.metadata.records.batching import SNAPSHOT_BATCH, split_snapshot_batch
 from quorate.metadata.records.features import record_version
 from quorate.metadata.records.kafka_format import seal_entries
 from quorate.metadata.records.kafka_records import encode_entries, encode_record
@@ -42,7 +42,7 @@ def snapshot_in_kafka_format(batches: Iterable[RecordBatch]) -> Iterator[bytes]:
     first = [*islice(rest, 2)]
     if stored_format(first) == RECORDS_FORMAT:
         yield from (
-            in_kafka_format(part) for batch in chain(first, rest) for part in cut_snapshot_batch(batch)
+            in_kafka_format(part) for batch in chain(first, rest) for part in split_snapshot_batch(batch)
         )
         return
     header, data = first

@@ -70,7 +70,9 @@ def wrapped_batches(records: bytes) -> list[RecordBatch]:
         RemoteProtocolError: a batch is damaged, or has a control record that is unknown. It might change the voters.
     """
     try:
-        batches = [RecordBatch.wrap(batch) for batch in kafka_format.read_batches(records, may_be_cut=True)]
+        batches = [
+            RecordBatch.wrap(batch) for batch in kafka_format.read_batches(records, may_be_truncated=True)
+        ]
         for batch in batches:
             if batch.is_control:
                 batch.records()

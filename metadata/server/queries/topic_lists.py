@@ -15,7 +15,13 @@ from quorate.metadata.ids import uuid_from_bytes
 from quorate.metadata.image.gathering import gathered
 from quorate.metadata.image.partition import PartitionRegistration
 from quorate.metadata.image.patterns import Pattern
-from quorate.metadata.image.stencils import RowTemplates, TopicTemplate, by_row, fits_a_source, topic_template
+from quorate.metadata.image.stencils import (
+    RowTemplates,
+    TopicTemplate,
+    by_row,
+    can_use_template,
+    topic_template,
+)
 from quorate.metadata.image.table import NO_ROW, PAGE_ROWS, Page, Table
 from quorate.metadata.image.topics import Topic
 from quorate.metadata.memo import Memo, small_entry
@@ -124,7 +130,7 @@ class TopicListFormat(Generic[_T]):
             return self._encode_row(view.assuming(sample_page.partition(0), statuses), sample_page, 0)
 
         encode = partial(self._encode_row, view)
-        if not any(map(fits_a_source, page.patterns)):  # the statuses of wide rows would only cost time
+        if not any(map(can_use_template, page.patterns)):  # the statuses of wide rows would only cost time
             return map(partial(encode, page), range(len(page.patterns)))
         kinds = [*zip(page.patterns, by_row(page, view.statuses(page), 1), strict=True)]
         return self._row_templates.write(page, kinds, encode, encode_sample)

@@ -68,7 +68,7 @@ def _read(batch: RecordBatch) -> None:
 def _logs() -> Iterator[list[RecordBatch]]:
     for directory in samples.KAFKA_LOGS:
         with min(directory.glob("*.log")).open("rb") as file:
-            yield [*kafka_format.read_batches(file.read(3_000), may_be_cut=True)]
+            yield [*kafka_format.read_batches(file.read(3_000), may_be_truncated=True)]
 
 
 def _stored_seeds() -> Iterator[bytes]:

@@ -40,7 +40,7 @@ def control_record(data: bytes, _: Path) -> None:
 
 
 def fetched(data: bytes, _: Path) -> None:
-    for batch in kafka_format.read_batches(data, may_be_cut=True):
+    for batch in kafka_format.read_batches(data, may_be_truncated=True):
         batch.records()
 
 
@@ -94,7 +94,7 @@ def _read(directory: Path, files: dict[str, bytes]) -> None:
 
 def _log(directory: Path) -> list[RecordBatch]:
     with (directory / _SEGMENT).open("rb") as file:
-        return [*kafka_format.read_batches(file.read(3000), may_be_cut=True)]
+        return [*kafka_format.read_batches(file.read(3000), may_be_truncated=True)]
 
 
 def _raw_seeds() -> list[bytes]:

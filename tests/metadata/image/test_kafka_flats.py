@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorate.metadata.ids import UNASSIGNED_DIRECTORY, Epoch, Offset
-from quorate.metadata.image.kafka_flats import SHORT_LIST, decode_flat, read_alike
+from quorate.metadata.image.kafka_flats import MAX_SHORT_LIST_LENGTH, decode_flat, read_same_shape
 from quorate.metadata.image.runs import (
     RUN_RECORDS,
     Run,
@@ -110,7 +110,7 @@ def test_any_records_are_read_as_by_the_plain_decoder(records):
     assert by_shortcut(batch_of(records)) == encode_records(records)
 
 
-@pytest.mark.parametrize("count", [0, 9, 12, SHORT_LIST, SHORT_LIST + 1, 127, 128, 500])
+@pytest.mark.parametrize("count", [0, 9, 12, MAX_SHORT_LIST_LENGTH, MAX_SHORT_LIST_LENGTH + 1, 127, 128, 500])
 def test_lists_of_any_length_are_read_as_by_the_plain_decoder(count):
     brokers = tuple(range(count))
     records = [
@@ -158,18 +158,18 @@ def entries_of(records, first: int = 0) -> bytes:
 
 
 @pytest.mark.parametrize("version", [1, 2])
-@pytest.mark.parametrize("replicas", [(), (1,), (1, 2, 300), tuple(range(SHORT_LIST))])
+@pytest.mark.parametrize("replicas", [(), (1,), (1, 2, 300), tuple(range(MAX_SHORT_LIST_LENGTH))])
 @pytest.mark.parametrize("first", [0, 54, 64, 120, 8_182, 8_192, 2**20])
 def test_partitions_of_one_shape_are_read_together(version, replicas, first):
     records = topic_of(10, replicas=replicas, version=version)
     entries = entries_of(records, first)
     model = decode_flat(encode_record(records[0]))
 
-    flats, end = read_alike(model, entries, 0, range(first, first + 10))
+    flats, end = read_same_shape(model, entries, 0, range(first, first + 10))
 
     assert [*map(as_record, flats)] == records
     assert end == len(entries)
-    assert read_alike(model, entries, 0, range(first, first + 4))[0] == flats[:4]
+    assert read_same_shape(model, entries, 0, range(first, first + 4))[0] == flats[:4]
 
 
 @pytest.mark.parametrize("first", [60, 8_188, 2**20 - 4])

@@ -7,7 +7,7 @@ import pytest
 
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.image import stencils
-from quorate.metadata.image.gathering import GATHERED_AT_ONCE, gathered
+from quorate.metadata.image.gathering import MAX_GATHERED_PAGE_SIZE, gathered
 from quorate.metadata.image.stencils import RowTemplates, topic_template
 from quorate.metadata.image.table import Page
 from quorate.metadata.image.writer import packed_snapshot_records, snapshot_records
@@ -115,4 +115,4 @@ def test_gathered_pages_are_bounded_and_have_the_rows_in_the_wanted_order():
         page.flat(slot) for one in topics for page, begin, end in one.spans() for slot in range(begin, end)
     ]
     sizes = [len(page.patterns) + len(page.directories) for page in pages]
-    assert [size for size in sizes if size > GATHERED_AT_ONCE] == [3_001]
+    assert [size for size in sizes if size > MAX_GATHERED_PAGE_SIZE] == [3_001]

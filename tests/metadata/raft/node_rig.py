@@ -16,7 +16,7 @@ from quorate.metadata.raft.core.core import RaftCore
 from quorate.metadata.raft.core.effects import SendRequest
 from quorate.metadata.raft.core.election_state import ElectionState
 from quorate.metadata.raft.core.events import ResponseReceived
-from quorate.metadata.raft.core.log_interface import nothing_more
+from quorate.metadata.raft.core.log_interface import no_callback
 from quorate.metadata.raft.core.messages import (
     FetchRequest,
     LeaderAndEpoch,
@@ -68,7 +68,7 @@ class Disk(MemoryLog):
             raise self.append_error
         super().append(batches, flushed_to)
 
-    def flush(self, durable: Callable[[], None] = nothing_more) -> None:
+    def flush(self, durable: Callable[[], None] = no_callback) -> None:
         end = self.end_offset
         self.flushes += 1
         assert self._may_end.wait(LONGEST_S)

@@ -149,7 +149,7 @@ async def told(links, peer):
     with structlog.testing.capture_logs() as logs:
         event = await links.ask(peer, FETCH, 1)
     assert event == RequestFailed(event.correlation, PeerFailure.WRONG_REPLICA)
-    return " ".join([*(one["why"] for one in logs), *links.last_said().values()])
+    return " ".join([*(one["why"] for one in logs), *links.last_outcomes().values()])
 
 
 async def test_a_healthy_voter_is_not_blamed_when_an_observer_seeks_the_leader_at_its_address(

@@ -334,7 +334,7 @@ async def test_a_denied_node_is_told_that_an_acl_is_enough_unless_it_votes() -> 
         await remote.answer_next(WireVoteResponse(error_code=ErrorCode.cluster_authorization_failed))
         await trio.testing.wait_all_tasks_blocked()
 
-        (why,) = links.last_said().values()
+        (why,) = links.last_outcomes().values()
         assert "For a standby or a broker, allow that principal ClusterAction" in why
         assert "For a voter, add it to super.users" in why
 
@@ -352,7 +352,7 @@ async def test_a_peer_of_another_cluster_is_logged_once() -> None:
             ("unusable response from peer", "peer.example:9093")
         ]
         assert "cluster ours" in logs[0]["why"]
-        assert links.last_said() == {Address("peer.example", 9093): logs[0]["why"]}
+        assert links.last_outcomes() == {Address("peer.example", 9093): logs[0]["why"]}
 
 
 async def test_an_authorization_failure_at_a_peer_is_logged_with_a_remedy() -> None:
@@ -388,7 +388,7 @@ async def test_the_last_outcome_at_each_peer_is_reported() -> None:
         await remote.answer_next(response_to_wire(VoteResponse(leader=LeaderAndEpoch(Epoch(4)))))
         await trio.testing.wait_all_tasks_blocked()
 
-        assert links.last_said() == {
+        assert links.last_outcomes() == {
             Address("peer.example", 9093): "knows of no active controller in epoch 4",
             Address("other.example", 9093): "nothing listens there",
         }
@@ -404,7 +404,7 @@ async def test_an_id_conflict_with_a_controller_is_reported_with_a_remedy(leader
         await trio.testing.wait_all_tasks_blocked()
         links.fail(vote(3), Failure(kind=FailureKind.CLOSED, written=True, text="this side ends"))
 
-        (said,) = links.last_said().values()
+        (said,) = links.last_outcomes().values()
         assert said.startswith(f"says that node {leader} at c:9093 is the active controller of epoch 4")
         assert ("give this one another node.id" in said) is told
 
@@ -561,7 +561,7 @@ async def test_a_broker_is_told_that_it_cannot_follow_kafkas_controller() -> Non
         await trio.testing.wait_all_tasks_blocked()
 
         assert links.events == failed(1, why=PeerFailure.TIMED_OUT)
-        assert "only Quorate controllers can follow" in links.last_said()[Address("peer.example", 9093)]
+        assert "only Quorate controllers can follow" in links.last_outcomes()[Address("peer.example", 9093)]
 
 
 @pytest.mark.parametrize(

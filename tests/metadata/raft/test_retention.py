@@ -7,7 +7,7 @@ from quorate.metadata.raft.core.effects import DropPrefix, SendResponse
 from quorate.metadata.raft.core.events import RetentionReached, SnapshotCreated
 from quorate.metadata.raft.core.holds import (
     LOG_READER_TIMEOUT_MS,
-    MAX_HELD,
+    MAX_HELD_SNAPSHOTS,
     OFFER_LIMIT_MS,
     READER_LIMIT_MS,
     READER_TIMEOUT_MS,
@@ -292,7 +292,7 @@ def test_of_too_many_held_snapshots_those_of_voters_and_the_oldest_are_kept() ->
         read_part(rig, one, reader=COMMAND)
     read_part(rig, made[5], reader=KEYS[3])
 
-    assert MAX_HELD == 3
+    assert MAX_HELD_SNAPSHOTS == 3
     assert kept_after_retention(rig) == [11, 12, 16, 18]
 
 

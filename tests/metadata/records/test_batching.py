@@ -11,10 +11,10 @@ from quorate.metadata.records.batch import MAX_BATCH_BYTES, MAX_BATCH_RECORDS, R
 from quorate.metadata.records.batching import (
     SNAPSHOT_BATCH,
     BatchLimit,
-    cut_if_too_large,
-    cut_snapshot_batch,
     kafka_size,
+    split_if_too_large,
     split_into_batches,
+    split_snapshot_batch,
 )
 from quorate.metadata.records.codec import EncodedRecords, decode_payload, encode_records
 from quorate.metadata.records.kafka_records import encode_record
@@ -109,8 +109,8 @@ def test_cutting_reads_only_one_record_ahead():
     ("size", "fitting"), [(1, MAX_BATCH_RECORDS), (32_767, 255)], ids=["by count", "by bytes"]
 )
 def test_a_batch_stays_whole_until_it_does_not_fit(size, fitting):
-    assert len(list(cut_if_too_large([config(size)] * fitting))) == 1
-    counts = [part.record_count for part in cut_if_too_large([config(size)] * (fitting + 1))]
+    assert len(list(split_if_too_large([config(size)] * fitting))) == 1
+    counts = [part.record_count for part in split_if_too_large([config(size)] * (fitting + 1))]
     assert len(counts) > 1
     assert sum(counts) == fitting + 1
 
@@ -119,7 +119,7 @@ def test_a_stored_batch_that_is_too_large_in_kafkas_form_is_cut():
     stored = RecordBatch.seal([config(32_753)] * 256, base_offset=3, epoch=1, append_time_ms=5)
     assert len(in_kafka_format(stored)) > MAX_BATCH_BYTES
 
-    parts = list(cut_snapshot_batch(stored))
+    parts = list(split_snapshot_batch(stored))
 
     assert max(len(in_kafka_format(part)) for part in parts) <= SNAPSHOT_BATCH.max_bytes
     assert [part.base_offset for part in parts] == [3, *(part.end_offset for part in parts[:-1])]

@@ -17,7 +17,7 @@ from quorate.metadata.raft.core.messages import (
     LeaderAndEpoch,
     VoteResponse,
 )
-from quorate.metadata.raft.core.transfers import LEAST_BYTES
+from quorate.metadata.raft.core.transfers import MIN_TRANSFER_BYTES
 from quorate.metadata.raft.messages_codec import response_from_wire, response_to_wire
 from quorate.metadata.records import ConfigRecord
 from quorate.metadata.records.batch import RecordBatch
@@ -230,7 +230,7 @@ def test_a_request_is_never_smaller_than_the_least_size():
     rig.trickle(500, bytes_per_s=1)
     rig.batch(1)
 
-    assert rig.pending[1].max_bytes == LEAST_BYTES
+    assert rig.pending[1].max_bytes == MIN_TRANSFER_BYTES
 
 
 # ---- the size of responses
@@ -270,13 +270,13 @@ def test_the_leader_sends_less_at_each_retry_and_more_when_responses_are_quick(l
     assert [served(leader, kind, 0, 2_000) for _ in range(4)] == [
         1_000_000,
         125_000,
-        LEAST_BYTES,
-        LEAST_BYTES,
+        MIN_TRANSFER_BYTES,
+        MIN_TRANSFER_BYTES,
     ]
-    assert [served(leader, kind, place, 600) for place in (1, 2)] == [LEAST_BYTES] * 2
+    assert [served(leader, kind, place, 600) for place in (1, 2)] == [MIN_TRANSFER_BYTES] * 2
 
     quick = [served(leader, kind, place, 10) for place in range(3, 9)]
-    assert quick == [LEAST_BYTES << times for times in range(1, 6)] + [1_000_000]
+    assert quick == [MIN_TRANSFER_BYTES << times for times in range(1, 6)] + [1_000_000]
 
 
 @pytest.mark.parametrize("kind", ["log", "snapshot"])

@@ -39,7 +39,7 @@ async def flushing(
     flush_disk: Callable[[], None],
     reports: Reports,
     *,
-    patience_s: float,
+    inline_wait_s: float,
     afterwards: Callable[[], None] = lambda: None,
 ) -> AsyncIterator[FlushThread]:
     """`afterwards`: what the log does when all is durable, and nobody waits for."""
@@ -49,7 +49,7 @@ async def flushing(
         durable()
         afterwards()
 
-    flushes = FlushThread(flush_log, reports.take, patience_s=patience_s)
+    flushes = FlushThread(flush_log, reports.take, inline_wait_s=inline_wait_s)
     async with trio.open_nursery() as nursery:
         await nursery.start(flushes.run)
         yield flushes
@@ -67,7 +67,7 @@ def run(test: Callable[[], object]) -> None:
 def test_a_follower_sees_the_end_of_a_quick_flush_at_once_and_only_once() -> None:
     async def scene() -> None:
         reports = Reports()
-        async with flushing(quick, reports, patience_s=LONG_S) as flushes:
+        async with flushing(quick, reports, inline_wait_s=LONG_S) as flushes:
             ended = [flushes.start(flush, wait_inline=True) for flush in (FIRST, SECOND)]
             assert not flushes.running
         assert (ended, reports.flushes) == ([True, True], [])
@@ -82,13 +82,13 @@ def test_the_duration_of_a_flush_is_counted_before_its_end_is_announced() -> Non
         def stalls_once() -> None:
             disk.wait(LONG_S)
 
-        async with flushing(stalls_once, reports, patience_s=0.0) as flushes:
+        async with flushing(stalls_once, reports, inline_wait_s=0.0) as flushes:
             flushes.start(FIRST, wait_inline=False)
             assert (flushes.seconds.count, flushes.slow) == (0, 0)
             disk.set()
             await reports.next()
             assert (flushes.seconds.count, flushes.slow) == (1, 1)
-            flushes._patience_s = LONG_S
+            flushes._inline_wait_s = LONG_S
             flushes.start(SECOND, wait_inline=False)
             await reports.next()
             assert (flushes.seconds.count, flushes.slow) == (2, 1)
@@ -100,7 +100,7 @@ def test_the_duration_of_a_flush_is_counted_before_its_end_is_announced() -> Non
 def test_a_leader_never_waits_and_is_notified() -> None:
     async def scene() -> None:
         reports = Reports()
-        async with flushing(quick, reports, patience_s=LONG_S) as flushes:
+        async with flushing(quick, reports, inline_wait_s=LONG_S) as flushes:
             assert not flushes.start(FIRST, wait_inline=False)
             assert flushes.running
             assert await reports.next() == FIRST
@@ -118,7 +118,7 @@ def test_a_stalled_flush_ends_the_inline_wait_and_disables_the_next() -> None:
             began.set()
             disk.wait(LONG_S)
 
-        async with flushing(stalls, reports, patience_s=0.001) as flushes:
+        async with flushing(stalls, reports, inline_wait_s=0.001) as flushes:
             assert not flushes.start(FIRST, wait_inline=True)
             assert began.wait(LONG_S)
             disk.set()
@@ -133,10 +133,10 @@ def test_consecutive_stalls_double_the_inline_wait_backoff_and_a_fast_flush_rese
     async def scene() -> None:
         reports = Reports()
 
-        async with flushing(quick, reports, patience_s=LONG_S) as flushes:
+        async with flushing(quick, reports, inline_wait_s=LONG_S) as flushes:
 
             async def begin(*, slow: bool = False) -> bool:
-                flushes._patience_s = 0.0 if slow else LONG_S  # what this machine does decides nothing
+                flushes._inline_wait_s = 0.0 if slow else LONG_S  # what this machine does decides nothing
                 ended = flushes.start(FIRST, wait_inline=not slow)
                 if not ended:
                     await reports.next()
@@ -162,7 +162,7 @@ def test_a_flush_that_fails_ends_the_node(wait_inline: bool, durable: bool) -> N
 
     async def scene() -> None:
         disk, afterwards = (quick, fails) if durable else (fails, quick)
-        async with flushing(disk, Reports(), patience_s=LONG_S, afterwards=afterwards) as flushes:
+        async with flushing(disk, Reports(), inline_wait_s=LONG_S, afterwards=afterwards) as flushes:
             flushes.start(FIRST, wait_inline=wait_inline)
             with trio.fail_after(LONG_S):
                 await trio.sleep_forever()
@@ -182,7 +182,7 @@ def test_waiting_for_the_flush_thread_returns_after_the_flush() -> None:
             disk.wait(LONG_S)
             order.append("flushed")
 
-        async with flushing(stalls, reports, patience_s=0.0) as flushes:
+        async with flushing(stalls, reports, inline_wait_s=0.0) as flushes:
             flushes.start(FIRST, wait_inline=False)
             threading.Timer(0.0, disk.set).start()
             flushes.wait()
@@ -201,7 +201,7 @@ def test_work_after_a_flush_delays_only_truncation() -> None:
             slow.wait(LONG_S)
             order.append("marked")
 
-        async with flushing(quick, reports, patience_s=LONG_S, afterwards=marks) as flushes:
+        async with flushing(quick, reports, inline_wait_s=LONG_S, afterwards=marks) as flushes:
             assert flushes.start(FIRST, wait_inline=True)
             assert not flushes.start(SECOND, wait_inline=False)
             order.append("began the next one")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.metadata.raft.disk.free_space import FreeSpace, NoRoom
+from quorate.metadata.raft.disk.free_space import FreeSpace, InsufficientDiskSpace
 
 
 @pytest.mark.parametrize(("free", "allowed"), [(1_100, 100), (1_000, 0), (999, 687), (400, 88)])
@@ -11,7 +11,7 @@ def test_a_snapshot_leaves_the_floor_or_the_reserve_on_a_low_disk(free: int, all
     space.check()
 
     space.require(allowed)
-    with pytest.raises(NoRoom):
+    with pytest.raises(InsufficientDiskSpace):
         space.require(allowed + 1)
 
 
@@ -19,5 +19,5 @@ def test_a_snapshot_that_a_replica_waits_for_may_cross_the_floor() -> None:
     space = FreeSpace(lambda: 1_000, 1_000)
 
     space.require(688, is_urgent=True)
-    with pytest.raises(NoRoom):
+    with pytest.raises(InsufficientDiskSpace):
         space.require(689, is_urgent=True)

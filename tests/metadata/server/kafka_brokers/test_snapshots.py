@@ -12,7 +12,7 @@ import trio.lowlevel
 import trio.testing
 
 from quorate.metadata.ids import OffsetAndEpoch
-from quorate.metadata.raft.core.holds import MAX_HELD
+from quorate.metadata.raft.core.holds import MAX_HELD_SNAPSHOTS
 from quorate.metadata.raft.disk.free_space import FreeSpace
 from quorate.metadata.records import (
     ConfigRecord,
@@ -115,7 +115,7 @@ async def test_the_most_recently_read_conversions_are_kept(
     tmp_path: pathlib.Path, autojump_clock: trio.testing.MockClock
 ) -> None:
     """As many as slow readers can hold, and the newest."""
-    ids = [point(10 * number, 3) for number in range(1, MAX_HELD + 3)]
+    ids = [point(10 * number, 3) for number in range(1, MAX_HELD_SNAPSHOTS + 3)]
     log = holding(*ids)
     async with serving(log, tmp_path) as reader:
         for one in (*ids, *ids[:0:-1], ids[0], ids[1]):
