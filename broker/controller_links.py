@@ -52,7 +52,7 @@ def opener(client_id: str, security: ClientSecurity | None = None) -> Open:
 
 
 @attrs.frozen
-class _Unsent:
+class _PendingRequest:
     request: Any
     on_response: OnResponse
     deadline: float
@@ -66,7 +66,7 @@ class ControllerLinks:
     def __init__(self, open_connection: Open) -> None:
         self._pool = LinkPool(
             open_connection,
-            self._put,
+            self._send_on_connection,
             lambda unsent, failure: unsent.on_response(failure),
             timeout_ms=CONNECT_MS,
         )
@@ -74,7 +74,7 @@ class ControllerLinks:
 
     def send(self, endpoint: Endpoint, request: Any, on_response: OnResponse, *, timeout_ms: int) -> None:
         """See `Sender`."""
-        unsent = _Unsent(request, on_response, trio.current_time() + timeout_ms / 1000)
+        unsent = _PendingRequest(request, on_response, trio.current_time() + timeout_ms / 1000)
         self._pool.send(Address(endpoint.host, endpoint.port), unsent)
 
     def versions(self, endpoint: Endpoint) -> ApiVersionsResponse | None:
@@ -82,7 +82,7 @@ class ControllerLinks:
         connection = self._pool.last_connection(Address(endpoint.host, endpoint.port))
         return None if connection is None else connection.peer
 
-    def _put(self, connection: Connection, unsent: _Unsent) -> None:
+    def _send_on_connection(self, connection: Connection, unsent: _PendingRequest) -> None:
         remaining_ms = int((unsent.deadline - trio.current_time()) * 1000)
         if remaining_ms <= 0:
             text = f"connecting to {connection.address} took too long"
@@ -97,6 +97,6 @@ class ControllerLinks:
         connection.send(unsent.request, on_response, timeout_ms=remaining_ms)
 
 
-def _is_not_controller(connection: Connection, unsent: _Unsent, reply: Any) -> bool:
+def _is_not_controller(connection: Connection, unsent: _PendingRequest, reply: Any) -> bool:
     """Whether the response is NOT_CONTROLLER and the host name has other addresses to try."""
     return connection.route.count > 1 and reports_not_controller(unsent.request.api_key, reply)

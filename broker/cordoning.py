@@ -13,7 +13,7 @@ from quorate.metadata.ids import NodeId
 from quorate.metadata.protocol.configs import AlterConfigsRequest, IncrementalAlterConfigsRequest
 
 _KEY: Final = "cordoned.log.dirs"
-_TAKE_AWAY: Final = (AlterOperation.DELETE, AlterOperation.SUBTRACT)
+_REMOVAL_OPERATIONS: Final = (AlterOperation.DELETE, AlterOperation.SUBTRACT)
 
 
 def check_cordoning(request: Any, own_id: NodeId) -> None:
@@ -37,5 +37,5 @@ def check_cordoning(request: Any, own_id: NodeId) -> None:
 
 
 def _cordons(config: Any) -> bool:
-    is_removal = getattr(config, "config_operation", AlterOperation.SET) in _TAKE_AWAY
+    is_removal = getattr(config, "config_operation", AlterOperation.SET) in _REMOVAL_OPERATIONS
     return config.name == _KEY and not is_removal and bool((config.value or "").strip())

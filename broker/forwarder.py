@@ -43,7 +43,7 @@ from quorate.metadata.raft.core.messages import LeaderAndEpoch
 
 _ENVELOPE_BYTES: Final = 256
 """An upper bound on the size of an Envelope's header, client address and length fields."""
-_NO_OFFSET_IS_HIGHER: Final = Offset(2**63 - 1)
+_MAX_OFFSET: Final = Offset(2**63 - 1)
 
 
 class Forwarder:
@@ -128,7 +128,7 @@ class Forwarder:
 
     def stop_waiting_for_images(self) -> None:
         """This broker has no image, so no response waits for one."""
-        self._driver.take(ImagePublished(_NO_OFFSET_IS_HIGHER))
+        self._driver.take(ImagePublished(_MAX_OFFSET))
 
     def _abandon(self, ticket: Ticket) -> None:
         self._waiting.pop(ticket, None)
@@ -140,7 +140,7 @@ class Forwarder:
                 self._senders[effect.channel].send(
                     effect.controller.endpoint,
                     effect.envelope,
-                    self._outcome_of(effect.attempt),
+                    self._response_callback(effect.attempt),
                     timeout_ms=effect.timeout_ms,
                 )
             case Deliver():
@@ -154,7 +154,7 @@ class Forwarder:
             case _:
                 assert_never(effect)
 
-    def _outcome_of(self, attempt: Attempt) -> Callable[[Any], None]:
+    def _response_callback(self, attempt: Attempt) -> Callable[[Any], None]:
         def on_response(result: Any) -> None:
             if isinstance(result, Failure):
                 self._driver.take(Failed(attempt, _failure(result)))

@@ -155,7 +155,7 @@ class Reject:
 
 Effect = Send | Deliver | Reject
 
-_PASSED_ON: Final = frozenset({ErrorCode.unsupported_version, ErrorCode.request_timed_out})
+_CLIENT_VISIBLE_ERRORS: Final = frozenset({ErrorCode.unsupported_version, ErrorCode.request_timed_out})
 """Envelope errors that are passed to the client. Others concern only the broker and the controller."""
 
 
@@ -203,7 +203,7 @@ class Forwarding:
         self._deadlines: list[tuple[int, Ticket]] = []  # a heap; entries of finished requests are skipped
         self._unsent_deadlines: list[tuple[int, Ticket]] = []  # a heap; so are those of requests in flight
         self._held: list[tuple[int, Ticket]] = []  # a heap, by the offset; finished requests are skipped
-        self._holds = 0
+        self._held_count = 0
         self._compact_at = _MIN_ENTRIES_TO_COMPACT
         self._image_offset = -1
         self._attempts = 0
@@ -214,7 +214,7 @@ class Forwarding:
     @property
     def waiting(self) -> int:
         """Requests that still have to be sent."""
-        return len(self._requests) - len(self._in_flight) - self._holds
+        return len(self._requests) - len(self._in_flight) - self._held_count
 
     @property
     def in_flight(self) -> int:
@@ -263,7 +263,7 @@ class Forwarding:
         request = _Request(event)
         if not self._channels.has_room_for(request.principal, request.size_bytes):
             waiting = self._channels.waiting
-            why = "its metadata is behind" if self._holds > self.waiting else self._describe_controller()
+            why = "its metadata is behind" if self._held_count > self.waiting else self._describe_controller()
             self._effects.append(
                 Reject(
                     event.ticket,
@@ -292,7 +292,7 @@ class Forwarding:
         ticket, response = request.submitted.ticket, event.response
         if response.error_code is ErrorCode.not_controller:
             self._retry(request, now_ms)
-        elif response.error_code in _PASSED_ON:
+        elif response.error_code in _CLIENT_VISIBLE_ERRORS:
             self._reject(ticket, response.error_code, f"{request.sent_to} rejected the forwarded request")
         elif response.error_code is not ErrorCode.none or response.response_data is None:
             code = response.error_code.name.upper()
@@ -311,7 +311,7 @@ class Forwarding:
         request.held_until_ms = min(
             request.submitted.deadline_ms, max(unsent_deadline_ms, now_ms + FORMER_CONTROLLER_GRACE_MS)
         )
-        self._holds += 1
+        self._held_count += 1
         self._channels.begin_wait(request.principal, request.size_bytes)
         heapq.heappush(self._held, (response.required_offset, ticket))
         heapq.heappush(self._deadlines, (request.held_until_ms, ticket))
@@ -426,7 +426,7 @@ class Forwarding:
         while self._deadlines and self._deadlines[0][0] <= now_ms:
             _, ticket = heapq.heappop(self._deadlines)
             request = self._requests.get(ticket)
-            if request is None or not self._is_over(request, now_ms):
+            if request is None or not self._has_expired(request, now_ms):
                 continue
             if request.held is not None:
                 text = (
@@ -458,7 +458,7 @@ class Forwarding:
         text = f"{self._describe_controller(request)}; nothing was changed, try again later"
         self._reject(request.submitted.ticket, ErrorCode.request_timed_out, text)
 
-    def _is_over(self, request: _Request, now_ms: int) -> bool:
+    def _has_expired(self, request: _Request, now_ms: int) -> bool:
         """Whether the request timed out, or is in flight to a former controller after `FORMER_CONTROLLER_GRACE_MS`."""
         if request.held is not None:
             return request.held_until_ms <= now_ms
@@ -489,7 +489,7 @@ class Forwarding:
             self._channels.withdraw(request.principal, ticket)
             self._unqueue(request)
         if request.held is not None:
-            self._holds -= 1
+            self._held_count -= 1
             self._channels.end_wait(request.principal, request.size_bytes)
         self._channels.release(request.principal)
 

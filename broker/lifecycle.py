@@ -50,7 +50,7 @@ class BrokerState(enum.IntEnum):
     SHUTTING_DOWN = 7
 
 
-class Why(enum.Enum):
+class TransitionReason(enum.Enum):
     """The reasons for which a broker changes its state."""
 
     STARTED = "started"
@@ -65,34 +65,34 @@ class Why(enum.Enum):
 
 
 _S = BrokerState
-TRANSITIONS: Final[Mapping[tuple[BrokerState, Why], BrokerState]] = MappingProxyType(
+TRANSITIONS: Final[Mapping[tuple[BrokerState, TransitionReason], BrokerState]] = MappingProxyType(
     {
-        (_S.NOT_RUNNING, Why.STARTED): _S.STARTING,
-        (_S.STARTING, Why.CAUGHT_UP): _S.RECOVERY,
-        (_S.RECOVERY, Why.UNFENCED): _S.RUNNING,
-        (_S.RUNNING, Why.SHUTDOWN_REQUESTED): _S.PENDING_CONTROLLED_SHUTDOWN,
-        (_S.PENDING_CONTROLLED_SHUTDOWN, Why.SHUTDOWN_GRANTED): _S.SHUTTING_DOWN,
-        (_S.PENDING_CONTROLLED_SHUTDOWN, Why.GRACE_OVER): _S.SHUTTING_DOWN,
+        (_S.NOT_RUNNING, TransitionReason.STARTED): _S.STARTING,
+        (_S.STARTING, TransitionReason.CAUGHT_UP): _S.RECOVERY,
+        (_S.RECOVERY, TransitionReason.UNFENCED): _S.RUNNING,
+        (_S.RUNNING, TransitionReason.SHUTDOWN_REQUESTED): _S.PENDING_CONTROLLED_SHUTDOWN,
+        (_S.PENDING_CONTROLLED_SHUTDOWN, TransitionReason.SHUTDOWN_GRANTED): _S.SHUTTING_DOWN,
+        (_S.PENDING_CONTROLLED_SHUTDOWN, TransitionReason.GRACE_OVER): _S.SHUTTING_DOWN,
         # A fenced broker leads no partitions, so there is none to move.
-        (_S.NOT_RUNNING, Why.SHUTDOWN_REQUESTED): _S.SHUTTING_DOWN,
-        (_S.STARTING, Why.SHUTDOWN_REQUESTED): _S.SHUTTING_DOWN,
-        (_S.RECOVERY, Why.SHUTDOWN_REQUESTED): _S.SHUTTING_DOWN,
-        (_S.NOT_RUNNING, Why.SHUTDOWN_AT_ONCE): _S.SHUTTING_DOWN,
-        (_S.STARTING, Why.SHUTDOWN_AT_ONCE): _S.SHUTTING_DOWN,
-        (_S.RECOVERY, Why.SHUTDOWN_AT_ONCE): _S.SHUTTING_DOWN,
-        (_S.RUNNING, Why.SHUTDOWN_AT_ONCE): _S.SHUTTING_DOWN,
-        (_S.PENDING_CONTROLLED_SHUTDOWN, Why.SHUTDOWN_AT_ONCE): _S.SHUTTING_DOWN,
-        (_S.STARTING, Why.NOT_REGISTERED_IN_TIME): _S.SHUTTING_DOWN,
-        (_S.STARTING, Why.REGISTRATION_GONE): _S.STARTING,
-        (_S.RECOVERY, Why.REGISTRATION_GONE): _S.STARTING,
-        (_S.RUNNING, Why.REGISTRATION_GONE): _S.STARTING,
+        (_S.NOT_RUNNING, TransitionReason.SHUTDOWN_REQUESTED): _S.SHUTTING_DOWN,
+        (_S.STARTING, TransitionReason.SHUTDOWN_REQUESTED): _S.SHUTTING_DOWN,
+        (_S.RECOVERY, TransitionReason.SHUTDOWN_REQUESTED): _S.SHUTTING_DOWN,
+        (_S.NOT_RUNNING, TransitionReason.SHUTDOWN_AT_ONCE): _S.SHUTTING_DOWN,
+        (_S.STARTING, TransitionReason.SHUTDOWN_AT_ONCE): _S.SHUTTING_DOWN,
+        (_S.RECOVERY, TransitionReason.SHUTDOWN_AT_ONCE): _S.SHUTTING_DOWN,
+        (_S.RUNNING, TransitionReason.SHUTDOWN_AT_ONCE): _S.SHUTTING_DOWN,
+        (_S.PENDING_CONTROLLED_SHUTDOWN, TransitionReason.SHUTDOWN_AT_ONCE): _S.SHUTTING_DOWN,
+        (_S.STARTING, TransitionReason.NOT_REGISTERED_IN_TIME): _S.SHUTTING_DOWN,
+        (_S.STARTING, TransitionReason.REGISTRATION_GONE): _S.STARTING,
+        (_S.RECOVERY, TransitionReason.REGISTRATION_GONE): _S.STARTING,
+        (_S.RUNNING, TransitionReason.REGISTRATION_GONE): _S.STARTING,
         # An unregistered broker leads no partitions.
-        (_S.PENDING_CONTROLLED_SHUTDOWN, Why.REGISTRATION_GONE): _S.SHUTTING_DOWN,
+        (_S.PENDING_CONTROLLED_SHUTDOWN, TransitionReason.REGISTRATION_GONE): _S.SHUTTING_DOWN,
     }
 )
 
 
-def become(state: BrokerState, why: Why) -> BrokerState:
+def next_state(state: BrokerState, why: TransitionReason) -> BrokerState:
     """The state after a transition.
 
     Raises:
@@ -242,7 +242,7 @@ class Entered:
     """The state changed. RUNNING opens the listener; a change back to STARTING need not close it."""
 
     state: BrokerState
-    why: Why
+    why: TransitionReason
 
 
 @attrs.frozen(kw_only=True)
@@ -264,7 +264,7 @@ Effect = SendRegistration | SendHeartbeat | Entered | ShutDown | Note
 
 
 @attrs.define
-class Requests:
+class RequestCounters:
     """Counts of requests to active controllers since the process started."""
 
     registrations: int = 0
@@ -280,7 +280,7 @@ class BrokerLifecycle:
     """The state machine. The caller passes events, executes the effects in order, and sends `TimePassed` when due."""
 
     def __init__(self, settings: LifecycleSettings, *, incarnation_id: uuid.UUID, rng: random.Random) -> None:
-        self.requests = Requests()
+        self.requests = RequestCounters()
         self._settings = settings
         self._incarnation_id = incarnation_id
         self._rng = rng
@@ -357,7 +357,7 @@ class BrokerLifecycle:
     # --- events -----------------------------------------------------------------------------------------
 
     def _on_started(self, now_ms: int) -> None:
-        self._enter(Why.STARTED)
+        self._enter(TransitionReason.STARTED)
         self._registration_deadline_ms = now_ms + self._settings.initial_registration_timeout_ms
         self._next_send_ms = now_ms
 
@@ -382,12 +382,12 @@ class BrokerLifecycle:
         self._in_flight = None
         self._failures = 0
         if self._state is _S.STARTING and event.is_caught_up:
-            self._enter(Why.CAUGHT_UP)
+            self._enter(TransitionReason.CAUGHT_UP)
         if self._state is _S.RECOVERY and not event.is_fenced:
-            self._enter(Why.UNFENCED)
+            self._enter(TransitionReason.UNFENCED)
         if self._state is _S.PENDING_CONTROLLED_SHUTDOWN:
             if event.should_shut_down:
-                self._shut_down(Why.SHUTDOWN_GRANTED, clean=True)
+                self._shut_down(TransitionReason.SHUTDOWN_GRANTED, clean=True)
                 return
             self._shutdown_deferrals += 1
         self._next_send_ms = now_ms + self._interval_ms()
@@ -447,16 +447,16 @@ class BrokerLifecycle:
 
     def _on_shutdown_requested(self, event: ShutdownRequested, now_ms: int) -> None:
         if event.at_once or (self._state is _S.RUNNING and not self._settings.controlled_shutdown_enable):
-            self._shut_down(Why.SHUTDOWN_AT_ONCE, clean=False)
+            self._shut_down(TransitionReason.SHUTDOWN_AT_ONCE, clean=False)
         elif self._state is _S.RUNNING:
-            self._enter(Why.SHUTDOWN_REQUESTED)
+            self._enter(TransitionReason.SHUTDOWN_REQUESTED)
             self._grace_deadline_ms = now_ms + self._settings.controlled_shutdown_grace_ms
             self._shutdown_deferrals = 0
             # The heartbeat in flight does not ask for a shutdown; its response must not count as a deferral.
             self._in_flight = None
             self._next_send_ms = now_ms
         elif self._state is not _S.PENDING_CONTROLLED_SHUTDOWN:
-            self._shut_down(Why.SHUTDOWN_REQUESTED, clean=True)
+            self._shut_down(TransitionReason.SHUTDOWN_REQUESTED, clean=True)
 
     # --- the registration in the image ------------------------------------------------------------------
 
@@ -486,9 +486,9 @@ class BrokerLifecycle:
         self._in_flight = None
         self._failures = 0
         if self._state is _S.PENDING_CONTROLLED_SHUTDOWN:
-            self._shut_down(Why.REGISTRATION_GONE, clean=True)
+            self._shut_down(TransitionReason.REGISTRATION_GONE, clean=True)
             return
-        self._enter(Why.REGISTRATION_GONE)
+        self._enter(TransitionReason.REGISTRATION_GONE)
         self._next_send_ms = now_ms
 
     # --- time and requests ------------------------------------------------------------------------------
@@ -497,10 +497,10 @@ class BrokerLifecycle:
         if self._state in (_S.NOT_RUNNING, _S.SHUTTING_DOWN):
             return
         if self._registration_deadline_ms is not None and now_ms >= self._registration_deadline_ms:
-            self._shut_down(Why.NOT_REGISTERED_IN_TIME, clean=False)
+            self._shut_down(TransitionReason.NOT_REGISTERED_IN_TIME, clean=False)
             return
         if self._grace_deadline_ms is not None and now_ms >= self._grace_deadline_ms:
-            self._shut_down(Why.GRACE_OVER, clean=False)
+            self._shut_down(TransitionReason.GRACE_OVER, clean=False)
             return
         if self._in_flight is not None and now_ms >= self._request_deadline_ms():
             timeout_ms = self._settings.request_timeout_ms
@@ -549,14 +549,14 @@ class BrokerLifecycle:
 
     # --- states -----------------------------------------------------------------------------------------
 
-    def _enter(self, why: Why) -> None:
-        self._state = become(self._state, why)
+    def _enter(self, why: TransitionReason) -> None:
+        self._state = next_state(self._state, why)
         self._effects.append(Entered(self._state, why))
 
-    def _shut_down(self, why: Why, *, clean: bool) -> None:
+    def _shut_down(self, why: TransitionReason, *, clean: bool) -> None:
         self._enter(why)
         reason = why.value
-        if why is Why.NOT_REGISTERED_IN_TIME and self._last_failure:
+        if why is TransitionReason.NOT_REGISTERED_IN_TIME and self._last_failure:
             reason = f"{reason}; the last attempt failed with: {self._last_failure}"
         self._effects.append(ShutDown(reason=reason, clean=clean))
 

@@ -107,7 +107,7 @@ async def _run_once(
                 await broker.run(stop, nursery)
                 nursery.cancel_scope.cancel()
     _log.info("stopped", node=config.node_id)
-    broker.check_ending()
+    broker.raise_if_stopped_unexpectedly()
 
 
 class _Broker:
@@ -139,7 +139,10 @@ class _Broker:
         )
         self._scheduler = ReadScheduler()
         self._lifecycle = LifecycleManager(
-            _identity(config, directory, bound, rng), lifecycle_settings(config), self._heartbeats, rng
+            _registration_request(config, directory, bound, rng),
+            lifecycle_settings(config),
+            self._heartbeats,
+            rng,
         )
         self._asked_to_stop = False
         self._leader_endpoint: Endpoint | None = None
@@ -217,7 +220,7 @@ class _Broker:
             await stop_listeners(self._listeners)
         self._parts.node.stop()
 
-    def check_ending(self) -> None:
+    def raise_if_stopped_unexpectedly(self) -> None:
         """Raises CannotJoin if the broker shut down without being asked to."""
         ending = self._lifecycle.ending
         if ending is not None and not self._asked_to_stop:
@@ -280,7 +283,7 @@ def lifecycle_settings(config: BrokerConfig) -> LifecycleSettings:
     )
 
 
-def _identity(
+def _registration_request(
     config: BrokerConfig, directory: OpenDirectory, bound: list[BoundListener], rng: random.Random
 ) -> BrokerRegistrationRequest:
     supported = features.supported_ranges()

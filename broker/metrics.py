@@ -15,12 +15,12 @@ STATE: Final = state_set(
 EPOCH: Final = gauge("broker_epoch", "The broker epoch; -1 while the broker is not registered.")
 REGISTRATIONS: Final = counter("broker_registrations_sent", "Registration requests sent.")
 HEARTBEATS: Final = counter("broker_heartbeats_sent", "Heartbeats sent to the active controller.")
-ACCEPTED: Final = counter("broker_heartbeats_accepted", "Heartbeats that the controller accepted.")
+HEARTBEATS_ACCEPTED: Final = counter("broker_heartbeats_accepted", "Heartbeats that the controller accepted.")
 FAILURES: Final = counter(
     "broker_controller_failures",
     "Registrations and heartbeats that were rejected, timed out, or had no known controller.",
 )
-SILENCE: Final = gauge(
+HEARTBEAT_AGE: Final = gauge(
     "broker_heartbeat_age_seconds",
     "Time since the last accepted heartbeat; absent before the first. After the session timeout the broker is fenced.",
     unit="seconds",
@@ -33,7 +33,7 @@ def broker_samples(lifecycle: BrokerLifecycle, now_ms: int) -> Iterator[Sample]:
     yield EPOCH.of(-1 if lifecycle.broker_epoch is None else lifecycle.broker_epoch)
     yield REGISTRATIONS.of(requests.registrations)
     yield HEARTBEATS.of(requests.heartbeats)
-    yield ACCEPTED.of(requests.heartbeats_accepted)
+    yield HEARTBEATS_ACCEPTED.of(requests.heartbeats_accepted)
     yield FAILURES.of(requests.failures)
     if requests.last_accepted_ms is not None:
-        yield SILENCE.of(max(0, now_ms - requests.last_accepted_ms) / 1000)
+        yield HEARTBEAT_AGE.of(max(0, now_ms - requests.last_accepted_ms) / 1000)

@@ -19,7 +19,7 @@ from quorate.metadata.image.cluster import BrokerRegistration
 
 Publisher: TypeAlias = Callable[[Publication], None]
 
-_NAMED_AT_MOST: Final = 5
+_MAX_TOPICS_SHOWN: Final = 5
 
 _log = structlog.get_logger("broker")
 
@@ -46,14 +46,14 @@ class Publishers:
 
 def log_changes(publication: Publication) -> None:
     """The publisher that logs what changed."""
-    for text in sentences(publication):
+    for text in change_messages(publication):
         _log.info(text, offset=publication.image.offset)
     if publication.cause is Cause.FIRST:
         for text in unmatched_host_warnings(publication.image.acls.ids):
             _log.warning(text)
 
 
-def sentences(publication: Publication) -> Iterator[str]:
+def change_messages(publication: Publication) -> Iterator[str]:
     """The log messages for a publication. Changes of single partitions are left out."""
     image = publication.image
     if publication.cause is not Cause.LOG:
@@ -76,8 +76,8 @@ def sentences(publication: Publication) -> Iterator[str]:
 
 
 def _topics(count: int, names: Iterator[str]) -> str:
-    shown = ", ".join(sorted(itertools.islice(names, _NAMED_AT_MOST)))
-    more = f" and {count - _NAMED_AT_MOST} more" if count > _NAMED_AT_MOST else ""
+    shown = ", ".join(sorted(itertools.islice(names, _MAX_TOPICS_SHOWN)))
+    more = f" and {count - _MAX_TOPICS_SHOWN} more" if count > _MAX_TOPICS_SHOWN else ""
     return f"{count} topic{'s' if count > 1 else ''}: {shown}{more}"
 
 

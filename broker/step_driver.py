@@ -38,25 +38,25 @@ class StepDriver(Generic[Event, Effect]):
         self._carry_out = carry_out
         self._time_passed = time_passed
         self._events: deque[Event] = deque()
-        self._taking = False
+        self._is_processing = False
         self._pause_until_ms = 0
         self._armed_ms: int | None = None
-        self._earlier = trio.lowlevel.ParkingLot()
+        self._deadline_moved_up = trio.lowlevel.ParkingLot()
 
     def take(self, event: Event) -> None:
         """Processes the event and those that it causes; a call from within an effect only queues it."""
         self._events.append(event)
-        if self._taking:
+        if self._is_processing:
             return
-        self._taking = True
+        self._is_processing = True
         try:
             while self._events:
                 self._process(self._events.popleft())
         finally:
-            self._taking = False
+            self._is_processing = False
         deadline = self._next_deadline()
         if deadline is not None and (self._armed_ms is None or deadline < self._armed_ms):
-            self._earlier.unpark()
+            self._deadline_moved_up.unpark()
 
     def _process(self, event: Event) -> None:
         """Runs one step and its effects. An error must not reach the caller, which may be the Raft node or another
@@ -81,7 +81,7 @@ class StepDriver(Generic[Event, Effect]):
             # Half a millisecond late: converting to float seconds and back may round down to before the deadline.
             limit = float("inf") if self._armed_ms is None else (self._armed_ms + 0.5) / 1000
             with trio.CancelScope(deadline=limit):
-                await self._earlier.park()
+                await self._deadline_moved_up.park()
             deadline = self._next_deadline()
             if deadline is not None and deadline <= now_ms():
                 self.take(self._time_passed)

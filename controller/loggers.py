@@ -27,7 +27,7 @@ MAX_CHANGES: Final = 200
 _log = structlog.get_logger("controller")
 
 
-def is_about_loggers(request: object) -> bool:
+def is_log_level_request(request: object) -> bool:
     """Whether the request changes log levels only; Kafka's clients use a separate request for them."""
     return (
         isinstance(request, IncrementalAlterConfigsRequest)

@@ -121,7 +121,7 @@ async def run_controller(
                 closing(AuditLog(config)) as audit,
                 closing(open_node_directory(config, is_controller=True)) as directory,
             ):
-                services = _services(config, policies, certificates, zookeeper, directory, audit, bound)
+                services = _build_services(config, policies, certificates, zookeeper, directory, audit, bound)
                 await _serve(config, services, certificates, bound, metrics, stop, report_started)
 
     prepare_codecs(*[request_type.api_key for request_type in _FAILOVER_REQUESTS])
@@ -153,7 +153,7 @@ class _Services:
     listeners: list[Listener]
 
 
-def _services(
+def _build_services(
     config: ControllerConfig,
     policies: Policies,
     certificates: NodeCertificates,
@@ -163,11 +163,13 @@ def _services(
     bound: list[BoundListener],
 ) -> _Services:
     rng = random.Random()
-    machine = ControllerMachine(_active(config, directory, rng, policies), wall_ms=wall_ms, audit=audit.trail)
+    machine = ControllerMachine(
+        _build_controller(config, directory, rng, policies), wall_ms=wall_ms, audit=audit.trail
+    )
     identity = StandbyIdentity(config, machine)
     parts = _node_parts(config, certificates, directory, bound, machine, identity, rng)
     succession = Succession(config, parts, lambda: machine.image)
-    migration = _migration(config, certificates, zookeeper, directory, machine, rng)
+    migration = _build_migration(config, certificates, zookeeper, directory, machine, rng)
     scheduler = ReadScheduler()
     guard = RecoveryGuard(directory.meta.recovery_id)
     refused = RefusedLogs(parts.node, machine, directory.path)
@@ -342,7 +344,7 @@ def _node_parts(
     return parts
 
 
-def _active(
+def _build_controller(
     config: ControllerConfig, directory: OpenDirectory, rng: random.Random, policies: Policies
 ) -> ActiveController:
     cluster_id = directory.meta.cluster_id
@@ -382,22 +384,24 @@ def _kafka_broker_service(
 ) -> KafkaBrokerService:
     """Builds the service for Kafka nodes. The state machine learns from it which replicas run Kafka."""
 
-    def refusal(request: FetchRequest | FetchSnapshotRequest) -> str | None:
+    def fetch_rejection_reason(request: FetchRequest | FetchSnapshotRequest) -> str | None:
         if not succession.has_asked and not parts.node.voters.last.contains(request.replica):
             return "This controller is still asking whether its quorum has been replaced."
-        reason = guard.judge(machine.image, request, parts.node.now_ms()) or refused.judge(request)
+        reason = guard.check_fetch(machine.image, request, parts.node.now_ms()) or refused.check_fetch(
+            request
+        )
         return machine.on_kafka_format_fetch(request.replica) if reason is None else reason
 
     snapshots = KafkaSnapshots(parts.directory.log, config.metadata_log_dir, parts.node.space)
     service = KafkaBrokerService(
-        parts.node, snapshots, parts.cluster_id, machine.active.recent_batches, refusal
+        parts.node, snapshots, parts.cluster_id, machine.active.recent_batches, fetch_rejection_reason
     )
     machine.get_kafka_replicas = lambda: service.replicas
     service.on_fetch = partial(machine.on_fetch, is_kafka_format=True)
     return service
 
 
-def _migration(
+def _build_migration(
     config: ControllerConfig,
     certificates: NodeCertificates,
     zookeeper: "ConnectZooKeeper | None",

@@ -100,17 +100,17 @@ def controller_samples(active: ActiveController) -> Iterator[Sample]:
     for state in Availability:
         if state is not Availability.SMALL_ISR:
             yield EARLY_FENCING.of(brokers[state], state.value)
-    yield from _counted(active.counters)
+    yield from _counter_samples(active.counters)
 
 
 def active_controller_samples(*, holds: bool, queue_length: int, counters: Counters) -> Iterator[Sample]:
     """Yields the controller metrics of a broker in ZooKeeper mode, which has no purgatory."""
     yield ACTIVE.of(holds)
     yield QUEUE.of(queue_length)
-    yield from _counted(counters)
+    yield from _counter_samples(counters)
 
 
-def _counted(counters: Counters) -> Iterator[Sample]:
+def _counter_samples(counters: Counters) -> Iterator[Sample]:
     for field, family in COUNTERS.items():
         value: int = getattr(counters, field)
         yield family.of(value / 1000 if field.endswith("_ms") else value)

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import trio
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.handlers.context import MIN_ISR, min_isr_number, node_configs
+from quorate.controller.handlers.context import MIN_ISR, node_configs, parse_min_isr
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.effective import effective_topic_value
 from quorate.metadata.image.configs import ConfigsImage
@@ -61,7 +61,7 @@ ISR_AGE: Final = gauge(
 )
 
 _INTERVAL_S: Final = 1.0
-_REST: Final = 9.0
+_PAUSE_RATIO: Final = 9.0
 """Counting takes at most a tenth of the event loop's time."""
 
 
@@ -105,7 +105,7 @@ class IsrCounter:
         """Keeps the counts up to date until it is cancelled."""
         while True:
             began_s = trio.current_time()
-            await in_slices(self.count(self._image()), _REST)
+            await in_slices(self.count(self._image()), _PAUSE_RATIO)
             self._counted_at_s = began_s
             await trio.sleep(_INTERVAL_S)
 
@@ -113,7 +113,7 @@ class IsrCounter:
         """Sets `counts` to those of the image, with one step for each page that it has to read."""
         table = image.topics.table
         cached = self._by_page if image.configs is self._configs else {}
-        default = min_isr_number(effective_topic_value(MIN_ISR, {}, node_configs(image, self._config)))
+        default = parse_min_isr(effective_topic_value(MIN_ISR, {}, node_configs(image, self._config)))
         by_page: dict[Page, IsrCounts] = {}
         if not _is_healthy(table):
             for page in table.pages:
@@ -158,4 +158,4 @@ def _is_leaderless(pattern: Pattern) -> bool:
 def _min_isr(image: MetadataImage, topic_key: bytes, default: int) -> int:
     name = image.topics.by_key[topic_key].name
     override = image.configs.of(ResourceType.TOPIC, name).get(MIN_ISR)
-    return default if override is None else min_isr_number(override)
+    return default if override is None else parse_min_isr(override)

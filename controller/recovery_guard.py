@@ -15,7 +15,7 @@ from typing import Final
 from quorate.controller.engine.rejected_brokers import RejectedBrokers
 from quorate.controller.findings import HealthProblem
 from quorate.controller.handlers import absence, recovery
-from quorate.controller.handlers.roll_call import RollCall, called_brokers
+from quorate.controller.handlers.roll_call import RollCall, roll_call_brokers
 from quorate.controller.wording import listed
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
@@ -38,7 +38,7 @@ class RecoveryGuard:
         self._ahead: set[int] = set()
         """The running brokers whose logs were found to be ahead, before any broker was served."""
 
-    def judge(
+    def check_fetch(
         self, image: MetadataImage, request: FetchRequest | FetchSnapshotRequest, now_ms: int
     ) -> str | None:
         """Returns why a fetch in Kafka's record format is rejected, or None. Rejected brokers are recorded for
@@ -50,39 +50,39 @@ class RecoveryGuard:
         is_loaded = any(record.recovery_id == self._recovery_id for record in image.recoveries)
         if not is_loaded:
             return _COMPLETING
-        reason = self._refusal(image, request, now_ms)
-        if isinstance(request, FetchRequest) and broker_id in called_brokers(image):
+        reason = self._rejection_reason(image, request, now_ms)
+        if isinstance(request, FetchRequest) and broker_id in roll_call_brokers(image):
             self._note_answer(image, broker_id, now_ms, is_ahead=reason is not None)
         if reason is not None:
             self._refused.add(broker_id, "", reason, now_ms)
             return reason
         self._refused.accepted(broker_id)
-        return _COMPLETING if self._holds_all(image, now_ms) else None
+        return _COMPLETING if self._blocks_all_brokers(image, now_ms) else None
 
-    def _refusal(
+    def _rejection_reason(
         self, image: MetadataImage, request: FetchRequest | FetchSnapshotRequest, now_ms: int
     ) -> str | None:
         broker_id = request.replica.id
         if recovery.holds_kafka_brokers(image):
-            return recovery.HELD
-        if reason := absence.refusal(image, broker_id, [request.replica.directory_id]):
+            return recovery.KAFKA_BROKERS_BLOCKED
+        if reason := absence.rejection_reason(image, broker_id, [request.replica.directory_id]):
             return reason
         if isinstance(request, FetchSnapshotRequest):  # it does not say where the broker's log ends
             return self._refused.recent(now_ms).get(broker_id)
         lost = absence.lost_broker(image, broker_id)
         if lost is not None and request.offset > 0 and request.last_fetched_epoch < lost.epoch:
-            return absence.why_lost_disks_are_refused(broker_id)
-        return _why_ahead(image, broker_id) if _has_lost_records(image, request) else None
+            return absence.lost_disks_rejection_reason(broker_id)
+        return _ahead_reason(image, broker_id) if _has_lost_records(image, request) else None
 
     def _note_answer(self, image: MetadataImage, broker_id: int, now_ms: int, *, is_ahead: bool) -> None:
         if not is_ahead:
             self._ahead.discard(broker_id)
-        elif self._holds_all(image, now_ms):
+        elif self._blocks_all_brokers(image, now_ms):
             self._ahead.add(broker_id)
         self._roll_call.note_answer(broker_id, now_ms)
 
-    def _holds_all(self, image: MetadataImage, now_ms: int) -> bool:
-        if called_brokers(image):
+    def _blocks_all_brokers(self, image: MetadataImage, now_ms: int) -> bool:
+        if roll_call_brokers(image):
             return bool(self._ahead) or not self._roll_call.is_over(image, now_ms)
         state = image.recovery_state
         # Running brokers have the old epochs anyway, and follow the slices that raise them.
@@ -90,16 +90,16 @@ class RecoveryGuard:
 
     def findings(self, image: MetadataImage, now_ms: int) -> Iterator[HealthProblem]:
         refused = self._refused.recent(now_ms)
-        if called_brokers(image):
+        if roll_call_brokers(image):
             yield self._roll_call_finding(image)
             refused = {broker_id: why for broker_id, why in refused.items() if broker_id not in self._ahead}
-        elif recovery.is_raising(image):
+        elif recovery.has_counters_to_raise(image):
             text = "The active controller is raising the partitions' epochs after a recovery. Brokers and writes wait."
             yield HealthProblem("raising epochs", text, is_logged=False)
         if recovery.holds_kafka_brokers(image):
             # A backup without any broker does not show whether the cluster has Kafka brokers.
             is_outage = bool(refused or image.cluster.brokers or image.awaited_brokers)
-            yield HealthProblem("held brokers", recovery.HELD, is_outage=is_outage)
+            yield HealthProblem("held brokers", recovery.KAFKA_BROKERS_BLOCKED, is_outage=is_outage)
             return
         for broker_id, why in sorted(refused.items()):
             yield HealthProblem(f"refused broker {broker_id}", why, is_outage=True)
@@ -114,7 +114,7 @@ class RecoveryGuard:
                 "controllers, copy the brokers' logs again, and repeat `quorate storage recover --brokers-running`.",
                 is_outage=True,
             )
-        awaited = self._roll_call.silent(image) or called_brokers(image)
+        awaited = self._roll_call.silent(image) or roll_call_brokers(image)
         return HealthProblem(
             "running brokers",
             f"Writes wait until broker {listed(awaited)} follows the recovered quorum. If this lasts for a minute, "
@@ -147,7 +147,7 @@ def _missing_brokers(image: MetadataImage) -> Iterator[HealthProblem]:
         )
 
 
-def _why_ahead(image: MetadataImage, broker_id: int) -> str:
+def _ahead_reason(image: MetadataImage, broker_id: int) -> str:
     return (
         f"Broker {broker_id} gets no metadata, because its own copy has records that the recovered quorum lacks. "
         "Stop it. To keep those records, recover from its log, with --from and an inventory of each broker "

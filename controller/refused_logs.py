@@ -47,11 +47,11 @@ class RefusedLogs:
         self._machine = machine
         self._node = node
         self._path = directory / REFUSED_LOGS
-        self._ends = _read(self._path)
+        self._rejected_log_ends = _read(self._path)
         self._recent = RejectedBrokers()
         self._is_confirming = False
 
-    def judge(self, request: FetchRequest | FetchSnapshotRequest) -> str | None:
+    def check_fetch(self, request: FetchRequest | FetchSnapshotRequest) -> str | None:
         """Returns why a fetch in Kafka's record format is rejected, or None. FetchSnapshot is not checked, because
         a Fetch always precedes it.
         """
@@ -63,28 +63,28 @@ class RefusedLogs:
         ):
             return None
         end = OffsetAndEpoch(request.offset, request.last_fetched_epoch)
-        if self._ends.get(broker_id, end) != end:
+        if self._rejected_log_ends.get(broker_id, end) != end:
             self._forget(broker_id)
         if node.leads and end.epoch == node.election.epoch and end.offset > node.log_state.end.offset:
             self._refuse(broker_id, end)
             if not self._has_kafka_voter():  # a Kafka leader would make the broker truncate its log
                 node.resign(end.epoch, f"broker {broker_id} has more records of this epoch than its leader")
-        elif broker_id in self._ends:
+        elif broker_id in self._rejected_log_ends:
             self._refuse(broker_id, end)
         elif node.leads and end.epoch > node.election.epoch:
             self._if_still_leading(partial(self._refuse, broker_id, end))
-        elif set_back.lacks_record(node.log_state, self._certain_end(request), end):
+        elif set_back.lacks_record(node.log_state, self._authoritative_end(request), end):
             if self._machine.caught_up_image is None:
                 return _UNDECIDED
             if self._was_committed(request, end):
                 self._refuse(broker_id, end)
-        return _REFUSED if broker_id in self._ends else None
+        return _REFUSED if broker_id in self._rejected_log_ends else None
 
     def findings(self) -> Iterator[HealthProblem]:
         if refused := sorted(self._recent.recent(self._node.now_ms())):
             yield HealthProblem("refused logs", self._explanation(listed(refused)), is_outage=True)
 
-    def _certain_end(self, request: FetchRequest) -> Offset:
+    def _authoritative_end(self, request: FetchRequest) -> Offset:
         """Returns the offset up to which this node's log is authoritative.
 
         A leader's log has everything that was committed up to its epoch. Otherwise only the committed part counts.
@@ -134,19 +134,21 @@ class RefusedLogs:
     def _refuse(self, broker_id: int, end: OffsetAndEpoch) -> None:
         if self._recent.add(broker_id, "", _REFUSED, self._node.now_ms()):
             _log.warning(self._explanation(str(broker_id)), its_log_ends_at=str(end))
-        if self._ends.get(broker_id) != end:
-            if len(self._ends) >= _MAX_BROKERS:
-                del self._ends[next(iter(self._ends))]
-            self._ends[broker_id] = end
+        if self._rejected_log_ends.get(broker_id) != end:
+            if len(self._rejected_log_ends) >= _MAX_BROKERS:
+                del self._rejected_log_ends[next(iter(self._rejected_log_ends))]
+            self._rejected_log_ends[broker_id] = end
             self._store()
 
     def _forget(self, broker_id: int) -> None:
-        del self._ends[broker_id]
+        del self._rejected_log_ends[broker_id]
         self._recent.accepted(broker_id)
         self._store()
 
     def _store(self) -> None:
-        lines = [f"{broker_id} {end.offset} {end.epoch}\n" for broker_id, end in self._ends.items()]
+        lines = [
+            f"{broker_id} {end.offset} {end.epoch}\n" for broker_id, end in self._rejected_log_ends.items()
+        ]
         try:
             replace_file(RealFiles(), self._path, "".join(lines).encode())
         except OSError as error:  # the refusal still holds in this process

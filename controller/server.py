@@ -25,7 +25,7 @@ from quorate.controller.engine.requests import PendingRequest, timeout_ms
 from quorate.controller.findings import HealthProblem
 from quorate.controller.fitness.watch import FitnessWatch
 from quorate.controller.handlers.table import HANDLERS
-from quorate.controller.loggers import alter_log_levels, is_about_loggers
+from quorate.controller.loggers import alter_log_levels, is_log_level_request
 from quorate.controller.mixed.denied_voters import DeniedVoters
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.configs.codes import ResourceType
@@ -83,7 +83,7 @@ _ONLY_FOR_ACTIVE: Final = frozenset(
 NOT_CONTROLLER, but stay with one that denies them.
 """
 
-_NAMING_NO_CONTROLLER: Final = (
+_READS_WITHOUT_CONTROLLER_ID: Final = (
     configs.DescribeConfigsRequest,
     tokens.DescribeDelegationTokenRequest,
     *SAME_EVERYWHERE,
@@ -103,7 +103,7 @@ def _would_report_absence(request: object) -> bool:
         return request.endpoint_type == BROKERS
     if isinstance(request, configs.DescribeConfigsRequest):
         return any(resource.resource_type == ResourceType.TOPIC for resource in request.resources)
-    return isinstance(request, (topics.DescribeTopicPartitionsRequest, *_NAMING_NO_CONTROLLER))
+    return isinstance(request, (topics.DescribeTopicPartitionsRequest, *_READS_WITHOUT_CONTROLLER_ID))
 
 
 class ControllerServer:
@@ -217,7 +217,7 @@ class ControllerServer:
         request = call.request
         if call.raft_message is not None:
             self._raft.handle(call)
-        elif not call.forwarded and is_about_loggers(request):
+        elif not call.forwarded and is_log_level_request(request):
             permits = self._authorizer.permits(call)
             respond_to_read(call, lambda _: alter_log_levels(LOG_LEVELS, self._node.id, request, permits))
         elif type(request) in HANDLERS:
@@ -404,7 +404,7 @@ class ControllerServer:
         A former leader responds like a follower: it names another active controller, or none. Reads without that
         field get NOT_CONTROLLER.
         """
-        if not leads and isinstance(call.request, _NAMING_NO_CONTROLLER):
+        if not leads and isinstance(call.request, _READS_WITHOUT_CONTROLLER_ID):
             call.reject(ErrorCode.not_controller, "This controller was replaced; ask the active one.")
         else:
             self._read_now(call)
@@ -456,7 +456,7 @@ class ControllerServer:
         findings = [
             *self._findings(),
             *bootstrap_findings,
-            *self._bootstrap.outdated_list(self._node.voters.last),
+            *self._bootstrap.outdated_voter_list_findings(self._node.voters.last),
         ]
         problems = [
             *response.remarks.splitlines(),

@@ -119,7 +119,7 @@ class ControllerMachine(ImageMachine):
         self.active = active
         self._log = log
         self._wall_ms = wall_ms
-        self._followers: list[Callable[[], None]] = []
+        self._change_callbacks: list[Callable[[], None]] = []
         self._caught_up = False
         self._unclean = UncleanElectionLog()
         self._audit = audit
@@ -131,11 +131,11 @@ class ControllerMachine(ImageMachine):
 
     def follow(self, on_change: Callable[[], None]) -> None:
         """`on_change` is called when the committed image or the active controller changes."""
-        self._followers.append(on_change)
+        self._change_callbacks.append(on_change)
 
     def _on_change(self) -> None:
-        for follower in self._followers:
-            follower()
+        for callback in self._change_callbacks:
+            callback()
 
     @property
     def image(self) -> MetadataImage:

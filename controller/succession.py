@@ -51,8 +51,8 @@ class Succession:
         self._config, self._parts, self._image = config, parts, image
         meta = parts.directory.meta
         self._quorum_name = quorum_name(meta.cluster_id, meta.recovery_id)
-        self._met = MetSuccessors(config.metadata_log_dir, self._quorum_name)
-        self._has_met = trio.Event()
+        self._successors = MetSuccessors(config.metadata_log_dir, self._quorum_name)
+        self._successor_found = trio.Event()
         self.has_asked = False
         """Whether every other voter has responded or timed out once since the start."""
         self._check_not_replaced()
@@ -66,9 +66,9 @@ class Succession:
             open_client(unused, client_id=client_id, security=self._parts.client_security) as client,
             trio.open_nursery() as nursery,
         ):
-            nursery.start_soon(self._keep_asking, client)
+            nursery.start_soon(self._poll_voters, client)
             nursery.start_soon(self._keep_announcing, client)
-            await self._has_met.wait()
+            await self._successor_found.wait()
             nursery.cancel_scope.cancel()
         self._check_not_replaced()
 
@@ -81,8 +81,8 @@ class Succession:
         self._compare(Generation(request.cluster_id or "", request.successor_epoch), host)
 
     def _check_not_replaced(self) -> None:
-        if self._met.by_address:
-            address, successor = min(self._met.by_address.items())
+        if self._successors.by_address:
+            address, successor = min(self._successors.by_address.items())
             raise Replaced(f"it has met the successor {successor} at {address}")
 
     def _compare(self, other: Generation, address: str) -> None:
@@ -90,10 +90,10 @@ class Succession:
         own = Generation(self._quorum_name, node.election.epoch, node.election.log_began_ms)
         # An observer serves nobody, and follows the successor by itself.
         if node.is_voter and recovery_ids.is_successor(other, own, self._parts.cluster_id):
-            self._met.note(address, other.quorum_name)
-            self._has_met.set()
+            self._successors.note(address, other.quorum_name)
+            self._successor_found.set()
 
-    async def _keep_asking(self, client: ClusterClient) -> None:
+    async def _poll_voters(self, client: ClusterClient) -> None:
         async def ask(address: Address) -> None:
             other = await generation_at(client, address, self._config.request_timeout_ms)
             if other is not None:

@@ -28,7 +28,7 @@ from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.cost import LONG
+from quorate.controller.handlers.cost import LONG_REQUEST_COST
 from quorate.controller.handlers.policy_checks import NO_POLICIES, Policies
 from quorate.controller.handlers.result import ControllerResult
 from quorate.controller.handlers.table import HANDLERS
@@ -221,13 +221,13 @@ class ZooKeeperCore(Operations[_Unwritten]):
         outcome = Outcome(now_ms, wall_ms)
         waiting: list[PendingRequest] = []
         if self._alone:
-            if self.cost(self._alone.first) <= LONG:
+            if self.cost(self._alone.first) <= LONG_REQUEST_COST:
                 waiting.append(self._run(self._alone.popleft(), outcome))
         else:
             self.run_tasks(self._broker_tasks(), outcome)
             self.run_tasks(self.tasks.due(self.uncommitted.image, now_ms), outcome)
             while self.queue and outcome.has_room(MAX_OPERATIONS_PER_TURN, MAX_RECORDS_PER_TURN):
-                if (cost := self.cost(self.queue.first)) > LONG:
+                if (cost := self.cost(self.queue.first)) > LONG_REQUEST_COST:
                     break
                 outcome.cost += cost
                 waiting.append(self._run(self.queue.popleft(), outcome))
@@ -240,7 +240,7 @@ class ZooKeeperCore(Operations[_Unwritten]):
         """
         check(self._turn is None, "a turn is already in progress")
         queue = self._alone or self.queue
-        if not queue or self.cost(queue.first) <= LONG:
+        if not queue or self.cost(queue.first) <= LONG_REQUEST_COST:
             return None
         pending, outcome = queue.popleft(), Outcome(now_ms, wall_ms)
         return lambda: self._end_turn(outcome, [self._run(pending, outcome)])

@@ -23,7 +23,7 @@ from quorate.admin.directories.new_directory import sealed
 from quorate.admin.directories.offline_log import LogFiles, refuse_kafka_directory
 from quorate.admin.errors import Refused
 from quorate.admin.text.wording import plural
-from quorate.controller.handlers.recovery import holds_kafka_brokers, is_raising
+from quorate.controller.handlers.recovery import has_counters_to_raise, holds_kafka_brokers
 from quorate.metadata.ids import LOG_START, Epoch, NodeId, Offset, OffsetAndEpoch, random_uuid, uuid_to_text
 from quorate.metadata.image.image import MetadataImage, Provenance
 from quorate.metadata.image.writer import digest
@@ -207,7 +207,12 @@ def _read_source(directory: pathlib.Path) -> _Source:
     files = LogFiles.at(directory)
     builder = files.built()
     image = builder.image()
-    if is_raising(image) or holds_kafka_brokers(image) or image.awaited_brokers or image.former_isrs:
+    if (
+        has_counters_to_raise(image)
+        or holds_kafka_brokers(image)
+        or image.awaited_brokers
+        or image.former_isrs
+    ):
         raise Refused(
             "The recovery of this quorum is not finished.",
             where=str(directory),

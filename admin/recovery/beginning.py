@@ -31,7 +31,7 @@ _OLD_INVENTORY_MS: Final = 3_600_000
 class Uncompared(enum.Enum):
     """How a recovery treats Kafka brokers when there are no inventories of their disks."""
 
-    HELD = enum.auto()
+    KAFKA_BROKERS_BLOCKED = enum.auto()
     SERVED = enum.auto()
     LOSS_ACCEPTED = enum.auto()
     """The brokers are served, because the operator passed --accept-message-loss."""
@@ -100,7 +100,7 @@ class InitialMetadata:
 
     def warnings(self) -> list[str]:
         if recovery.holds_kafka_brokers(self.image):
-            return [recovery.HELD]
+            return [recovery.KAFKA_BROKERS_BLOCKED]
         if self.disks or self.running or self.is_for_new_brokers or not self.has_kafka_brokers:
             return []
         warning = (
@@ -139,7 +139,7 @@ def begin(
     snapshot_id = OffsetAndEpoch(Offset(last_offset + OFFSETS_SKIPPED), epoch)
     # During a live migration ZooKeeper has the counters too, and they must stay equal.
     is_migrating = migration_guard.is_migrating(copy) or migration_guard.is_handed_back(copy)
-    must_wait = disks is Uncompared.HELD and bool(kafka_brokers(copy))
+    must_wait = disks is Uncompared.KAFKA_BROKERS_BLOCKED and bool(kafka_brokers(copy))
     keeps_counters = is_migrating and isinstance(disks, Uncompared) and not must_wait
     if disks is Uncompared.NEW or keeps_counters:
         return InitialMetadata(
@@ -151,7 +151,7 @@ def begin(
     if isinstance(disks, Disks):
         return _compared(copy, end, disks, state, snapshot_id, now_ms)
     _check_room(state)
-    state = attrs.evolve(state, holds_kafka_brokers=disks is Uncompared.HELD)
+    state = attrs.evolve(state, holds_kafka_brokers=disks is Uncompared.KAFKA_BROKERS_BLOCKED)
     return InitialMetadata(image=attrs.evolve(copy, recovery_state=state), snapshot_id=snapshot_id)
 
 

@@ -13,7 +13,7 @@ from quorate.admin.recovery.remarks import SILENT_HOST_DELAY, is_accepted
 from quorate.admin.recovery.throttles import throttle_warnings
 from quorate.admin.text.wording import plural
 from quorate.controller.handlers import former_isr, recovery
-from quorate.controller.handlers.roll_call import called_brokers
+from quorate.controller.handlers.roll_call import roll_call_brokers
 from quorate.controller.wording import listed
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import uuid_to_text
@@ -30,14 +30,14 @@ def unfinished_steps(view: QuorumView, image: MetadataImage, wanted_voters: int 
     if not image.recoveries and not _was_exported(view, image):
         yield "This quorum was never recovered or restored. Check that --bootstrap names the new controllers."
         return
-    if recovery.is_raising(image):
+    if recovery.has_counters_to_raise(image):
         yield "The active controller has not raised all epochs yet. Wait for it."
-    if recovery.holds_kafka_brokers(image) and recovery.HELD not in view.problems():
-        yield recovery.HELD
+    if recovery.holds_kafka_brokers(image) and recovery.KAFKA_BROKERS_BLOCKED not in view.problems():
+        yield recovery.KAFKA_BROKERS_BLOCKED
     yield from _missing_voters(view, image, wanted_voters)
     if recovery.holds_kafka_brokers(image):
         return  # the hold explains every absent broker and missing leader
-    if called_brokers(image):
+    if roll_call_brokers(image):
         yield (
             "The running brokers do not all follow the new quorum yet. Restart none of them. If this lasts, point an "
             "address that they know at the new controller, or recover with stopped brokers "

@@ -50,12 +50,12 @@ def voter_changes(before: VoterSet, after: VoterSet) -> Iterator[Change]:
     """Yields the differences between two successive sets of voters."""
     for node_id, voter in before.voters.items():
         if node_id not in after.voters:
-            yield _voter("remove_voter", voter)
+            yield _voter_change("remove_voter", voter)
     for node_id, voter in after.voters.items():
         if node_id not in before.voters:
-            yield _voter("add_voter", voter)
+            yield _voter_change("add_voter", voter)
         elif voter != before.voters[node_id]:
-            yield _voter("update_voter", voter)
+            yield _voter_change("update_voter", voter)
 
 
 def _unpacked(run: Run) -> Iterator[AnyDataRecord | None]:
@@ -77,15 +77,15 @@ def _describe(record: AnyDataRecord | None, before: MetadataImage, after: Metada
         case records.ClearElrRecord() | records.BeginTransactionRecord() | records.EndTransactionRecord():
             return None
         case records.TopicRecord():
-            return _topic("create_topic", after, record.topic_id)
+            return _topic_change("create_topic", after, record.topic_id)
         case records.RemoveTopicRecord():
-            return _topic("delete_topic", before, record.topic_id)
+            return _topic_change("delete_topic", before, record.topic_id)
         case records.PartitionRecord():
             return _added_partitions(record, before, after)
         case records.PartitionChangeRecord():
             return _partition_change(record, before)
         case records.ConfigRecord():
-            return _config(record, before)
+            return _config_change(record, before)
         case records.ClientQuotaRecord():
             entity = {part.entity_type: part.entity_name for part in record.entity}
             value = None if record.remove else record.value
@@ -101,7 +101,7 @@ def _describe(record: AnyDataRecord | None, before: MetadataImage, after: Metada
             return _security_change(record, before)
 
 
-def _topic(change: str, image: MetadataImage, topic_id: uuid.UUID) -> Change:
+def _topic_change(change: str, image: MetadataImage, topic_id: uuid.UUID) -> Change:
     description: Change = {"change": change, "topic_id": uuid_to_text(topic_id)}
     topic = image.topics.by_id(topic_id)
     if topic is not None:
@@ -118,7 +118,7 @@ def _added_partitions(
     topic = before.topics.by_id(record.topic_id)
     if topic is None or record.partition_id != topic.partition_count:
         return None
-    return {**_topic("add_partitions", after, record.topic_id), "previous": topic.partition_count}
+    return {**_topic_change("add_partitions", after, record.topic_id), "previous": topic.partition_count}
 
 
 def _partition_change(record: records.PartitionChangeRecord, before: MetadataImage) -> Change:
@@ -141,11 +141,11 @@ def _partition_change(record: records.PartitionChangeRecord, before: MetadataIma
     return description
 
 
-def _config(record: records.ConfigRecord, before: MetadataImage) -> Change:
+def _config_change(record: records.ConfigRecord, before: MetadataImage) -> Change:
     previous = before.configs.of(record.resource_type, record.resource_name).get(record.name)
     return {
         "change": "alter_config",
-        "resource_type": _name(ResourceType, record.resource_type),
+        "resource_type": _enum_name(ResourceType, record.resource_type),
         "resource": record.resource_name,
         "key": record.name,
         "value": record.value,
@@ -156,9 +156,9 @@ def _config(record: records.ConfigRecord, before: MetadataImage) -> Change:
 def _security_change(record: AnyDataRecord, before: MetadataImage) -> Change:
     match record:
         case records.AccessControlEntryRecord():
-            return _acl("create_acl", record)
+            return _acl_change("create_acl", record)
         case records.RemoveAccessControlEntryRecord():
-            return _acl("delete_acl", before.acls.by_id[record.id])
+            return _acl_change("delete_acl", before.acls.by_id[record.id])
         case records.UserScramCredentialRecord():
             return {
                 "change": "set_credential",
@@ -204,20 +204,20 @@ def _node_change(record: AnyDataRecord) -> Change:
             return {"change": type(record).__name__}
 
 
-def _acl(change: str, acl: permissions.Acl | records.AccessControlEntryRecord) -> Change:
+def _acl_change(change: str, acl: permissions.Acl | records.AccessControlEntryRecord) -> Change:
     return {
         "change": change,
-        "resource_type": _name(permissions.Resource, acl.resource_type),
+        "resource_type": _enum_name(permissions.Resource, acl.resource_type),
         "resource": acl.resource_name,
-        "pattern_type": _name(permissions.Pattern, acl.pattern_type),
+        "pattern_type": _enum_name(permissions.Pattern, acl.pattern_type),
         "principal": acl.principal,
         "host": acl.host,
-        "operation": _name(permissions.Operation, acl.operation),
-        "permission": _name(permissions.Permission, acl.permission_type),
+        "operation": _enum_name(permissions.Operation, acl.operation),
+        "permission": _enum_name(permissions.Permission, acl.permission_type),
     }
 
 
-def _voter(change: str, voter: Voter) -> Change:
+def _voter_change(change: str, voter: Voter) -> Change:
     return {
         "change": change,
         "id": voter.voter_id,
@@ -230,7 +230,7 @@ def _listeners(endpoints: Iterable[Endpoint | records.BrokerEndpoint]) -> list[s
     return [f"{endpoint.name}://{endpoint.host}:{endpoint.port}" for endpoint in endpoints]
 
 
-def _name(enum_type: type[enum.IntEnum], number: int) -> str:
+def _enum_name(enum_type: type[enum.IntEnum], number: int) -> str:
     """Returns the enum member's name, or the number as text: a newer Kafka controller may have stored an unknown
     one.
     """

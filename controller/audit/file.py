@@ -47,7 +47,7 @@ class AuditFile:
             ) from error
         self._path = path
         self._is_closed = False
-        self._replacing = threading.Lock()
+        self._descriptor_lock = threading.Lock()
         """The lock that keeps a late rotation from replacing a descriptor whose number another file has taken."""
         self._sink = LogSink(self._descriptor)
         self._sink.notice = lambda count: dropped_line(count, wall_ms())
@@ -81,7 +81,7 @@ class AuditFile:
             if os.path.samestat(self._path.stat(), os.fstat(self._descriptor)):
                 return
         new_descriptor = _open(self._path)
-        with self._replacing:
+        with self._descriptor_lock:
             if not self._is_closed:
                 # The sink's thread may be writing. This replaces the file behind its descriptor in one step.
                 os.dup2(new_descriptor, self._descriptor, inheritable=False)
@@ -90,7 +90,7 @@ class AuditFile:
     def close(self) -> None:
         self.trail.flush()
         self._sink.close()
-        with self._replacing:
+        with self._descriptor_lock:
             self._is_closed = True
             os.close(self._descriptor)
 

@@ -33,11 +33,11 @@ MAX_BACKLOG: Final = 200_000
 """The maximum number of records that wait to be written. Further requests are dropped and counted."""
 REQUEST_WEIGHT: Final = 100
 """A waiting request counts as this many additional records, because it keeps two images alive."""
-_LINES_AT_ONCE: Final = 8
+_LINES_PER_COMMIT: Final = 8
 """The number of lines that are formatted at commit time, before the responses are sent."""
-_REST: Final = 1.0
+_PAUSE_RATIO: Final = 1.0
 
-_ROUTINE: Final = (
+_ROUTINE_REQUESTS: Final = (
     brokers.AllocateProducerIdsRequest,
     brokers.AlterPartitionRequest,
     brokers.AssignReplicasToDirsRequest,
@@ -45,7 +45,7 @@ _ROUTINE: Final = (
     coordinators.InitProducerIdRequest,
 )
 """Brokers and producers send these as a part of their normal work."""
-_OF_BROKERS: Final = (brokers.BrokerRegistrationRequest, brokers.UnregisterBrokerRequest)
+_REGISTRATION_REQUESTS: Final = (brokers.BrokerRegistrationRequest, brokers.UnregisterBrokerRequest)
 """These requests also change the broker's partitions. Those changes are omitted, because they would flood the audit
 log.
 """
@@ -59,7 +59,7 @@ class _VoterRequest(NamedTuple):
     origin: Origin
 
 
-class _Waiting(NamedTuple):
+class _BacklogEntry(NamedTuple):
     """The lines of a committed request that are not written yet."""
 
     lines: Iterator[str]
@@ -76,16 +76,16 @@ class AuditTrail:
         self._wall_ms = wall_ms
         self._uncommitted: deque[Write] = deque()
         self._voter_requests: dict[Offset, _VoterRequest] = {}
-        self._backlog: deque[_Waiting] = deque()
+        self._backlog: deque[_BacklogEntry] = deque()
         self._backlog_weight = 0
         self._has_backlog = trio.Event()
-        self._unreported = 0
+        self._unreported_drops = 0
         self.dropped = 0
         """The number of requests that got no lines, although they may be committed."""
 
     def on_appended(self, writes: Iterable[Write]) -> None:
         for write in writes:
-            if not isinstance(write.pending.request, (OwnOperation, *_ROUTINE)):
+            if not isinstance(write.pending.request, (OwnOperation, *_ROUTINE_REQUESTS)):
                 self._uncommitted.append(write)
 
     def on_voter_response(self, call: Call, epoch: Epoch, response: Response | None) -> None:
@@ -112,7 +112,7 @@ class AuditTrail:
             self._resolve_writes(batch)
             if batch.is_control:
                 self._resolve_voters(batch, voters, led)
-        for _ in islice(self._write_lines(), _LINES_AT_ONCE):
+        for _ in islice(self._write_lines(), _LINES_PER_COMMIT):
             pass
         if self._backlog:
             self._has_backlog.set()
@@ -128,7 +128,7 @@ class AuditTrail:
         while True:
             await self._has_backlog.wait()
             self._has_backlog = trio.Event()
-            await in_slices(self._write_lines(), _REST)
+            await in_slices(self._write_lines(), _PAUSE_RATIO)
 
     def flush(self) -> None:
         """Writes the whole backlog at once."""
@@ -182,12 +182,12 @@ class AuditTrail:
             changes=changes,
         )
         weight = REQUEST_WEIGHT + len(offsets)
-        self._backlog.append(_Waiting(lines_of(entry, self._node_id), weight))
+        self._backlog.append(_BacklogEntry(lines_of(entry, self._node_id), weight))
         self._backlog_weight += weight
 
     def _drop(self, count: int) -> None:
         self.dropped += count
-        self._unreported += count
+        self._unreported_drops += count
 
     def _write_lines(self) -> Iterator[None]:
         """Writes one line in each step. Several of these iterators may take turns."""
@@ -203,9 +203,9 @@ class AuditTrail:
             else:
                 self._write(line + "\n")
                 yield
-        if self._unreported:
-            self._write(dropped_line(self._unreported, self._wall_ms()) + "\n")
-            self._unreported = 0
+        if self._unreported_drops:
+            self._write(dropped_line(self._unreported_drops, self._wall_ms()) + "\n")
+            self._unreported_drops = 0
 
 
 def _origin_of(write: Write) -> Origin:
@@ -227,7 +227,7 @@ def _changes(write: Write, end: int) -> Iterator[Change | None]:
             write.records,
             write.before,
             write.after,
-            with_partitions=not isinstance(write.pending.request, _OF_BROKERS),
+            with_partitions=not isinstance(write.pending.request, _REGISTRATION_REQUESTS),
         ),
         end - write.offset,
     )

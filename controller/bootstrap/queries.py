@@ -57,7 +57,7 @@ class PeerQueries:
         accepted: set[str] = set()
         reports: dict[str, Report] = {}
         failure = "one of the hosts with that name has not completed the handshake"
-        greet = partial(self._greet, address, accepted)
+        greet = partial(self._handshake, address, accepted)
         while len(reports) < MAX_HOSTS:
             try:
                 connection, route = await connect_to_host(
@@ -81,7 +81,7 @@ class PeerQueries:
             route.try_last()
         candidates = list(reports.values())
         if len(accepted) > len(reports):  # a server is there, and it may have a log
-            candidates.append(_unknown(failure))
+            candidates.append(_veto_report(failure))
         if not candidates:
             return failure
         listed_id = next(
@@ -91,7 +91,7 @@ class PeerQueries:
             candidates, key=lambda report: (_PRECEDENCE.index(report.state), report.node_id != listed_id)
         )
 
-    async def _greet(self, address: Address, accepted: set[str], stream: trio.abc.Stream) -> Connection:
+    async def _handshake(self, address: Address, accepted: set[str], stream: trio.abc.Stream) -> Connection:
         """Adds the stream's host to `accepted`, and runs the handshake."""
         try:
             accepted.add(cast(trio.SocketStream, stream).socket.getpeername()[0])
@@ -107,7 +107,7 @@ async def _call(connection: Connection, request: DescribeBootstrapRequest, timeo
     try:
         return from_response(await connection.call(request, timeout_ms))
     except CallFailed as error:
-        return _unknown(error.failure.text)
+        return _veto_report(error.failure.text)
 
 
 def report_from_versions(versions: ApiVersionsResponse) -> Report:
@@ -117,12 +117,14 @@ def report_from_versions(versions: ApiVersionsResponse) -> Report:
     api_keys = {api.api_key for api in versions.api_keys}
     if FetchRequest.api_key not in api_keys or DescribeMemberRequest.api_key in api_keys:
         hint = ", or it requires SASL" if SaslHandshakeRequest.api_key in api_keys else ""
-        return _unknown(f"it is not a controller{hint}")
+        return _veto_report(f"it is not a controller{hint}")
     if versions.is_from_kafka_controller:
         return Report(state=State.KAFKA)
     if versions.quorum_name and versions.quorum_epoch != 0:
         return Report(state=State.IN_QUORUM, node_id=versions.replica_id, quorum_name=versions.quorum_name)
-    return _unknown("it is a broker, or a controller of an earlier release that has not reported a quorum")
+    return _veto_report(
+        "it is a broker, or a controller of an earlier release that has not reported a quorum"
+    )
 
 
 def to_response(report: Report) -> DescribeBootstrapResponse:
@@ -140,7 +142,7 @@ def to_response(report: Report) -> DescribeBootstrapResponse:
 def from_response(response: DescribeBootstrapResponse) -> Report:
     """Converts a response to a report. An error or an invalid response counts as a veto."""
     if response.error_code is not ErrorCode.none:
-        return _unknown(
+        return _veto_report(
             f"it has rejected the query ({response.error_message or response.error_code.name.upper()}). "
             "Check that its super.users has this controller's principal"
         )
@@ -157,12 +159,12 @@ def from_response(response: DescribeBootstrapResponse) -> Report:
             reason=response.reason,
         )
     except ValueError as error:
-        return _unknown(f"its response is invalid ({error})")
+        return _veto_report(f"its response is invalid ({error})")
 
 
 def _entries(text: str) -> list[str]:
     return text.split(",") if text else []
 
 
-def _unknown(why: str) -> Report:
+def _veto_report(why: str) -> Report:
     return Report(state=State.VETO, reason=f"is not known to be empty: {why}")

@@ -51,7 +51,7 @@ class BootstrapWarnings:
         if len(self._last_fetch_ms) > MAX_BROKERS:
             del self._last_fetch_ms[next(iter(self._last_fetch_ms))]
 
-    def outdated_list(self, voters: VoterSet) -> Iterator[HealthProblem]:
+    def outdated_voter_list_findings(self, voters: VoterSet) -> Iterator[HealthProblem]:
         """Warns if this controller, on an empty disk, could create a quorum without asking a majority of `voters`."""
         config = self._config
         listed_ids = {voter.id for voter in config.bootstrap_voters}

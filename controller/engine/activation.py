@@ -40,7 +40,7 @@ def activate(
         bootstrap_records = bootstrap or features.format_records()
         records += bootstrap_records
         if eligible_leaders.is_enabled_by(bootstrap_records):
-            records += eligible_leaders.first_records(context.image, context.config)
+            records += eligible_leaders.enablement_records(context.image, context.config)
         level = _metadata_version(bootstrap_records)
         if level >= features.MIGRATION_SINCE:
             may_migrate = context.config.migration_enabled and not context.kafka_voter_ids()

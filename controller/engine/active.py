@@ -51,7 +51,7 @@ from quorate.controller.engine.events import (
     Turn,
 )
 from quorate.controller.engine.faults import Situation, rejection
-from quorate.controller.engine.held_registrations import ROLL_CALL_HOLD_MS, why_held_by_roll_call
+from quorate.controller.engine.held_registrations import ROLL_CALL_HOLD_MS, roll_call_hold_reason
 from quorate.controller.engine.leadership import Leadership
 from quorate.controller.engine.limits import DEFAULT_LIMITS, EngineLimits
 from quorate.controller.engine.long_request import LongRequest
@@ -82,9 +82,9 @@ LATE_MS: Final = 500
 """A turn this much later than its deadline means that the process was paused or overloaded."""
 _REJECTED_PER_UNIT: Final = 10
 """The number of elements in an error response that cost as much as one record."""
-_WATCH_MS: Final = 100
+_POLL_INTERVAL_MS: Final = 100
 """The interval of turns while a long request runs. They notice expired sessions, and pauses of the process."""
-_OF_BROKERS: Final = (BrokerHeartbeatRequest, BrokerRegistrationRequest, UnregisterBrokerRequest)
+_BROKER_STATE_REQUESTS: Final = (BrokerHeartbeatRequest, BrokerRegistrationRequest, UnregisterBrokerRequest)
 """These requests change the state of a broker."""
 
 
@@ -131,7 +131,7 @@ class ActiveController:
         self._now_ms = 0
         """The time of the last step. Invariant: it never goes back."""
         self._last_turn_ms = 0
-        self._missed: _MissedDeadline | None = None
+        self._missed_deadline: _MissedDeadline | None = None
         """A deadline that has passed without a turn. The next turn finds out how late it is."""
 
     # ---- properties ----------------------------------------------------------------------------------------
@@ -179,7 +179,7 @@ class ActiveController:
             return False
         # A worker may have decided on slices already.
         is_deciding = leadership.running is not None and isinstance(
-            leadership.queue.first.request, _OF_BROKERS
+            leadership.queue.first.request, _BROKER_STATE_REQUESTS
         )
         return is_deciding or leadership.tasks.has_jobs
 
@@ -208,14 +208,14 @@ class ActiveController:
         leadership = self._leadership
         if leadership is None:
             return unresolved_ms
-        if leadership.is_in_steps():
-            return self._now_ms + _WATCH_MS if self._awaits_commits(leadership) else self._now_ms
+        if leadership.has_unfinished_operation():
+            return self._now_ms + _POLL_INTERVAL_MS if self._awaits_commits(leadership) else self._now_ms
         if leadership.running is not None and not leadership.running.is_done:
-            if leadership.tasks.is_failing_over and not leadership.tasks_wait(self._now_ms):
+            if leadership.tasks.is_failing_over and not leadership.are_tasks_blocked(self._now_ms):
                 return self._now_ms + 1  # the slices of a failover go on beside the long request
-            return self._now_ms + _WATCH_MS
+            return self._now_ms + _POLL_INTERVAL_MS
         if leadership.activated and leadership.tasks.awaits_running_brokers(self._now_ms):
-            return self._now_ms + _WATCH_MS
+            return self._now_ms + _POLL_INTERVAL_MS
         if leadership.queue or not leadership.activated:
             return self._now_ms
         if self._now_ms < leadership.idle_until_ms:
@@ -240,7 +240,7 @@ class ActiveController:
                 return self._on_submitted(event.pending, now_ms)
             case Turn():
                 self._last_turn_ms = now_ms
-                if self._missed is None and self._has_nothing_to_do(now_ms):
+                if self._missed_deadline is None and self._has_nothing_to_do(now_ms):
                     return NOTHING
                 return self._on_turn(event, now_ms)
             case Committed():
@@ -252,7 +252,7 @@ class ActiveController:
             case LeaderChanged():
                 return self._on_leader_changed(event.leader)
             case BecameActive():
-                self._missed = None
+                self._missed_deadline = None
                 return self._on_became_active(event, now_ms)
             case SnapshotLoaded():
                 return self._on_snapshot_loaded(event)
@@ -296,7 +296,7 @@ class ActiveController:
         request = pending.request
         replaced: list[OutboundResponse] = []
         leadership.held.hold(attrs.evolve(pending, deadline_ms=now_ms + ROLL_CALL_HOLD_MS), replaced)
-        reason = why_held_by_roll_call(request.broker_id)
+        reason = roll_call_hold_reason(request.broker_id)
         should_warn = leadership.refused.add(
             request.broker_id, first_address(request.listeners), reason, now_ms
         )
@@ -370,8 +370,8 @@ class ActiveController:
     def _on_turn(self, turn: Turn, now_ms: int) -> ControllerEffects:
         outcome = Outcome(now_ms, turn.wall_ms)
         outcome.responses += self._purgatory.expire(now_ms)
-        missed = self._missed
-        self._missed = None
+        missed = self._missed_deadline
+        self._missed_deadline = None
         leadership = self._leadership
         if leadership is None:
             return ControllerEffects(responses=tuple(outcome.responses))
@@ -383,7 +383,7 @@ class ActiveController:
             batches = self._work(leadership, turn, outcome)
         except Exception as error:  # noqa: BLE001  the image may have records that will not be appended
             return self._resign(leadership, outcome, Fault("the controller's turn", error))
-        if leadership.running is None and not leadership.is_in_steps():
+        if leadership.running is None and not leadership.has_unfinished_operation():
             deadline_ms = self.next_deadline()
             leadership.idle_until_ms = 0 if deadline_ms is None else deadline_ms
         started = None if leadership.running is running_before else leadership.running
@@ -420,19 +420,19 @@ class ActiveController:
     def _run_operations(self, leadership: Leadership, outcome: Outcome) -> None:
         running = leadership.running
         if running is not None:
-            if leadership.tasks_wait(outcome.now_ms):
+            if leadership.are_tasks_blocked(outcome.now_ms):
                 self._detect_crashes(outcome)  # a failover does not wait for a long request
                 return
             if running.is_done:
                 self._finish_long_request(leadership, running, outcome)
         image = leadership.uncommitted.image
-        if not leadership.is_in_steps() and not migration_guard.is_handed_back(image):
+        if not leadership.has_unfinished_operation() and not migration_guard.is_handed_back(image):
             leadership.run_tasks(leadership.tasks.due(image, outcome.now_ms), outcome)
         self._detect_crashes(outcome)
         self._release_registrations(leadership, outcome)
         if leadership.running is None:
             self._run_requests(leadership, outcome)
-        if outcome.records == 0 and leadership.running is None and not leadership.is_in_steps():
+        if outcome.records == 0 and leadership.running is None and not leadership.has_unfinished_operation():
             leadership.run_no_op_if_due(outcome)
 
     def _release_registrations(self, leadership: Leadership, outcome: Outcome) -> None:
@@ -461,7 +461,7 @@ class ActiveController:
         if isinstance(operation.origin, PendingRequest):
             if outbound is None:
                 return
-            if not leadership.held.takes(operation.origin, outbound.response, outcome.responses):
+            if not leadership.held.hold_if_deferred(operation.origin, outbound.response, outcome.responses):
                 self._send_or_park(leadership, operation.origin, outbound, outcome)
         elif leadership.running is None:
             # The next turn begins with the tasks, so requests would otherwise wait until all dead brokers are fenced.
@@ -480,7 +480,7 @@ class ActiveController:
         queue = leadership.queue
         limits = self._limits
         for _ in range(len(queue)):
-            if leadership.is_in_steps():
+            if leadership.has_unfinished_operation():
                 return
             if not outcome.has_room(limits.operations_per_turn, limits.records_per_turn):
                 return
@@ -495,7 +495,9 @@ class ActiveController:
             if cost > limits.long_cost and self._has_worker:
                 may_start = leadership.may_start(pending.request, outcome.now_ms)
                 is_short = partial(leadership.costs_at_most, limits.long_cost)
-                was_overtaken = queue.let_pass(is_short, limits.operations_per_turn, again=not may_start)
+                was_overtaken = queue.move_short_requests_ahead(
+                    is_short, limits.operations_per_turn, again=not may_start
+                )
                 if was_overtaken:
                     continue
                 if may_start:
@@ -503,8 +505,8 @@ class ActiveController:
                 return
             outcome.cost += cost
             outbound = leadership.run_request(queue.popleft(), outcome)
-            is_held = leadership.held.takes(pending, outbound.response, outcome.responses)
-            if not is_held and not leadership.is_in_steps():
+            is_held = leadership.held.hold_if_deferred(pending, outbound.response, outcome.responses)
+            if not is_held and not leadership.has_unfinished_operation():
                 self._send_or_park(leadership, pending, outbound, outcome)
 
     def _send_or_park(
@@ -528,10 +530,10 @@ class ActiveController:
         """Records an overdue turn before an event changes the deadline: the first step after a pause need not be a
         turn.
         """
-        if self._missed is None and self._leadership is not None:
+        if self._missed_deadline is None and self._leadership is not None:
             due_ms = self.next_deadline()
             if due_ms is not None and due_ms <= now_ms:
-                self._missed = _MissedDeadline(max(due_ms, self._last_turn_ms), self._now_ms)
+                self._missed_deadline = _MissedDeadline(max(due_ms, self._last_turn_ms), self._now_ms)
 
     def _extend_sessions(self, leadership: Leadership, missed: _MissedDeadline, outcome: Outcome) -> None:
         """Extends the sessions by a pause of this process: heartbeats may wait in its sockets.
@@ -611,7 +613,7 @@ class ActiveController:
         self.crash_detector = None
         self._purgatory.leadership_lost()
         error = rejection(Situation.NOT_ACTIVE, self._leader_hint())
-        return tuple([pending.reject(error) for pending in leadership.unanswered()])
+        return tuple([pending.reject(error) for pending in leadership.outstanding_requests()])
 
     def _on_became_active(self, event: BecameActive, now_ms: int) -> ControllerEffects:
         check(self._leadership is None, "became active twice without losing the leadership in between")
@@ -629,7 +631,7 @@ class ActiveController:
                 f"{supported.lowest} to {supported.highest}: upgrade it, or let another controller lead"
             )
         if migration_guard.is_migrating(image) and not self._config.migration_enabled:
-            return ControllerEffects(resign=migration_guard.FLAG_IS_MISSING)
+            return ControllerEffects(resign=migration_guard.MISSING_FLAG_REASON)
         self._leadership = Leadership(
             UncommittedState(image, event.epoch, event.next_offset, self._limits, self.recent_batches),
             BrokerSessions(self._config.broker_session_timeout_ms),

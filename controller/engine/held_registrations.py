@@ -21,7 +21,7 @@ that the broker logs the response.
 """
 
 
-def why_held_by_roll_call(broker_id: int) -> str:
+def roll_call_hold_reason(broker_id: int) -> str:
     return (
         f"Broker {broker_id} cannot register yet, because the recovery is waiting for the brokers that were left "
         "running. Restart no further broker. If this lasts, make a former controller's name or address lead to this "
@@ -41,7 +41,9 @@ class HeldRegistrations:
     def __iter__(self) -> Iterator[PendingRequest]:
         return iter(self._held.values())
 
-    def takes(self, pending: PendingRequest, response: object, responses: list[OutboundResponse]) -> bool:
+    def hold_if_deferred(
+        self, pending: PendingRequest, response: object, responses: list[OutboundResponse]
+    ) -> bool:
         """Holds the request if it is a registration that its handler has deferred, and returns whether it did. The
         rejection of a request that it replaces is appended to `responses`.
         """

@@ -16,7 +16,7 @@ from quorate.controller.engine.long_request import LongRequest, Prepared
 from quorate.controller.engine.operations import Handled, Operations, Outcome, Unfinished
 from quorate.controller.engine.rejected_brokers import RejectedBrokers
 from quorate.controller.engine.requests import OutboundResponse, OwnOperation, PendingRequest
-from quorate.controller.engine.sessions import NOTHING_READ
+from quorate.controller.engine.sessions import NO_METADATA_OFFSET
 from quorate.controller.engine.tasks import Task
 from quorate.controller.engine.uncommitted import RecordGroup, UncommittedState
 from quorate.controller.handlers import migration_guard
@@ -34,7 +34,7 @@ from quorate.metadata.protocol.topics import ElectLeadersRequest
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.server.shared_ids import first_address, shared_ids
 
-_OF_RETURNING_BROKERS: Final = (AlterPartitionRequest, ElectLeadersRequest)
+_BROKER_REJOIN_REQUESTS: Final = (AlterPartitionRequest, ElectLeadersRequest)
 """These requests bring a broker back into its ISRs, and give it back its leaderships."""
 _IN_DUAL_WRITE: Final = "Until the migration is finalized, all metadata is also written to ZooKeeper. There"
 
@@ -66,7 +66,7 @@ class Leadership(Operations[UncommittedState]):
         context = self.context(outcome.now_ms, outcome.wall_ms)
         result = activate(context, bootstrap, transaction_open)
         deltas = self.uncommitted.add(result.records, atomic=result.atomic, wall_ms=outcome.wall_ms)
-        self._follow(result, deltas, outcome)
+        self._track_changes(result, deltas, outcome)
         self.activated = True
         cluster = self.uncommitted.image.cluster
         outcome.warnings += shared_ids(cluster, self.voters.last, (), context.kafka_voter_ids()).values()
@@ -105,7 +105,7 @@ class Leadership(Operations[UncommittedState]):
 
         The election of new leaders never waits for the requests that bring a broker back.
         """
-        if self.tasks.is_moving_leaders and isinstance(long_request, _OF_RETURNING_BROKERS):
+        if self.tasks.is_moving_leaders and isinstance(long_request, _BROKER_REJOIN_REQUESTS):
             return False
         return not self.tasks.is_failing_over or now_ms >= self.long_requests_wait_until_ms
 
@@ -120,7 +120,7 @@ class Leadership(Operations[UncommittedState]):
 
         self.running = LongRequest(context, prepare)
 
-    def tasks_wait(self, now_ms: int) -> bool:
+    def are_tasks_blocked(self, now_ms: int) -> bool:
         """Tells whether tasks wait for a long request, because their records would make its result obsolete."""
         running = self.running
         if running is None or running.is_done:
@@ -150,9 +150,9 @@ class Leadership(Operations[UncommittedState]):
             return result, self.uncommitted.add_groups(groups, context.wall_ms)
 
         pending = self.queue.popleft()
-        outbound = self._conclude(pending, context, add, outcome)
+        outbound = self._execute_request(pending, context, add, outcome)
         self.uncommitted.seal(context.wall_ms)  # its images already have this time in their provenance
-        return None if self.is_in_steps() else (pending, outbound)
+        return None if self.has_unfinished_operation() else (pending, outbound)
 
     def run_next_step(self, operation: Unfinished, outcome: Outcome) -> OutboundResponse | None:
         """Runs one step of the unfinished operation. Returns the response after the last step of a request."""
@@ -168,13 +168,13 @@ class Leadership(Operations[UncommittedState]):
             self.run_task(attrs.evolve(origin, run=operation.next_step), outcome)
         else:
             context = self.context(outcome.now_ms, outcome.wall_ms, origin)
-            outbound = self._conclude(origin, context, handle, outcome)
-        if self.is_in_steps():
+            outbound = self._execute_request(origin, context, handle, outcome)
+        if self.has_unfinished_operation():
             return None
         self._renew_waiting_sessions(origin, outcome.now_ms)
         return outbound
 
-    def is_in_steps(self) -> bool:
+    def has_unfinished_operation(self) -> bool:
         """Whether an incremental operation is in progress. Other requests and tasks wait for its last step."""
         return self.unfinished is not None
 
@@ -184,7 +184,7 @@ class Leadership(Operations[UncommittedState]):
             if isinstance(waiting, PendingRequest) and isinstance(waiting.request, BrokerHeartbeatRequest):
                 self.sessions.renew(waiting.request.broker_id, waiting.request.broker_epoch, now_ms)
 
-    def unanswered(self) -> list[PendingRequest]:
+    def outstanding_requests(self) -> list[PendingRequest]:
         """Returns the requests that have no response yet, apart from those in the purgatory."""
         waiting = [*self.queue, *self.held]
         if self.unfinished is not None and isinstance(self.unfinished.origin, PendingRequest):
@@ -214,7 +214,7 @@ class Leadership(Operations[UncommittedState]):
                 self.sessions.partitions_done(request.broker_id, self.uncommitted.next_offset - 1, now_ms)
         elif isinstance(request, BrokerRegistrationRequest):
             has_session = self.sessions.touch(
-                request.broker_id, response.broker_epoch, NOTHING_READ, now_ms, pending.connected
+                request.broker_id, response.broker_epoch, NO_METADATA_OFFSET, now_ms, pending.connected
             )
             if has_session:
                 self.refused.accepted(request.broker_id)

@@ -5,7 +5,7 @@ random values.
 import attrs
 
 from quorate.controller.handlers.context import PARTITIONS_PER_SLICE
-from quorate.controller.handlers.cost import LONG
+from quorate.controller.handlers.cost import LONG_REQUEST_COST
 from quorate.metadata.records.batch import MAX_BATCH_RECORDS
 from quorate.metadata.records.batching import LOG_BATCH, BatchLimit
 
@@ -21,7 +21,7 @@ class EngineLimits:
     """An incremental operation pauses while this many records are uncommitted, because each batch keeps an image
     alive.
     """
-    long_cost: int = LONG
+    long_cost: int = LONG_REQUEST_COST
     """A request that costs more runs in a worker thread."""
     record_group: BatchLimit = LOG_BATCH
     """The records of an operation that is not atomic are replayed in groups of this size."""

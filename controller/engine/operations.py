@@ -25,7 +25,7 @@ from quorate.controller.engine.sessions import BrokerSessions
 from quorate.controller.engine.tasks import Task, Tasks
 from quorate.controller.handlers import isr, recovery
 from quorate.controller.handlers.context import NEWEST_API_VERSION, PARTITIONS_PER_SLICE, Context
-from quorate.controller.handlers.cost import LONG, cost_of
+from quorate.controller.handlers.cost import LONG_REQUEST_COST, cost_of
 from quorate.controller.handlers.mutation_quota import MutationQuotas, PartitionBudget
 from quorate.controller.handlers.policy_checks import Policies
 from quorate.controller.handlers.result import ControllerResult, Step
@@ -39,7 +39,7 @@ from quorate.metadata.raft.core.voters import NO_VOTERS
 from quorate.metadata.records import AnyDataRecord
 from quorate.metadata.server.voter_kinds import NO_FETCHERS, Fetchers
 
-MAX_COST_PER_TURN: Final = 3 * LONG
+MAX_COST_PER_TURN: Final = 3 * LONG_REQUEST_COST
 
 _OWN_TASK: Final = PendingRequest(request=None, token=None, deadline_ms=0, api_version=NEWEST_API_VERSION)
 """The placeholder request of the controller's own tasks. It has all permissions."""
@@ -151,9 +151,9 @@ class Operations(abc.ABC, Generic[U]):
         request is now `unfinished`.
         """
         context = self.context(outcome.now_ms, outcome.wall_ms, pending)
-        return self._conclude(pending, context, self._handle, outcome)
+        return self._execute_request(pending, context, self._handle, outcome)
 
-    def _conclude(
+    def _execute_request(
         self,
         pending: PendingRequest,
         context: Context,
@@ -171,7 +171,7 @@ class Operations(abc.ABC, Generic[U]):
             self.record_fault(Fault(str(pending), error), outcome)
             outbound = pending.reject_for(Situation.FAULT)
         else:
-            self._follow(result, deltas, outcome)
+            self._track_changes(result, deltas, outcome)
             if deltas:
                 outcome.writes.append(self._write_of(pending, context, result))
             if result.next_step is None:
@@ -219,7 +219,7 @@ class Operations(abc.ABC, Generic[U]):
             self.record_fault(Fault(task.name, error), outcome)
             self.tasks.failed(outcome.now_ms)
         else:
-            self._follow(result, deltas, outcome)
+            self._track_changes(result, deltas, outcome)
             if result.next_step is None:
                 self.counters.sessions_expired += task.ends_session
             else:
@@ -264,7 +264,7 @@ class Operations(abc.ABC, Generic[U]):
             budget=budget,
         )
 
-    def _follow(
+    def _track_changes(
         self, result: ControllerResult[Any], deltas: Sequence[MetadataDelta], outcome: Outcome
     ) -> None:
         """Updates sessions and tasks with the changes of the records."""
@@ -284,7 +284,9 @@ class Operations(abc.ABC, Generic[U]):
                 self.tasks.elections_resumed(outcome.now_ms)
             if delta.image.former_isrs:
                 self._follow_former_isrs(delta.image, outcome.now_ms)
-            if recovery.is_raising(delta.image) and not recovery.is_raising(self.uncommitted.image):
+            if recovery.has_counters_to_raise(delta.image) and not recovery.has_counters_to_raise(
+                self.uncommitted.image
+            ):
                 self._check_partitions(self.uncommitted.image)  # the roll call may have fenced brokers
         if result.more_partitions_of is not None:
             self.tasks.add_remaining_partitions(result.more_partitions_of, self.uncommitted.image)

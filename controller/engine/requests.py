@@ -144,7 +144,9 @@ class RequestQueue:
             self._overtaken = None
         return self._requests.popleft()
 
-    def let_pass(self, is_short: Callable[[PendingRequest], bool], limit: int, *, again: bool) -> bool:
+    def move_short_requests_ahead(
+        self, is_short: Callable[[PendingRequest], bool], limit: int, *, again: bool
+    ) -> bool:
         """Moves short requests among the next `limit` ahead of the first one. True if there were any.
 
         The requests of one connection keep their order. The first request is overtaken only once, unless `again`.

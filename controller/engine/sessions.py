@@ -21,19 +21,19 @@ import attrs
 from quorate.metadata.ids import LOST_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration, RegistrationState
 
-NOTHING_READ = -1
+NO_METADATA_OFFSET = -1
 HEARTBEATS_OF_LIVE_PROCESS: Final = 2
 """This many heartbeats after an event prove that a process has outlived it. One may have been in flight when its sender
 died; the next is sent only after a response to that one."""
 _GAPS_KEPT: Final = 3
-_LONG_GAPS_OF_RARE: Final = 2
+_MIN_LONG_GAPS: Final = 2
 """How many of the recent heartbeat gaps must outlast the session to show a long heartbeat interval. A single gap
 may be a pause or an outage.
 """
 
 
 @attrs.define
-class _HandedOver:
+class _Handover:
     """A broker in controlled shutdown that leads no partitions any more."""
 
     offset: int
@@ -49,9 +49,9 @@ class _Session:
     """The broker's online directories when the session began."""
     failed_directories: frozenset[UUID] | None = None
     """The directories that the session's first heartbeat has reported as failed, or None before it."""
-    metadata_offset: int = NOTHING_READ
+    metadata_offset: int = NO_METADATA_OFFSET
     """The highest published offset that the broker has reported."""
-    handed_over: _HandedOver | None = None
+    handed_over: _Handover | None = None
     shutdown_requested_ms: int | None = None
     extended_ms: int = 0
     """Pauses of this process since the last contact."""
@@ -78,10 +78,10 @@ class BrokerSessions:
         """The sessions of unfenced brokers, ordered by last contact, oldest first."""
         self._active: set[int] = set()
         """Unfenced and not in controlled shutdown."""
-        self._pending: set[int] = set()
+        self._with_pending_partitions: set[int] = set()
         self._departures: dict[int, int] = {}
         """The order in which registered brokers stopped being active."""
-        self._departed = itertools.count(1)
+        self._departure_counter = itertools.count(1)
 
     def restart(self, brokers: Iterable[BrokerRegistration], now_ms: int) -> None:
         """Starts a new session for every registered broker."""
@@ -93,7 +93,7 @@ class BrokerSessions:
         self._sessions.clear()
         self._unfenced.clear()
         self._active.clear()
-        self._pending.clear()
+        self._with_pending_partitions.clear()
         self._departures.clear()
 
     def follow(self, broker_id: int, broker: BrokerRegistration | None, now_ms: int) -> None:
@@ -105,7 +105,7 @@ class BrokerSessions:
             session = None
         if broker_id in self._active:
             self._active.remove(broker_id)
-            self._departures[broker_id] = next(self._departed)
+            self._departures[broker_id] = next(self._departure_counter)
         if broker is None:
             self._departures.pop(broker_id, None)
             return
@@ -183,16 +183,16 @@ class BrokerSessions:
 
     def partitions_pending(self, broker_id: int) -> None:
         """Some of a broker's partitions are still to be changed for its new state."""
-        self._pending.add(broker_id)
+        self._with_pending_partitions.add(broker_id)
 
     def partitions_done(self, broker_id: int, offset: int, now_ms: int) -> None:
         """Records that all of the broker's partitions are changed as of `offset`. A broker in controlled shutdown
         then leads none.
         """
-        self._pending.discard(broker_id)
+        self._with_pending_partitions.discard(broker_id)
         session = self._sessions.get(broker_id)
         if session is not None and session.handed_over is None and broker_id not in self._active:
-            session.handed_over = _HandedOver(offset, now_ms)
+            session.handed_over = _Handover(offset, now_ms)
 
     def extend(self, pause_ms: int) -> None:
         """Extends all sessions by a pause of this process.
@@ -226,7 +226,7 @@ class BrokerSessions:
         duplicates = {True} if same_address else {True, False}
         return not any(self.has_duplicate(broker_id, same_address=duplicate) for duplicate in duplicates)
 
-    def silent_for_longer(self, broker_id: int) -> int | None:
+    def broker_expiring_before(self, broker_id: int) -> int | None:
         """Returns an active broker whose session would expire before that of this active broker, or None."""
         oldest = next((other_id for other_id in self._unfenced if other_id in self._active), None)
         return None if oldest == broker_id else oldest
@@ -248,11 +248,11 @@ class BrokerSessions:
     def loaded_offset(self, broker_id: int) -> int:
         """Returns the highest offset that the registered process has reported to this controller."""
         session = self._sessions.get(broker_id)
-        return NOTHING_READ if session is None else session.metadata_offset
+        return NO_METADATA_OFFSET if session is None else session.metadata_offset
 
     def are_partitions_done(self, broker_id: int) -> bool:
         """Whether all of a broker's partitions are changed for its state."""
-        return broker_id not in self._pending
+        return broker_id not in self._with_pending_partitions
 
     def departure(self, broker_id: int) -> int:
         """Returns the broker's position in the order in which brokers became inactive, or 0 if that was before this
@@ -295,7 +295,7 @@ class BrokerSessions:
         """The brokers that this controller has fenced because they crashed or their session expired."""
         return sorted(broker_id for broker_id, session in self._sessions.items() if session.has_expired)
 
-    def has_heard_any_broker(self) -> bool:
+    def has_any_broker_contact(self) -> bool:
         """Tells whether a heartbeat or a registration has arrived since this controller became active."""
         return any(session.connected is not None for session in self._sessions.values())
 
@@ -314,7 +314,7 @@ class BrokerSessions:
         intervals_ms: dict[int, int] = {}
         for broker_id, session in self._sessions.items():
             long_ms = [gap_ms for gap_ms in session.gaps_ms if gap_ms >= self._timeout_ms]
-            if len(long_ms) >= _LONG_GAPS_OF_RARE and now_ms < session.last_contact_ms + 2 * min(long_ms):
+            if len(long_ms) >= _MIN_LONG_GAPS and now_ms < session.last_contact_ms + 2 * min(long_ms):
                 intervals_ms[broker_id] = min(long_ms)
         return intervals_ms
 

@@ -75,7 +75,7 @@ class _Scan:
             self.due_ms = now_ms + self.interval_ms
             return None
         self.due_ms = now_ms + SLICE_PAUSE_MS
-        return Task(self.name, partial(_elect, self.elect, rows)) if rows else None
+        return Task(self.name, partial(_run_on_slice, self.elect, rows)) if rows else None
 
     def restart(self, now_ms: int) -> None:
         """Restarts the scan from the first partition, now."""
@@ -83,7 +83,7 @@ class _Scan:
         self.due_ms = now_ms
 
 
-def _elect(
+def _run_on_slice(
     elect: Callable[[Context, Slice], ControllerResult[None]], rows: Slice, context: Context
 ) -> ControllerResult[None]:
     return elect(context, rows)
@@ -123,9 +123,9 @@ class _Job:
     name: str
     slices: Iterator[Slice]
     change: Callable[[Context, Slice], ControllerResult[None]]
-    settles: int | None = None
+    completes_broker: int | None = None
     """The broker whose partitions match its state when the job ends."""
-    then: "_Job | None" = None
+    next_job: "_Job | None" = None
     """The job to add to the failure queue when this one ends."""
     has_begun: bool = False
 
@@ -146,7 +146,7 @@ class Tasks:
         partitions_per_slice: int,
     ) -> None:
         self.partitions_per_slice = partitions_per_slice
-        self._newest = newest
+        self._newest_image = newest
         self._sessions = sessions
         self._no_op_interval_ms = config.max_idle_interval_ms
         self._last_append_ms = now_ms
@@ -173,10 +173,10 @@ class Tasks:
         self._tokens_interval_ms = config.delegation_token_expiry_check_interval_ms
         has_tokens = config.delegation_token_secret_key is not None
         self._tokens_due_ms = now_ms + self._tokens_interval_ms if has_tokens else None
-        self._leaders: _Jobs = {}
-        self._failures: _Jobs = {}
-        self._stopping: _Jobs = {}
-        self._elections: _Jobs = {}
+        self._leader_jobs: _Jobs = {}
+        self._failure_jobs: _Jobs = {}
+        self._shutdown_jobs: _Jobs = {}
+        self._election_jobs: _Jobs = {}
         """The leader election jobs for brokers that return, and for topics that now allow unclean elections."""
         self._scanned_for: dict[int, tuple[int, set[UUID]]] = {}
         """The broker epoch and the failed directories that were last scanned for, by broker id."""
@@ -193,10 +193,14 @@ class Tasks:
             if not self.awaits_running_brokers(now_ms):
                 yield Task("raise the counters", self._counters.step, is_logged=False)
             return
-        urgent = self._next_slice(self._leaders, image, now_ms) if self._leaders else None
+        urgent = self._next_slice(self._leader_jobs, image, now_ms) if self._leader_jobs else None
         if urgent is not None:
             yield urgent
-        for jobs in (self._stopping,) if urgent else (self._failures, self._stopping, self._elections):
+        for jobs in (
+            (self._shutdown_jobs,)
+            if urgent
+            else (self._failure_jobs, self._shutdown_jobs, self._election_jobs)
+        ):
             if jobs and (task := self._next_slice(jobs, image, now_ms)) is not None:
                 yield task
         for number, broker_id in enumerate(list(self._sessions.expired(now_ms))):
@@ -217,55 +221,57 @@ class Tasks:
         """Changes all partitions of a broker for its current state, a slice per turn."""
         broker = image.cluster.broker(broker_id)
         self._replace_job(broker_id)
-        led, others = isr.find_partitions(self._newest, broker_id, self.partitions_per_slice)
+        led, others = isr.find_partitions(self._newest_image, broker_id, self.partitions_per_slice)
         name, change = f"change partitions of broker {broker_id}", partial(_change_partitions, broker_id)
         if broker is None or broker.fenced:
-            self._leaders[broker_id] = _Job(
+            self._leader_jobs[broker_id] = _Job(
                 f"move the leaders of broker {broker_id}",
                 led,
                 change,
-                then=_Job(name, others, change, settles=broker_id),
+                next_job=_Job(name, others, change, completes_broker=broker_id),
             )
         else:
-            jobs = self._stopping if broker.is_stopping else self._elections
-            jobs[broker_id] = _Job(name, chain(led, others), change, settles=broker_id)
+            jobs = self._shutdown_jobs if broker.is_stopping else self._election_jobs
+            jobs[broker_id] = _Job(name, chain(led, others), change, completes_broker=broker_id)
 
     def add_unclean_broker(self, broker_id: int) -> None:
         """Removes a fenced broker from every ISR and every list of eligible leader replicas, a slice per turn."""
         self._replace_job(broker_id)
-        led, _ = isr.find_partitions(self._newest, broker_id, self.partitions_per_slice)
-        others = isr.find_in_sync_or_eligible(self._newest, broker_id, self.partitions_per_slice)
+        led, _ = isr.find_partitions(self._newest_image, broker_id, self.partitions_per_slice)
+        others = isr.find_in_sync_or_eligible(self._newest_image, broker_id, self.partitions_per_slice)
         name = f"remove broker {broker_id} from ISRs and eligible leader replicas after an unclean shutdown"
         change = partial(_remove_unclean_replicas, broker_id)
-        then = _Job(name, others, change, settles=broker_id)
-        self._leaders[broker_id] = _Job(f"move the leaders of broker {broker_id}", led, change, then=then)
+        next_job = _Job(name, others, change, completes_broker=broker_id)
+        self._leader_jobs[broker_id] = _Job(
+            f"move the leaders of broker {broker_id}", led, change, next_job=next_job
+        )
 
     def _replace_job(self, broker_id: int) -> None:
-        for jobs in (self._leaders, self._failures, self._stopping, self._elections):
+        for jobs in (self._leader_jobs, self._failure_jobs, self._shutdown_jobs, self._election_jobs):
             jobs.pop(broker_id, None)
         self._sessions.partitions_pending(broker_id)
 
     @property
     def is_raising_counters(self) -> bool:
-        return recovery.is_raising(self._newest())
+        return recovery.has_counters_to_raise(self._newest_image())
 
     def awaits_running_brokers(self, now_ms: int) -> bool:
-        return self._counters.awaits_brokers(self._newest(), now_ms)
+        return self._counters.awaits_brokers(self._newest_image(), now_ms)
 
     @property
     def is_failing_over(self) -> bool:
         """Whether partitions of a fenced broker or a failed directory are still to be changed."""
-        return bool(self._leaders or self._failures)
+        return bool(self._leader_jobs or self._failure_jobs)
 
     @property
     def has_jobs(self) -> bool:
         """Whether any work in slices is left."""
-        return bool(self._leaders or self._failures or self._stopping or self._elections)
+        return bool(self._leader_jobs or self._failure_jobs or self._shutdown_jobs or self._election_jobs)
 
     @property
     def is_moving_leaders(self) -> bool:
         """Whether a fenced broker may still lead partitions."""
-        return bool(self._leaders)
+        return bool(self._leader_jobs)
 
     def _next_slice(self, jobs: _Jobs, image: MetadataImage, now_ms: int) -> Task | None:
         """The next slice of the first job, which then goes to the end of the queue."""
@@ -276,11 +282,11 @@ class Tasks:
             if rows is not None:
                 jobs[subject] = job
                 is_first, job.has_begun = not job.has_begun, True
-                return Task(job.name, partial(_elect, job.change, rows), is_logged=is_first)
-            if job.then is not None:
-                self._failures[subject] = job.then
-            if job.settles is not None:
-                self._sessions.partitions_done(job.settles, image.offset, now_ms)
+                return Task(job.name, partial(_run_on_slice, job.change, rows), is_logged=is_first)
+            if job.next_job is not None:
+                self._failure_jobs[subject] = job.next_job
+            if job.completes_broker is not None:
+                self._sessions.partitions_done(job.completes_broker, image.offset, now_ms)
         return None
 
     def directories_reported(self, broker_id: int, offline: Collection[UUID], image: MetadataImage) -> None:
@@ -293,9 +299,9 @@ class Tasks:
             return
         if self._scanned_for.get(broker_id) != (broker.epoch, failed):
             self._scanned_for[broker_id] = broker.epoch, failed
-            self._failures["directories", broker_id] = _Job(
+            self._failure_jobs["directories", broker_id] = _Job(
                 f"check the replicas of broker {broker_id} for failed directories",
-                isr.find_replicas(self._newest, broker_id, self.partitions_per_slice),
+                isr.find_replicas(self._newest_image, broker_id, self.partitions_per_slice),
                 partial(_remove_offline_replicas, broker_id),
             )
 
@@ -332,7 +338,9 @@ class Tasks:
                 and (topic := image.topics.by_name(name)) is not None
             ):
                 slices = in_slices(topic.rows, self.partitions_per_slice)
-                self._elections[name] = _Job(f"elect leaders for {name}", slices, elections.elect_leaderless)
+                self._election_jobs[name] = _Job(
+                    f"elect leaders for {name}", slices, elections.elect_leaderless
+                )
 
     def partitions_or_brokers_changed(self) -> None:
         self._former_isrs.is_outdated = True
@@ -352,7 +360,7 @@ class Tasks:
         for due_ms in dues_ms:
             if due_ms is not None and due_ms < next_ms:
                 next_ms = due_ms
-        if self._newest().former_isrs:
+        if self._newest_image().former_isrs:
             next_ms = min(next_ms, self._former_isrs.due_ms)
         next_ms = max(next_ms, self._not_before_ms)
         no_op_ms = self._no_op_due_ms()

@@ -77,14 +77,14 @@ class UncommittedState:
         """The latest image, with all records so far."""
         self.next_offset = next_offset
         self._epoch = epoch
-        self._chain: deque[PendingBatch] = deque()
+        self._pending_batches: deque[PendingBatch] = deque()
         self._open = _OpenBatch()
         self._sealed: list[RecordBatch] = []
 
     @property
     def is_pending(self) -> bool:
         """Whether `image` has uncommitted records."""
-        return bool(self._chain or self._open.groups)
+        return bool(self._pending_batches or self._open.groups)
 
     def follow_log_end(self, log_end: Offset) -> None:
         """Skips the offsets of records that Raft appends itself (voters)."""
@@ -140,7 +140,7 @@ class UncommittedState:
         )
         deltas = tuple([group.delta for group in groups])
         transactional = True in [group.transactional for group in groups]
-        self._chain.append(PendingBatch(batch, groups[-1].image, deltas, transactional))
+        self._pending_batches.append(PendingBatch(batch, groups[-1].image, deltas, transactional))
         self._sealed.append(batch)
         if open_batch.count >= LARGE_BATCH_RECORDS and self._recent is not None:
             self._recent.add(batch, [part for group in groups for part in group.parts])
@@ -155,16 +155,16 @@ class UncommittedState:
 
     def committed(self, batch: RecordBatch) -> PendingBatch | None:
         """The pending batch that was committed; None if this leadership did not append it."""
-        if not self._chain:
+        if not self._pending_batches:
             return None
-        first = self._chain[0].batch
+        first = self._pending_batches[0].batch
         if first.base_offset != batch.base_offset or first.epoch != batch.epoch:
             check(
                 batch.end_offset <= first.base_offset,
                 f"a batch at {batch.base_offset} in epoch {batch.epoch} was committed in place of this leader's",
             )
             return None
-        return self._chain.popleft()
+        return self._pending_batches.popleft()
 
     def prepare(self, records: Sequence[AnyDataRecord], *, atomic: bool, wall_ms: int) -> list[RecordGroup]:
         """Replays and encodes records, and raises the errors of `add`. It changes nothing, so it may run in another

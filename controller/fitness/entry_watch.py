@@ -40,7 +40,7 @@ class EntryWatch:
         if logged is not None:
             self._entry.on_endpoint_probed(logged, is_reached=True)
 
-    def tell_raft(self, drift: Drift, fitness: Fitness) -> None:
+    def approve_endpoints(self, drift: Drift, fitness: Fitness) -> None:
         """Passes the approved endpoints to Raft. None are approved while this voter declines leadership and has
         conflicting listeners.
         """
@@ -53,14 +53,16 @@ class EntryWatch:
         elif is_doubtful or not self._node.is_voter or self._machine.caught_up_image is None:
             approved = ()
         else:
-            approved = self._entry.approved(self._logged(), self._may_be_in_use, is_mixed=self._is_mixed())
+            approved = self._entry.approved(
+                self._logged_endpoints(), self._may_be_in_use, is_mixed=self._is_mixed()
+            )
         if approved != self._approved:
             self._approved = approved
             self._node.submit(EndpointsApproved(approved))
 
     def withheld(self) -> dict[Endpoint, Endpoint]:
         """Returns the advertised addresses that stay out of the log, each with the one that the log keeps."""
-        return self._entry.withheld(self._logged(), is_mixed=self._is_mixed())
+        return self._entry.withheld(self._logged_endpoints(), is_mixed=self._is_mixed())
 
     def findings(self) -> Iterator[HealthProblem]:
         for new, old in self.withheld().items():
@@ -76,7 +78,7 @@ class EntryWatch:
         config = self._node.config
         by_name = {listener.name: listener for listener in listeners}
         while True:
-            endpoints = self._entry.endpoints_to_probe(self._logged(), is_mixed=self._is_mixed())
+            endpoints = self._entry.endpoints_to_probe(self._logged_endpoints(), is_mixed=self._is_mixed())
             for endpoint in endpoints:
                 if endpoint.name == config.listener:
                     is_reached = await probes.leads_to_process(
@@ -90,7 +92,7 @@ class EntryWatch:
             are_dead = bool(endpoints) and all(map(self._entry.is_dead, endpoints))
             await trio.sleep(_DEAD_INTERVAL_S if are_dead else _PROBE_INTERVAL_S)
 
-    def _logged(self) -> Sequence[Endpoint]:
+    def _logged_endpoints(self) -> Sequence[Endpoint]:
         voters = self._node.voters.last
         return voters.voters[self._node.id].endpoints if self._node.is_voter and len(voters) > 1 else ()
 

@@ -30,7 +30,7 @@ class Lockouts:
         """The broker epochs that have caused a handover, by broker id."""
         self._serving_voters: set[int] = set()
         """The voters that have served brokers since this controller last did."""
-        self._silent: set[int] = set()
+        self._without_heartbeat: set[int] = set()
         self._followed: LeaderAndEpoch | None = None
         self._role_began_ms = 0
 
@@ -38,7 +38,7 @@ class Lockouts:
         return bool(self.locked_out) and now_ms < self._yields_until_ms
 
     def on_active(self, cluster: ClusterImage, now_ms: int) -> None:
-        self._silent = _unfenced(cluster)
+        self._without_heartbeat = _unfenced(cluster)
         self._role_began_ms = now_ms
         self._handed_over = {id: epoch for id, epoch in self._handed_over.items() if id in cluster.brokers}
 
@@ -47,7 +47,7 @@ class Lockouts:
         if broker_id not in self._served:
             self._served = {id for id in (*self._served, broker_id) if id in cluster.brokers}
         self.locked_out.discard(broker_id)
-        self._silent.discard(broker_id)
+        self._without_heartbeat.discard(broker_id)
         self._serving_voters.clear()
 
     def on_following(self, leader: LeaderAndEpoch | None, cluster: ClusterImage, now_ms: int) -> None:
@@ -71,7 +71,9 @@ class Lockouts:
         """Returns the silent brokers that may justify a handover, once a third of their session is left."""
         if not successors or now_ms - self._role_began_ms < self._session_ms * 2 // 3:
             return []
-        silent = [broker for broker in map(cluster.broker, sorted(self._silent)) if broker is not None]
+        silent = [
+            broker for broker in map(cluster.broker, sorted(self._without_heartbeat)) if broker is not None
+        ]
         if self._is_isolated(sessions, successors):
             return silent
         expiring = set(sessions.expired(now_ms + self._session_ms // 3)) - self._served
@@ -93,7 +95,7 @@ class Lockouts:
 
         A firewall may drop the probes too. So an isolated leader hands over unless the brokers are known to be gone.
         """
-        self._silent -= {id for id, runs in is_running.items() if not runs}
+        self._without_heartbeat -= {id for id, runs in is_running.items() if not runs}
         is_isolated = self._is_isolated(sessions, successors)
         suspects = self.suspects(cluster, sessions, successors, now_ms)
         epochs: dict[int, int] = {
@@ -103,7 +105,7 @@ class Lockouts:
             self._handed_over |= epochs
             self.locked_out = set(epochs)
             self._is_confirmed = False
-            is_partial = sessions.has_heard_any_broker()
+            is_partial = sessions.has_any_broker_contact()
             self._yields_until_ms = now_ms + (2 * self._session_ms if is_partial else ISOLATION_EXPIRES_MS)
         return bool(epochs)
 
@@ -114,7 +116,7 @@ class Lockouts:
         """
         is_untried = self._has_followed and not self._served and not self._handed_over
         has_better_voter = is_untried or not self._serving_voters.isdisjoint(successors)
-        return has_better_voter and not sessions.has_heard_any_broker()
+        return has_better_voter and not sessions.has_any_broker_contact()
 
 
 def _unfenced(cluster: ClusterImage) -> set[int]:

@@ -96,7 +96,7 @@ class FitnessWatch:
 
     def _update(self) -> None:
         self._preference.update()
-        self.entry.tell_raft(self._preference.drift, self._preference.current.fitness)
+        self.entry.approve_endpoints(self._preference.drift, self._preference.current.fitness)
 
     async def _check_lockouts(self) -> None:
         node, sessions = self._node, self._sessions

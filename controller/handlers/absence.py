@@ -90,7 +90,7 @@ def is_suspended(image: MetadataImage, partition: PartitionView) -> bool:
     return partition.leader == NO_LEADER and last_leader(partition) in image.absent_brokers
 
 
-def why_suspended(partition: PartitionView) -> str:
+def suspension_reason(partition: PartitionView) -> str:
     broker_id = last_leader(partition)
     return (
         f"Broker {broker_id} has been absent since the recovery, and may still acknowledge messages of this "
@@ -125,7 +125,7 @@ def returned(context: Context, broker_id: int, rows: Slice) -> Records:
     changes = []
     for partition, unchanged in _suspended(context, rows):
         if last_leader(partition) != broker_id:
-            changes += _giving_way(context.image, broker_id, partition, unchanged)
+            changes += _remove_uninspected_follower(context.image, broker_id, partition, unchanged)
         elif len(partition.isr) > 1:
             changes.append(attrs.evolve(unchanged, isr=(broker_id,)))
     return Records(changes)
@@ -138,7 +138,7 @@ def given_up(context: Context, broker_id: int, rows: Slice) -> Records:
     changes = []
     for partition, unchanged in _suspended(context, rows):
         if last_leader(partition) != broker_id:
-            changes += _giving_way(context.image, broker_id, partition, unchanged)
+            changes += _remove_uninspected_follower(context.image, broker_id, partition, unchanged)
         elif len(partition.isr) > 1:
             changes.append(attrs.evolve(unchanged, isr=partition.isr[1:]))
         elif context.keeps_eligible_leaders:
@@ -150,7 +150,7 @@ def given_up(context: Context, broker_id: int, rows: Slice) -> Records:
     return Records(changes)
 
 
-def _giving_way(
+def _remove_uninspected_follower(
     image: MetadataImage, broker_id: int, partition: PartitionRegistration, unchanged: PartitionChangeRecord
 ) -> list[PartitionChangeRecord]:
     """Removes a formerly absent follower from a former ISR that has a better member, because its disks were never
@@ -171,7 +171,7 @@ def _suspended(
             yield partition, PartitionChangeRecord(version=version, topic_id=topic_id, partition_id=index)
 
 
-def no_longer_absent(image: MetadataImage, broker_id: int, *, is_given_up: bool) -> RecoveryStateRecord:
+def end_absence_record(image: MetadataImage, broker_id: int, *, is_given_up: bool) -> RecoveryStateRecord:
     """Returns the recovery state record that removes the broker from the absent brokers."""
     state = image.recovery_state
     assert state is not None
@@ -195,7 +195,7 @@ def lost_broker(image: MetadataImage, broker_id: int) -> LostBroker | None:
     return next((broker for broker in lost if broker.broker_id == broker_id), None)
 
 
-def why_lost_disks_are_refused(broker_id: int) -> str:
+def lost_disks_rejection_reason(broker_id: int) -> str:
     return (
         f"Broker {broker_id} is refused, because it has disks that the recovery was told are lost. Stop it now: "
         "messages that it acknowledges reach no other broker. Start it on newly formatted directories. To keep the "
@@ -203,11 +203,13 @@ def why_lost_disks_are_refused(broker_id: int) -> str:
     )
 
 
-def refusal(image: MetadataImage, broker_id: int, directories: Iterable[uuid.UUID | None]) -> str | None:
+def rejection_reason(
+    image: MetadataImage, broker_id: int, directories: Iterable[uuid.UUID | None]
+) -> str | None:
     """Returns why a broker that has these directories gets neither metadata nor a registration, or None."""
     lost = lost_broker(image, broker_id)
     if lost is not None and any(directory in lost.directories for directory in directories):
-        return why_lost_disks_are_refused(broker_id)
+        return lost_disks_rejection_reason(broker_id)
     if holds_absent_brokers(image) and broker_id in image.absent_brokers:
         return (
             f"Broker {broker_id} is blocked, because the recovered metadata may be older than its disks. Repeat "
@@ -217,7 +219,7 @@ def refusal(image: MetadataImage, broker_id: int, directories: Iterable[uuid.UUI
     return None
 
 
-def refusal_of_registration(
+def registration_rejection_reason(
     image: MetadataImage, broker_id: int, directories: tuple[uuid.UUID, ...]
 ) -> str | None:
     """Returns why a broker may not register, or None.
@@ -226,7 +228,7 @@ def refusal_of_registration(
     would truncate theirs.
     """
     registered = image.cluster.broker(broker_id)
-    reason = refusal(image, broker_id, directories)
+    reason = rejection_reason(image, broker_id, directories)
     if reason is not None or registered is None or broker_id not in image.absent_brokers:
         return reason
     missing = [uuid_to_text(directory) for directory in registered.log_dirs if directory not in directories]

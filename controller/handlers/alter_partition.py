@@ -10,7 +10,7 @@ import attrs
 
 from quorate.controller.handlers import former_isr
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.decisions import Decisions, Electorate
+from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
 from quorate.controller.handlers.partition_change import Target
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.metadata.errors import ErrorCode, RequestRejected
@@ -62,7 +62,7 @@ def alter_partition(
             ErrorCode.stale_broker_epoch,
             f"Broker {request.broker_id} is not registered with epoch {request.broker_epoch}. Register again.",
         )
-    alteration = _Alteration(context, request.broker_id, Decisions(Electorate(context)))
+    alteration = _Alteration(context, request.broker_id, Decisions(LeaderEligibility(context)))
     topics = tuple([_alter_topic(alteration, topic) for topic in request.topics])
     return ControllerResult(
         Records(in_runs(alteration.changes), former_isr_records(alteration.former_isrs)),
@@ -111,7 +111,7 @@ def _alter(
         change = alteration.decisions.decide(topic.rows[index], isr)
     else:
         target = Target(isr=isr, leader_recovery_state=recovery)
-        change = alteration.decisions.decide_alone(topic.key, index, partition, target)
+        change = alteration.decisions.decide_for_target(topic.key, index, partition, target)
 
     new_isr = new_leader = new_recovery = None
     if change is not None:

@@ -45,7 +45,7 @@ def check_manual_assignment(context: Context, replicas: Sequence[int], expected_
         if broker_id in seen:
             _reject(f"The manual partition assignment includes the broker {broker_id} more than once.")
         seen.add(broker_id)
-    _require_data(context, replicas)
+    _require_data_brokers(context, replicas)
     if expected_replicas is not None and len(replicas) != expected_replicas:
         _reject(
             f"The manual partition assignment includes a partition with {len(replicas)} replica(s), but this is "
@@ -131,7 +131,7 @@ class NewPartitions:
         candidates = []
         excluded: dict[str, list[int]] = {}
         for broker in cluster.brokers.values():
-            reason = _why_no_candidate(broker, only_with_data=only_with_data)
+            reason = _exclusion_reason(broker, only_with_data=only_with_data)
             if reason is None:
                 candidates.append(Candidate(id=broker.id, rack=broker.rack, fenced=broker.fenced))
             else:
@@ -143,7 +143,7 @@ class NewPartitions:
         return Placer(candidates, sorted(sentences))
 
 
-def _why_no_candidate(broker: BrokerRegistration, *, only_with_data: bool) -> str | None:
+def _exclusion_reason(broker: BrokerRegistration, *, only_with_data: bool) -> str | None:
     if only_with_data and broker.is_lightweight:
         return "lightweight brokers get no replicas while a broker that stores messages is registered"
     if broker.is_fully_cordoned:
@@ -153,7 +153,7 @@ def _why_no_candidate(broker: BrokerRegistration, *, only_with_data: bool) -> st
     return None
 
 
-def _require_data(context: Context, replicas: Sequence[int]) -> None:
+def _require_data_brokers(context: Context, replicas: Sequence[int]) -> None:
     for broker_id in replicas:
         broker = context.broker(broker_id)
         if broker is not None and broker.is_lightweight and context.image.cluster.has_data:

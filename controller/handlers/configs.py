@@ -73,9 +73,9 @@ def incremental_alter_configs(
             changes = _incremental_changes(context, resource, current)
             alteration.apply(resource, current, changes, changes)
         except RequestRejected as rejection:
-            results.append(_rejected(resource, rejection))
+            results.append(_error_response(resource, rejection))
         else:
-            results.append(_done(resource))
+            results.append(_success_response(resource))
     records = () if request.validate_only else alteration.records
     response = IncrementalAlterConfigsResponse(responses=tuple(results))
     return ControllerResult(records, response, warning=_warning(alteration, records))
@@ -94,20 +94,23 @@ def alter_configs(context: Context, request: AlterConfigsRequest) -> ControllerR
             named = {key: value for key, value in changes.items() if value is not None}
             alteration.apply(resource, current, changes, named)
         except RequestRejected as rejection:
-            results.append(_rejected(resource, rejection))
+            results.append(_error_response(resource, rejection))
         else:
-            results.append(_done(resource))
+            results.append(_success_response(resource))
     records = () if request.validate_only else alteration.records
     response = AlterConfigsResponse(responses=tuple(results))
     return ControllerResult(records, response, warning=_warning(alteration, records))
 
 
 def _warning(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
-    warnings = _without_effect(alteration.context, records), _unchecked(alteration, records)
+    warnings = (
+        _dead_letter_warning(alteration.context, records),
+        _unchecked_values_warning(alteration, records),
+    )
     return " ".join(filter(None, warnings)) or None
 
 
-def _unchecked(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
+def _unchecked_values_warning(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> str | None:
     """Returns the warning about accepted values that only a broker can validate, or None."""
     parts = []
     for record in records:
@@ -122,7 +125,7 @@ def _unchecked(alteration: "_Alteration", records: Sequence[AnyDataRecord]) -> s
     return f"Only a broker can check {listed(parts)}. The change is accepted; look for errors in the brokers' logs."
 
 
-def _without_effect(context: Context, records: Sequence[AnyDataRecord]) -> str | None:
+def _dead_letter_warning(context: Context, records: Sequence[AnyDataRecord]) -> str | None:
     """The warning for a dead letter queue that has no effect yet: Kafka accepts its config at every share.version."""
     for record in records:
         if isinstance(record, ConfigRecord) and record.name == _DEAD_LETTERS and record.value:
@@ -188,13 +191,13 @@ def _replacing_changes(
     return changes
 
 
-def _done(resource: _Resource) -> AlterConfigsResourceResponse:
+def _success_response(resource: _Resource) -> AlterConfigsResourceResponse:
     return AlterConfigsResourceResponse(
         resource_type=resource.resource_type, resource_name=resource.resource_name
     )
 
 
-def _rejected(resource: _Resource, rejection: RequestRejected) -> AlterConfigsResourceResponse:
+def _error_response(resource: _Resource, rejection: RequestRejected) -> AlterConfigsResourceResponse:
     if isinstance(rejection, TooLarge):
         raise rejection
     return AlterConfigsResourceResponse(
@@ -294,7 +297,7 @@ _MAX_PATTERN_LENGTH: Final = MAX_VALUE_LENGTH
 _TYPES: Final = frozenset(ResourceType)
 _CORDONED: Final = "cordoned.log.dirs"
 _DEAD_LETTERS: Final = "errors.deadletterqueue.topic.name"
-_NEEDED: Final[Mapping[int, tuple[Resource, ErrorCode]]] = {
+_REQUIRED_PERMISSIONS: Final[Mapping[int, tuple[Resource, ErrorCode]]] = {
     ResourceType.TOPIC: (Resource.TOPIC, ErrorCode.topic_authorization_failed),
     ResourceType.GROUP: (Resource.GROUP, ErrorCode.group_authorization_failed),
     ResourceType.BROKER: (Resource.CLUSTER, ErrorCode.cluster_authorization_failed),
@@ -303,7 +306,7 @@ _NEEDED: Final[Mapping[int, tuple[Resource, ErrorCode]]] = {
 
 
 def _check_permitted(context: Context, type_: int, name: str) -> None:
-    requirement = _NEEDED.get(type_)
+    requirement = _REQUIRED_PERMISSIONS.get(type_)
     if requirement is None:
         reject(
             ErrorCode.invalid_request,
@@ -351,7 +354,7 @@ def _validate(
     context: Context, type_: int, name: str, current: Mapping[str, str], changes: Changes
 ) -> str | None:
     """Validates the changes. Returns the part of a subscription's patterns that only a broker can validate."""
-    validated_keys = _judged_keys(current, changes)
+    validated_keys = _keys_to_validate(current, changes)
     if type_ == ResourceType.BROKER:
         _validate_broker(context, name, changes, validated_keys)
         cordoned = changes.get(_CORDONED)
@@ -368,7 +371,7 @@ def _validate(
     return None
 
 
-def _judged_keys(current: Mapping[str, str], changes: Changes) -> Container[str]:
+def _keys_to_validate(current: Mapping[str, str], changes: Changes) -> Container[str]:
     """Returns the keys that can make a request fail.
 
     AlterConfigs must repeat each value that is to stay, and tools do so with both APIs. An unchanged value must not
@@ -420,14 +423,14 @@ def _validate_topic(
     validate_topic_configs(
         configs,
         existing=existing,
-        defaults=_Inherited(context),
+        defaults=_InheritedConfigs(context),
         remote_storage_system=context.config.remote_log_storage_system_enable,
         release=context.image.cluster.kafka_release,
         changed=changed,
     )
 
 
-class _Inherited(Mapping[str, str]):
+class _InheritedConfigs(Mapping[str, str]):
     """The configs that a topic inherits from this node, computed only for the few keys that a check needs."""
 
     def __init__(self, context: Context) -> None:

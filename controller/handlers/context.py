@@ -61,7 +61,7 @@ class SessionView(Protocol):
         """Whether another process tried to register this broker's id while the first one is certainly alive."""
         ...
 
-    def silent_for_longer(self, broker_id: int) -> int | None:
+    def broker_expiring_before(self, broker_id: int) -> int | None:
         """Returns an active broker whose session would expire before that of this active broker, or None."""
         ...
 
@@ -198,7 +198,7 @@ class Context:
             return None
         overrides = self.image.configs.of(ResourceType.TOPIC, topic.name)
         check(topic.row(0) >= 0, f"topic {topic.name} has no partition 0")
-        configured = min_isr_number(effective_topic_value(MIN_ISR, overrides, self.node_configs()))
+        configured = parse_min_isr(effective_topic_value(MIN_ISR, overrides, self.node_configs()))
         return min(configured, topic.replication_factor)
 
     def unclean_election_allowed(self, topic: str) -> bool:
@@ -211,7 +211,7 @@ class Context:
         return unclean_election_allowed(self.image, self.config, topic)
 
 
-def min_isr_number(text: str | None) -> int:
+def parse_min_isr(text: str | None) -> int:
     """Parses min.insync.replicas. Returns Kafka's default if the text is not a valid number."""
     return int(text) if text is not None and text.strip().isdecimal() else 1
 

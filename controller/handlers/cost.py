@@ -9,13 +9,13 @@ from typing import Any, Final
 from quorate.controller.config import ControllerConfig
 from quorate.controller.handlers.acls import deletion_cost
 from quorate.controller.handlers.context import MIN_ISR, PARTITIONS_PER_SLICE
-from quorate.controller.handlers.elections import traits_in_need
+from quorate.controller.handlers.elections import traits_needing_election
 from quorate.metadata.configs.codes import ResourceType
 from quorate.metadata.configs.keys import key_for
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import acls, brokers, configs, features, tokens, topics
 
-LONG: Final = 1_000
+LONG_REQUEST_COST: Final = 1_000
 """A request that costs more runs in a worker thread."""
 
 _BYTES_PER_UNIT: Final = 8
@@ -24,12 +24,12 @@ _VALUE_BYTES_PER_UNIT: Final = 64
 _VISITS_PER_UNIT: Final = 10
 _FREED_PER_UNIT: Final = 30
 _REPLICAS_PER_UNIT: Final = 3
-_PER_SUGGESTION: Final = 200
+_SUGGESTION_COST: Final = 200
 """The error for the first unknown key of a resource suggests a similar key."""
-_PER_NEW_TOPIC: Final = 5
+_NEW_TOPIC_COST: Final = 5
 """The base cost of a new topic, whose response has about forty configs."""
-_OF_CONFIGS: Final = (configs.IncrementalAlterConfigsRequest, configs.AlterConfigsRequest)
-_OF_SESSIONS: Final = (
+_CONFIG_REQUESTS: Final = (configs.IncrementalAlterConfigsRequest, configs.AlterConfigsRequest)
+_SESSION_REQUESTS: Final = (
     brokers.BrokerHeartbeatRequest,
     brokers.BrokerRegistrationRequest,
     brokers.UnregisterBrokerRequest,
@@ -44,26 +44,26 @@ their own work.
 def cost_of(request: Any, size_bytes: int, image: MetadataImage, config: ControllerConfig) -> int:
     """Estimates the cost of a request. This is fast for any request."""
     cost = size_bytes // _BYTES_PER_UNIT
-    if isinstance(request, _OF_SESSIONS):
+    if isinstance(request, _SESSION_REQUESTS):
         visits = min(image.topics.partition_count, PARTITIONS_PER_SLICE)
-        return min(LONG, cost + visits // _VISITS_PER_UNIT)
+        return min(LONG_REQUEST_COST, cost + visits // _VISITS_PER_UNIT)
     if isinstance(request, brokers.AlterPartitionRequest):
         return size_bytes // _BYTES_PER_ISR
-    if cost > LONG:
+    if cost > LONG_REQUEST_COST:
         return cost
-    if isinstance(request, _OF_CONFIGS):
+    if isinstance(request, _CONFIG_REQUESTS):
         for resource in request.resources:
-            cost += _of_resource(resource, image)
+            cost += _resource_cost(resource, image)
         return cost
-    return cost + _of_image(request, image, config)
+    return cost + _image_cost(request, image, config)
 
 
-def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> int:
+def _image_cost(request: Any, image: MetadataImage, config: ControllerConfig) -> int:
     match request:
         case topics.CreateTopicsRequest():
-            return sum([_of_new_topic(topic, image, config) for topic in request.topics])
+            return sum([_new_topic_cost(topic, image, config) for topic in request.topics])
         case topics.CreatePartitionsRequest():
-            return sum([_of_new_partitions(topic, image) for topic in request.topics])
+            return sum([_new_partitions_cost(topic, image) for topic in request.topics])
         case topics.DeleteTopicsRequest():
             deleted = [
                 image.topics.by_name(target.name or "") or image.topics.by_id(target.topic_id)
@@ -76,7 +76,7 @@ def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> i
             )
         case topics.ElectLeadersRequest() if request.topic_partitions is None:
             table = image.topics.table
-            return len(table.pages) + sum(map(table.count, traits_in_need(request.election_type)))
+            return len(table.pages) + sum(map(table.count, traits_needing_election(request.election_type)))
         case acls.DeleteAclsRequest():
             return deletion_cost(image.acls, request)
         case tokens.RenewDelegationTokenRequest() | tokens.ExpireDelegationTokenRequest():
@@ -87,7 +87,7 @@ def _of_image(request: Any, image: MetadataImage, config: ControllerConfig) -> i
             return 0
 
 
-def _of_resource(
+def _resource_cost(
     resource: configs.AlterConfigsResource | configs.IncrementalAlterConfigsResource, image: MetadataImage
 ) -> int:
     """Estimates the cost of altering one resource.
@@ -98,31 +98,31 @@ def _of_resource(
     if resource.resource_type == ResourceType.CLIENT_METRICS and (
         "match" in current or any(entry.name == "match" for entry in resource.configs)
     ):
-        return LONG + 1  # its regular expressions are compiled
+        return LONG_REQUEST_COST + 1  # its regular expressions are compiled
     cost, concerns_min_isr = len(current), MIN_ISR in current
-    if cost <= LONG:
+    if cost <= LONG_REQUEST_COST:
         cost += sum(map(len, current.values())) // _VALUE_BYTES_PER_UNIT
     has_unknown_key = False
     for entry in resource.configs:
         concerns_min_isr |= entry.name == MIN_ISR
         has_unknown_key |= key_for(resource.resource_type, entry.name) is None
     if has_unknown_key:
-        cost += _PER_SUGGESTION
+        cost += _SUGGESTION_COST
     if concerns_min_isr:
         topic = image.topics.by_name(resource.resource_name)
         cost += (topic or image.topics).partition_count // _VISITS_PER_UNIT
     return cost
 
 
-def _of_new_topic(topic: topics.CreatableTopic, image: MetadataImage, config: ControllerConfig) -> int:
+def _new_topic_cost(topic: topics.CreatableTopic, image: MetadataImage, config: ControllerConfig) -> int:
     count = topic.num_partitions if topic.num_partitions > 0 else config.num_partitions
     factor = topic.replication_factor if topic.replication_factor > 0 else config.default_replication_factor
     placement = len(image.cluster.brokers) // _VISITS_PER_UNIT
     has_unknown_key = any(key_for(ResourceType.TOPIC, entry.name) is None for entry in topic.configs)
-    config_cost = _PER_SUGGESTION if has_unknown_key else 0
-    return _PER_NEW_TOPIC + placement + config_cost + count * max(1, factor // _REPLICAS_PER_UNIT)
+    config_cost = _SUGGESTION_COST if has_unknown_key else 0
+    return _NEW_TOPIC_COST + placement + config_cost + count * max(1, factor // _REPLICAS_PER_UNIT)
 
 
-def _of_new_partitions(requested: topics.CreatePartitionsTopic, image: MetadataImage) -> int:
+def _new_partitions_cost(requested: topics.CreatePartitionsTopic, image: MetadataImage) -> int:
     topic = image.topics.by_name(requested.name)
     return 0 if topic is None else max(0, requested.count - topic.partition_count)

@@ -81,7 +81,10 @@ def _check(change: _Change) -> None:
             f"Too {quantity} iterations, {change.iterations}: {MIN_ITERATIONS} to {MAX_ITERATIONS} are accepted.",
         )
     if not change.salt or not change.salted_password:
-        reject(ErrorCode.unacceptable_credential, f"{_named(change)} needs a salt and a salted password.")
+        reject(
+            ErrorCode.unacceptable_credential,
+            f"{_describe_credential(change)} needs a salt and a salted password.",
+        )
 
 
 def _record(context: Context, change: _Change) -> AnyDataRecord:
@@ -94,7 +97,10 @@ def _record(context: Context, change: _Change) -> AnyDataRecord:
             iterations=change.iterations,
         )
     if context.image.credentials.of(change.name, change.mechanism) is None:
-        reject(ErrorCode.resource_not_found, f"{_named(change)} does not exist, and so cannot be deleted.")
+        reject(
+            ErrorCode.resource_not_found,
+            f"{_describe_credential(change)} does not exist, and so cannot be deleted.",
+        )
     return RemoveUserScramCredentialRecord(name=change.name, mechanism=change.mechanism)
 
 
@@ -114,5 +120,5 @@ def scram_record(
     )
 
 
-def _named(change: _Change) -> str:
+def _describe_credential(change: _Change) -> str:
     return f"The {SCRAM_MECHANISMS[change.mechanism]} credential of user {change.name!r}"

@@ -79,7 +79,7 @@ Rule: TypeAlias = Callable[[PartitionView], Target | None]
 """A function that returns the target state of a partition, or None to leave it unchanged.
 
 Its answer is reused for all partitions that are alike. So it must not read epochs, which its argument's type hides.
-And it may tell brokers apart only by their positions and roles: it may look for the `Electorate`'s joining or leaving
+And it may tell brokers apart only by their positions and roles: it may look for the `LeaderEligibility`'s joining or leaving
 broker, but not for any other id. tests/controller/handlers/test_decisions.py holds every rule to that.
 """
 
@@ -90,7 +90,7 @@ earlier.
 
 
 @attrs.frozen
-class Electorate:
+class LeaderEligibility:
     """Decides which replicas may become leader in one operation.
 
     The image does not have the operation's own records yet: `joining` counts as active although the image has it as
@@ -104,9 +104,9 @@ class Electorate:
     def admits(self, replica: int, partition: PartitionView) -> bool:
         """Tells whether a replica may lead this partition."""
         directory = partition.directory(replica)
-        return directory is not None and self.admits_in(replica, directory)
+        return directory is not None and self.may_lead_in(replica, directory)
 
-    def admits_in(self, replica: int, directory: UUID) -> bool:
+    def may_lead_in(self, replica: int, directory: UUID) -> bool:
         """Tells whether a replica in this log directory may lead."""
         broker = self.context.broker(replica)
         if broker is None or replica == self.leaving:
@@ -172,7 +172,7 @@ class _Role(NamedTuple):
 class _RoleNumbers(dict[tuple[int, bytes], int]):
     """Maps a broker and a directory to a number for their `_Role`, because a number is faster to hash."""
 
-    def __init__(self, electorate: Electorate, stopped_uncleanly: Collection[int]) -> None:
+    def __init__(self, electorate: LeaderEligibility, stopped_uncleanly: Collection[int]) -> None:
         self._electorate = electorate
         self._stopped_uncleanly = stopped_uncleanly
         self._numbers: dict[_Role, int] = {}
@@ -181,7 +181,7 @@ class _RoleNumbers(dict[tuple[int, bytes], int]):
         broker_id, directory_id = replica
         directory = uuid_from_bytes(directory_id)
         role = _Role(
-            may_lead=self._electorate.admits_in(broker_id, directory),
+            may_lead=self._electorate.may_lead_in(broker_id, directory),
             is_online=self._electorate.context.is_online(broker_id, directory),
             is_joining=broker_id == self._electorate.joining,
             is_leaving=broker_id == self._electorate.leaving,
@@ -264,7 +264,7 @@ class Decisions:
 
     def __init__(
         self,
-        electorate: Electorate,
+        electorate: LeaderEligibility,
         rule: Rule = lambda _: UNCHANGED_TARGET,
         *,
         election: Election | None = None,
@@ -307,7 +307,7 @@ class Decisions:
         start = page.starts[slot]
         members = pattern.read_replicas(page.brokers, BROKER_BYTES * start) + pattern.others
         if pattern.others != NO_OTHER_BROKERS or len(set(members)) < len(members):
-            return self._decide_afresh(page, slot, isr)  # positions and roles do not describe it fully
+            return self._decide_uncached(page, slot, isr)  # positions and roles do not describe it fully
 
         topic_id = page.topic_ids[slot]
         mode = self._mode_by_topic.get(topic_id)
@@ -327,7 +327,7 @@ class Decisions:
             id_order = tuple(map(sorted(members).index, members))
             key = (case, id_order)
             if key not in mode.templates:
-                change = self._decide_afresh(page, slot, isr)
+                change = self._decide_uncached(page, slot, isr)
                 if not _changes_assignment(change):
                     valid_for = id_order if _depends_on_id_order(pattern, change) else _ANY_ORDER
                     mode.templates[case, valid_for] = None if change is None else _Template(change, members)
@@ -335,7 +335,7 @@ class Decisions:
         template = mode.templates[key]
         return None if template is None else template.fill(page.indexes[slot], topic_id, members)
 
-    def decide_alone(
+    def decide_for_target(
         self, topic_id: bytes, index: int, partition: PartitionRegistration, target: Target
     ) -> FlatChange | None:
         """Returns the change of one partition to a target of its own. It neither uses nor keeps a template."""
@@ -361,13 +361,13 @@ class Decisions:
         )
         return None if record is None else flat_change(record)
 
-    def _decide_afresh(self, page: Page, slot: int, isr: Brokers | None) -> FlatChange | None:
+    def _decide_uncached(self, page: Page, slot: int, isr: Brokers | None) -> FlatChange | None:
         """Computes a partition's change without using a template."""
         partition = page.partition(slot)
         target = self._rule(partition) if isr is None else Target(isr=isr)
         if target is None:
             return None
-        return self.decide_alone(page.topic_ids[slot], page.indexes[slot], partition, target)
+        return self.decide_for_target(page.topic_ids[slot], page.indexes[slot], partition, target)
 
     def _mode_of_partition(self, topic_id: bytes, index: int, partition: PartitionRegistration) -> _Mode:
         """Returns the topic's mode, but without automatic unclean elections while a former ISR is remembered."""

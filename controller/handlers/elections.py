@@ -9,7 +9,7 @@ from typing import Final
 
 from quorate.controller.handlers import absence
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.decisions import Decisions, Electorate, Rule
+from quorate.controller.handlers.decisions import Decisions, LeaderEligibility, Rule
 from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Election, PartitionView, Target
 from quorate.controller.handlers.result import ControllerResult, Records, reject
 from quorate.controller.handlers.scans import Slice, partitions_with
@@ -47,9 +47,13 @@ def elect_leaders(context: Context, request: ElectLeadersRequest) -> ControllerR
             f"Unknown election type {request.election_type}: 0 elects preferred leaders, 1 elects uncleanly.",
         )
     election = Election.PREFERRED if request.election_type == PREFERRED else Election.UNCLEAN
-    decisions = _Requested(context, election)
+    decisions = _RequestedElections(context, election)
     is_for_all = request.topic_partitions is None
-    requested = _in_need(context.image, request.election_type) if is_for_all else _named(request)
+    requested = (
+        _partitions_needing_election(context.image, request.election_type)
+        if is_for_all
+        else _requested_partitions(request)
+    )
     results = [
         ReplicaElectionResult(topic=topic, partition_result=tuple(decisions.elect(topic, partitions)))
         for topic, partitions in requested
@@ -58,15 +62,17 @@ def elect_leaders(context: Context, request: ElectLeadersRequest) -> ControllerR
     return ControllerResult(Records(in_runs(decisions.changes)), response, atomic=False)
 
 
-def traits_in_need(election_type: int) -> tuple[Trait, ...]:
+def traits_needing_election(election_type: int) -> tuple[Trait, ...]:
     """Returns the traits of the partitions that need an election of this type. No partition has two of them."""
     return (Trait.LEADERLESS, Trait.NOT_PREFERRED) if election_type == PREFERRED else (Trait.LEADERLESS,)
 
 
-def _in_need(image: MetadataImage, election_type: int) -> Iterator[tuple[str, Iterable[int]]]:
+def _partitions_needing_election(
+    image: MetadataImage, election_type: int
+) -> Iterator[tuple[str, Iterable[int]]]:
     """Yields the partitions that need an election, by topic. It visits no other partition."""
     indexes: dict[str, list[int]] = {}
-    for trait in traits_in_need(election_type):
+    for trait in traits_needing_election(election_type):
         for page in image.topics.table.pages:
             for slot in page.slots_with(trait):
                 topic = image.topics.by_key[page.topic_ids[slot]]
@@ -75,7 +81,7 @@ def _in_need(image: MetadataImage, election_type: int) -> Iterator[tuple[str, It
         yield name, sorted(indexes[name])
 
 
-def _named(request: ElectLeadersRequest) -> Iterator[tuple[str, Iterable[int]]]:
+def _requested_partitions(request: ElectLeadersRequest) -> Iterator[tuple[str, Iterable[int]]]:
     """Yields each partition once, because a second election would not see the records of the first."""
     partitions: dict[str, dict[int, None]] = {}
     for requested in request.topic_partitions or ():
@@ -83,11 +89,11 @@ def _named(request: ElectLeadersRequest) -> Iterator[tuple[str, Iterable[int]]]:
     yield from partitions.items()
 
 
-class _Requested(Decisions):
+class _RequestedElections(Decisions):
     """The elections of one request."""
 
     def __init__(self, context: Context, election: Election) -> None:
-        electorate = Electorate(context)
+        electorate = LeaderEligibility(context)
         # Kafka would elect another leader if the preferred one may not lead and the current one may not stay.
         rule = _if_preferred_can_lead(electorate) if election is Election.PREFERRED else _if_leaderless
         super().__init__(electorate, rule, election=election)
@@ -105,13 +111,13 @@ class _Requested(Decisions):
                 self._context.check_record_limit((), len(self.changes), "this election")
                 results.append(PartitionResult(partition_id=index))
             else:
-                code, message = self._why_not(topic, name, index)
+                code, message = self._election_error(topic, name, index)
                 self._failures += 1
                 text = message if self._failures <= MAX_EXPLAINED else None
                 results.append(PartitionResult(partition_id=index, error_code=code, error_message=text))
         return results
 
-    def _why_not(self, topic: TopicImage | None, name: str, index: int) -> tuple[ErrorCode, str]:
+    def _election_error(self, topic: TopicImage | None, name: str, index: int) -> tuple[ErrorCode, str]:
         """Returns the error code and message for a partition whose leader did not change."""
         if topic is None:
             return ErrorCode.unknown_topic_or_partition, f"No such topic as {name}"
@@ -123,7 +129,7 @@ class _Requested(Decisions):
         if leader != NO_LEADER and (self._election is Election.UNCLEAN or leader == preferred):
             return ErrorCode.election_not_needed, "Leader election not needed for topic partition."
         if absence.is_suspended(self._context.image, partition):
-            return ErrorCode.eligible_leaders_not_available, absence.why_suspended(partition)
+            return ErrorCode.eligible_leaders_not_available, absence.suspension_reason(partition)
         if self._election is Election.PREFERRED:
             return ErrorCode.preferred_leader_not_available, (
                 f"The preferred leader, broker {preferred}, is fenced, shutting down or not in the ISR "
@@ -135,7 +141,7 @@ class _Requested(Decisions):
         )
 
 
-def _if_preferred_can_lead(electorate: Electorate) -> Rule:
+def _if_preferred_can_lead(electorate: LeaderEligibility) -> Rule:
     def target(partition: PartitionView) -> Target | None:
         preferred = partition.preferred_replica
         complete = partition.isr if partition.isr else partition.eligible_leader_replicas
@@ -165,7 +171,7 @@ def find_leaderless(image: MetadataImage, size: int) -> Iterator[Slice]:
 
 def elect_preferred(context: Context, candidates: Slice) -> ControllerResult[None]:
     """Elects preferred replicas that may lead."""
-    electorate = Electorate(context)
+    electorate = LeaderEligibility(context)
     decisions = Decisions(electorate, _if_preferred_can_lead(electorate), election=Election.PREFERRED)
     return ControllerResult(decisions.for_all(candidates), None, atomic=False)
 
@@ -175,5 +181,5 @@ def elect_leaderless(context: Context, candidates: Slice) -> ControllerResult[No
 
     Clean elections are needed here if a controller failed between unfencing a broker and the elections after it.
     """
-    decisions = Decisions(Electorate(context), _if_leaderless)
+    decisions = Decisions(LeaderEligibility(context), _if_leaderless)
     return ControllerResult(decisions.for_all(candidates), None, atomic=False)

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from quorate.controller.config import ControllerConfig
-from quorate.controller.handlers.context import MIN_ISR, Context, min_isr_number
+from quorate.controller.handlers.context import MIN_ISR, Context, parse_min_isr
 from quorate.controller.handlers.result import reject
 from quorate.controller.wording import listed
 from quorate.metadata.configs.codes import ResourceType
@@ -36,10 +36,10 @@ class MinIsrDecrease(NamedTuple):
     """True if the value is lowered, or if Kafka's default replaces unknown values."""
 
 
-NO_FALL: Final = MinIsrDecrease(None, counts=False)
+NO_DECREASE: Final = MinIsrDecrease(None, counts=False)
 
 
-def first_records(image: MetadataImage, config: ControllerConfig) -> Iterator[ConfigRecord]:
+def enablement_records(image: MetadataImage, config: ControllerConfig) -> Iterator[ConfigRecord]:
     """The records before the feature is enabled: one value for the cluster, none for single brokers."""
     if MIN_ISR not in image.configs.of(ResourceType.BROKER, CLUSTER):
         static = effective_topic_value(
@@ -51,23 +51,23 @@ def first_records(image: MetadataImage, config: ControllerConfig) -> Iterator[Co
             yield _min_isr(name, None)
 
 
-def min_isr_fall(context: Context, static_values: Mapping[int, int]) -> MinIsrDecrease:
-    """Compares min.insync.replicas before and after `first_records`. `static_values` has each broker's static
+def min_isr_decrease(context: Context, static_values: Mapping[int, int]) -> MinIsrDecrease:
+    """Compares min.insync.replicas before and after `enablement_records`. `static_values` has each broker's static
     value, as far as the client knows it.
     """
     image = context.image
     cluster_value = image.configs.of(ResourceType.BROKER, CLUSTER).get(MIN_ISR)
-    after = min_isr_number(cluster_value or context.config.static.get(MIN_ISR))
+    after = parse_min_isr(cluster_value or context.config.static.get(MIN_ISR))
     before: dict[str, int | None] = {}
     if cluster_value is None:
         before = {str(broker_id): static_values.get(broker_id) for broker_id in sorted(image.cluster.brokers)}
     for (type_, name), values in image.configs.resources():
         if type_ == ResourceType.BROKER and name != CLUSTER and MIN_ISR in values:
-            before[name] = min_isr_number(values[MIN_ISR])
+            before[name] = parse_min_isr(values[MIN_ISR])
     higher = {name: value for name, value in before.items() if value is not None and value > after}
     unknown = [name for name, value in before.items() if value is None]
     if not higher and not unknown:
-        return NO_FALL
+        return NO_DECREASE
     sentences = [f"With eligible leader replicas, {MIN_ISR} is {after} for all topics that do not set it."]
     if higher:
         decreases = [f"from {value} at broker {name}" for name, value in higher.items()]

@@ -66,15 +66,15 @@ def update_features(
                 reject(ErrorCode.invalid_request, f"Feature {update.feature} is named more than once.")
             _check(context, update, proposed)
         except RequestRejected as rejection:
-            return ControllerResult((), _rejected(context, request, update.feature, rejection))
+            return ControllerResult((), _error_response(context, request, update.feature, rejection))
         if update.feature != KRAFT_VERSION and update.max_version_level != current_level(
             context, update.feature
         ):
             records.append(FeatureLevelRecord(name=update.feature, feature_level=update.max_version_level))
-    enables_elr, decrease = eligible_leaders.is_enabled_by(records), eligible_leaders.NO_FALL
+    enables_elr, decrease = eligible_leaders.is_enabled_by(records), eligible_leaders.NO_DECREASE
     if enables_elr:
-        records[:0] = eligible_leaders.first_records(context.image, context.config)
-        decrease = eligible_leaders.min_isr_fall(context, unpack_min_isr(request.brokers_min_isr))
+        records[:0] = eligible_leaders.enablement_records(context.image, context.config)
+        decrease = eligible_leaders.min_isr_decrease(context, unpack_min_isr(request.brokers_min_isr))
     named = request.feature_updates if context.api_version <= LAST_VERSION_WITH_RESULTS else ()
     results = tuple(UpdatableFeatureResult(feature=update.feature) for update in named)
     response = UpdateFeaturesResponse(
@@ -85,7 +85,7 @@ def update_features(
     return ControllerResult(records, response, warning=decrease.warning, lowers_min_isr=decrease.counts)
 
 
-def _rejected(
+def _error_response(
     context: Context, request: UpdateFeaturesRequest, failed: str, rejection: RequestRejected
 ) -> UpdateFeaturesResponse:
     """Builds the error response. Kafka 4 reports a top-level error in every version, and Kafka 3.9 one per feature."""
@@ -129,7 +129,7 @@ def _check(context: Context, update: FeatureUpdateKey, proposed: Mapping[str, in
         _reject(update, "The controller does not support the given upgrade type.")
     if level < 0:
         _reject(update, "A feature version cannot be less than 0.")
-    reason = next(_reasons_against(context, name, level), None)
+    reason = next(_unsupported_level_reasons(context, name, level), None)
     if reason is not None:
         _reject(update, reason)
     if level < current and update.upgrade_type == UPGRADE:
@@ -188,7 +188,7 @@ def _check_dependencies(context: Context, update: FeatureUpdateKey, proposed: Ma
             )
 
 
-def _reasons_against(context: Context, name: str, level: int) -> Iterator[str]:
+def _unsupported_level_reasons(context: Context, name: str, level: int) -> Iterator[str]:
     """The nodes that do not support this level, as reasons for the rejection."""
     supported = SUPPORTED.get(name)
     local_range = _UNSUPPORTED

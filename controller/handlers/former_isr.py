@@ -195,7 +195,7 @@ def after_restart(restart: Restart, context: Context, broker_id: int, rows: Slic
     return Records(
         [
             hold
-            for partition, hold in _depending_on(context, broker_id, rows)
+            for partition, hold in _partitions_depending_on(context, broker_id, rows)
             if must_hold(context, restart, partition)
         ]
     )
@@ -204,13 +204,13 @@ def after_restart(restart: Restart, context: Context, broker_id: int, rows: Slic
 def before_unregistration(context: Context, broker_id: int, rows: Slice) -> Records:
     """Holds the partitions that depend on a broker which the operator is unregistering."""
     state = context.image.recovery_state
-    holds = [hold for _, hold in _depending_on(context, broker_id, rows)]
+    holds = [hold for _, hold in _partitions_depending_on(context, broker_id, rows)]
     if state is None or not holds or broker_id in state.given_up_brokers:
         return Records(holds)
     return Records([attrs.evolve(state, given_up_brokers=(*state.given_up_brokers, broker_id))], holds)
 
 
-def _depending_on(
+def _partitions_depending_on(
     context: Context, broker_id: int, rows: Slice
 ) -> Iterator[tuple[PartitionRegistration, PartitionChangeRecord]]:
     """Yields the partitions that only this broker may lead although they have other former members.

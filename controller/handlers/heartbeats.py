@@ -31,7 +31,7 @@ class Heartbeat:
     caught_up: bool
     """The broker has loaded its own registration, which has no failed directory, and its partitions are changed for its
     previous state."""
-    leads_something: Callable[[], bool]
+    leads_partitions: Callable[[], bool]
     may_shut_down: Callable[[], bool]
     """Returns whether the broker leads no partitions, and the active brokers have the records that moved them."""
 
@@ -58,7 +58,7 @@ def next_state(current: RegistrationState, heartbeat: Heartbeat) -> Registration
                 return RegistrationState.STOPPED if heartbeat.want_shut_down else RegistrationState.FENCED
             if not heartbeat.want_shut_down:
                 return RegistrationState.ACTIVE
-            return RegistrationState.STOPPING if heartbeat.leads_something() else RegistrationState.STOPPED
+            return RegistrationState.STOPPING if heartbeat.leads_partitions() else RegistrationState.STOPPED
         case RegistrationState.STOPPING:
             return RegistrationState.STOPPED if heartbeat.may_shut_down() else RegistrationState.STOPPING
         case _:
@@ -107,7 +107,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
             caught_up=caught_up
             and partitions_done
             and not isr.newly_offline(broker, request.offline_log_dirs),
-            leads_something=lambda: isr.leads_something(context, broker.id),
+            leads_partitions=lambda: isr.leads_partitions(context, broker.id),
             may_shut_down=lambda: context.sessions.may_shut_down(broker.id, context.now_ms),
         ),
     )
@@ -117,7 +117,7 @@ def assess(context: Context, request: BrokerHeartbeatRequest) -> Assessment:
         is_fenced=stops or new_state is RegistrationState.FENCED,
         should_shut_down=stops,
     )
-    writes = _writes(broker, current, new_state, request) or (
+    writes = _needs_records(broker, current, new_state, request) or (
         _newly_cordoned(context, broker, request) is not None
     )
     return Assessment(broker, current, new_state, writes, response)
@@ -127,7 +127,7 @@ def _lost_every_directory(broker: BrokerRegistration, request: BrokerHeartbeatRe
     return bool(broker.log_dirs) and set(broker.log_dirs) <= set(request.offline_log_dirs)
 
 
-def _writes(
+def _needs_records(
     broker: BrokerRegistration,
     current: RegistrationState,
     new_state: RegistrationState,

@@ -30,7 +30,7 @@ import attrs
 
 from quorate.controller.handlers import absence, recovery
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.decisions import Decisions, Electorate
+from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
 from quorate.controller.handlers.missing_disks import Restart, with_successor
 from quorate.controller.handlers.partition_change import (
     UNCHANGED_TARGET,
@@ -40,7 +40,7 @@ from quorate.controller.handlers.partition_change import (
     without,
 )
 from quorate.controller.handlers.result import ControllerResult, Records
-from quorate.controller.handlers.scans import InSyncSearch, Newest, Slice, first_replicas_on, replicas_on
+from quorate.controller.handlers.scans import ImageSource, InSyncSearch, Slice, first_replicas_on, replicas_on
 from quorate.metadata.ids import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY
 from quorate.metadata.image.cluster import BrokerRegistration
 from quorate.metadata.image.image import MetadataImage
@@ -107,10 +107,10 @@ def fence(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Fences a broker and removes it from its ISRs. Nothing changes if it is fenced already."""
     if broker.fenced:
         return NO_CHANGE
-    return _leave(context, broker.id, last=[_registration_change(context, broker, fenced=True)])
+    return _leave_isrs(context, broker.id, last=[_registration_change(context, broker, fenced=True)])
 
 
-def only_fence(context: Context, broker: BrokerRegistration | None) -> list[AnyDataRecord]:
+def fence_registration_only(context: Context, broker: BrokerRegistration | None) -> list[AnyDataRecord]:
     """Fences a broker without changing its partitions."""
     if broker is None or broker.fenced:
         return []
@@ -125,10 +125,10 @@ def unfence(context: Context, broker: BrokerRegistration) -> BrokerChange:
     records = Records(
         [_registration_change(context, broker, fenced=False)],
         recovery.stop_awaiting(context.image, broker.id),
-        _given_to(context, broker, first.rows),
+        _elect_or_rejoin(context, broker, first.rows),
     )
     if first.has_more and context.is_quorum_mixed():
-        return BrokerChange(records, next_step=partial(_lead_in_steps, broker))
+        return BrokerChange(records, next_step=partial(_elect_incrementally, broker))
     return BrokerChange(records, broker.id if first.has_more else None)
 
 
@@ -146,7 +146,7 @@ def end_absence(
         rows = next(slices, None)
         if rows is not None:
             return BrokerChange(rule(later, broker_id, rows), next_step=step)
-        state = absence.no_longer_absent(later.image, broker_id, is_given_up=is_given_up)
+        state = absence.end_absence_record(later.image, broker_id, is_given_up=is_given_up)
         return BrokerChange([state], next_step=then)
 
     return step(context)
@@ -155,13 +155,13 @@ def end_absence(
 def change_all_replicas(context: Context, broker_id: int, rule: _SliceRule) -> BrokerChange:
     """Applies a rule to all partitions of a broker in one operation. The last step has no records."""
     slices = find_replicas(lambda: context.image, broker_id, context.partitions_per_slice)
-    return _in_steps(rule, broker_id, slices, (), context)
+    return _change_incrementally(rule, broker_id, slices, (), context)
 
 
 def begin_controlled_shutdown(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Puts a broker into controlled shutdown and moves its leaderships."""
     mark = _registration_change(context, broker, in_controlled_shutdown=True)
-    change = _leave(context, broker.id)
+    change = _leave_isrs(context, broker.id)
     return attrs.evolve(change, records=Records([mark], change.records))
 
 
@@ -169,12 +169,12 @@ def unregister(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Unregisters a broker and removes it from its ISRs. It stays in the replica lists."""
     version = context.version_of(UnregisterBrokerRecord)
     record = UnregisterBrokerRecord(version=version, broker_id=broker.id, broker_epoch=broker.epoch)
-    return _leave(context, broker.id, last=[record])
+    return _leave_isrs(context, broker.id, last=[record])
 
 
 def remove_previous_incarnation(context: Context, broker: BrokerRegistration) -> BrokerChange:
     """Removes a broker from its ISRs before its new incarnation is registered."""
-    return _leave(context, broker.id)
+    return _leave_isrs(context, broker.id)
 
 
 def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange | None:
@@ -184,7 +184,7 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
     """
     if context.is_quorum_mixed():
         slices = find_in_sync_or_eligible(lambda: context.image, broker_id, context.partitions_per_slice)
-        return _in_steps(_data_lost, broker_id, slices, (), context)
+        return _change_incrementally(_remove_after_data_loss, broker_id, slices, (), context)
     if not context.keeps_eligible_leaders:
         # Eligible leader replicas are disabled, but partitions still have such lists from before. The broker then stays
         # in an ISR whose last member it is, so the partitions that have it are no measure of the work that is left.
@@ -192,7 +192,7 @@ def remove_unclean_incarnation(context: Context, broker_id: int) -> BrokerChange
     rows, has_more = _first_in_sync_or_eligible(context, broker_id)
     if has_more:
         return None
-    return BrokerChange(_data_lost(context, broker_id, rows))
+    return BrokerChange(_remove_after_data_loss(context, broker_id, rows))
 
 
 def remove_missing_replicas(context: Context, restart: Restart) -> BrokerChange:
@@ -206,16 +206,16 @@ def remove_missing_replicas(context: Context, restart: Restart) -> BrokerChange:
     if not has_more:
         return BrokerChange(rule(context, restart.broker_id, rows))
     slices = find_in_sync_or_eligible(lambda: context.image, restart.broker_id, context.partitions_per_slice)
-    return _in_steps(rule, restart.broker_id, slices, (), context)
+    return _change_incrementally(rule, restart.broker_id, slices, (), context)
 
 
 def _after_restart(restart: Restart, context: Context, broker_id: int, rows: Slice) -> Records:
-    intact_rows = _where(context, rows, restart.keeps)
+    intact_rows = _filter_rows(context, rows, restart.keeps)
     missing = sorted(set(rows).difference(intact_rows))
-    intact_rule = _taken_from if restart.is_clean else _data_lost
+    intact_rule = _remove_from_isrs if restart.is_clean else _remove_after_data_loss
     return Records(
         intact_rule(context, broker_id, intact_rows),
-        _data_lost(context, broker_id, missing, restart.last_known_after_loss),
+        _remove_after_data_loss(context, broker_id, missing, restart.last_known_after_loss),
     )
 
 
@@ -237,7 +237,7 @@ def _after_recovery(restart: Restart, context: Context, broker_id: int, rows: Sl
             return False  # the partition waits for that disk
         return broker_id in partition.eligible_leader_replicas
 
-    return _data_lost(context, broker_id, _where(context, rows, is_lost))
+    return _remove_after_data_loss(context, broker_id, _filter_rows(context, rows, is_lost))
 
 
 def newly_offline(broker: BrokerRegistration, offline: Iterable[UUID]) -> frozenset[UUID]:
@@ -259,15 +259,15 @@ def lose_directories(context: Context, broker: BrokerRegistration, offline: Iter
         return NO_CHANGE
 
     def lose_replicas(step: Context, broker_id: int, rows: Slice) -> Records:
-        affected = _where(step, rows, lambda partition: partition.directory(broker_id) in lost)
-        return _data_lost(step, broker_id, affected, partial(with_successor, broker_id))
+        affected = _filter_rows(step, rows, lambda partition: partition.directory(broker_id) in lost)
+        return _remove_after_data_loss(step, broker_id, affected, partial(with_successor, broker_id))
 
     remaining = tuple([directory for directory in broker.log_dirs if directory not in lost])
     last = [_registration_change(context, broker, log_dirs=remaining)]
     rows, has_more = _first_in_sync_or_eligible(context, broker.id)
     if has_more and context.is_quorum_mixed():
         slices = find_in_sync_or_eligible(lambda: context.image, broker.id, context.partitions_per_slice)
-        return _in_steps(lose_replicas, broker.id, slices, last, context)
+        return _change_incrementally(lose_replicas, broker.id, slices, last, context)
     return BrokerChange(Records(lose_replicas(context, broker.id, rows), last))
 
 
@@ -277,7 +277,7 @@ def cordon(context: Context, broker: BrokerRegistration, directories: Iterable[U
     return BrokerChange([_registration_change(context, broker, cordoned_log_dirs=cordoned)])
 
 
-def leads_something(context: Context, broker_id: int) -> bool:
+def leads_partitions(context: Context, broker_id: int) -> bool:
     """Tells whether the broker leads a partition. It also returns True if the broker has more partitions than one
     slice checks.
     """
@@ -312,24 +312,26 @@ def _first_in_sync_or_eligible(context: Context, broker_id: int) -> tuple[Slice,
     return rows, len(rows) < count
 
 
-def _leave(context: Context, broker_id: int, last: Sequence[AnyDataRecord] = ()) -> BrokerChange:
+def _leave_isrs(context: Context, broker_id: int, last: Sequence[AnyDataRecord] = ()) -> BrokerChange:
     """Removes a broker from its ISRs, and then writes `last`.
 
     If one slice does not have all its partitions, those that it leads come first, because clients wait for them.
     """
     first = _first_slice(context, broker_id)
     if not first.has_more:
-        return BrokerChange(Records(_taken_from(context, broker_id, first.rows), last))
+        return BrokerChange(Records(_remove_from_isrs(context, broker_id, first.rows), last))
     if context.is_quorum_mixed():
         search = InSyncSearch(lambda: context.image, broker_id, context.partitions_per_slice)
-        return _in_steps(_taken_from, broker_id, chain(search.led(), search.followed()), last, context)
-    return BrokerChange(Records(_taken_from(context, broker_id, first.led), last), broker_id)
+        return _change_incrementally(
+            _remove_from_isrs, broker_id, chain(search.led(), search.followed()), last, context
+        )
+    return BrokerChange(Records(_remove_from_isrs(context, broker_id, first.led), last), broker_id)
 
 
 # --- all slices in one operation ----------------------------------------------------------------------------
 
 
-def _in_steps(
+def _change_incrementally(
     rule: _SliceRule, broker_id: int, slices: Iterator[Slice], last: Sequence[AnyDataRecord], context: Context
 ) -> BrokerChange:
     """Changes one slice in each step, and writes `last` after them.
@@ -339,17 +341,17 @@ def _in_steps(
     rows = next(slices, None)
     if rows is None:
         return BrokerChange(last)
-    next_step = partial(_in_steps, rule, broker_id, slices, last)
+    next_step = partial(_change_incrementally, rule, broker_id, slices, last)
     return BrokerChange(rule(context, broker_id, rows), next_step=next_step)
 
 
-def _lead_in_steps(broker: BrokerRegistration, context: Context) -> BrokerChange:
+def _elect_incrementally(broker: BrokerRegistration, context: Context) -> BrokerChange:
     """Elects a newly unfenced broker, one slice per step. As in Kafka, the unfencing comes first, because the
     opposite order could leave a fenced leader.
     """
     stages = find_partitions(lambda: context.image, broker.id, context.partitions_per_slice)
-    return _in_steps(
-        lambda step, _, rows: _given_to(step, broker, rows), broker.id, stages.others, (), context
+    return _change_incrementally(
+        lambda step, _, rows: _elect_or_rejoin(step, broker, rows), broker.id, stages.others, (), context
     )
 
 
@@ -364,7 +366,7 @@ class Stages(NamedTuple):
     others: Iterator[Slice]
 
 
-def find_partitions(newest: Newest, broker_id: int, size: int) -> Stages:
+def find_partitions(newest: ImageSource, broker_id: int, size: int) -> Stages:
     """Finds the partitions that may have to change for the broker's state, a slice at a time."""
     image = newest()
     has_outdated_isrs = _has_outdated_isrs(image, broker_id)
@@ -382,7 +384,7 @@ def find_partitions(newest: Newest, broker_id: int, size: int) -> Stages:
     return Stages(led=iter(()), others=iter(()))
 
 
-def find_in_sync_or_eligible(newest: Newest, broker_id: int, size: int) -> Iterator[Slice]:
+def find_in_sync_or_eligible(newest: ImageSource, broker_id: int, size: int) -> Iterator[Slice]:
     """Finds the partitions that have the broker in their ISR or as an eligible leader, a slice at a time."""
 
     def is_in_sync_or_eligible(pattern: Pattern, position: int) -> bool:
@@ -391,7 +393,7 @@ def find_in_sync_or_eligible(newest: Newest, broker_id: int, size: int) -> Itera
     return replicas_on(newest, broker_id, is_in_sync_or_eligible, size)
 
 
-def find_replicas(newest: Newest, broker_id: int, size: int) -> Iterator[Slice]:
+def find_replicas(newest: ImageSource, broker_id: int, size: int) -> Iterator[Slice]:
     """Finds all partitions with a replica on the broker, a slice at a time."""
     return replicas_on(newest, broker_id, lambda _pattern, _position: True, size)
 
@@ -427,13 +429,13 @@ def continue_change(context: Context, broker_id: int, candidates: Slice) -> Cont
     """Changes further partitions of a broker for its current state: active or not."""
     broker = context.broker(broker_id)
     if broker is not None and context.is_active(broker_id):
-        return ControllerResult(_given_to(context, broker, candidates), None, atomic=False)
-    return ControllerResult(_taken_from(context, broker_id, candidates), None, atomic=False)
+        return ControllerResult(_elect_or_rejoin(context, broker, candidates), None, atomic=False)
+    return ControllerResult(_remove_from_isrs(context, broker_id, candidates), None, atomic=False)
 
 
 def remove_unclean_replicas(context: Context, broker_id: int, candidates: Slice) -> ControllerResult[None]:
     """Does the work of `remove_unclean_incarnation` for one slice."""
-    return ControllerResult(_data_lost(context, broker_id, candidates), None, atomic=False)
+    return ControllerResult(_remove_after_data_loss(context, broker_id, candidates), None, atomic=False)
 
 
 def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context) -> ControllerResult[None]:
@@ -445,12 +447,12 @@ def remove_offline_replicas(broker_id: int, candidates: Slice, context: Context)
         directory = partition.directory(broker_id)
         return directory is not None and context.has_failed(broker_id, directory)
 
-    affected = _where(context, candidates, is_offline)
-    changes = _data_lost(context, broker_id, affected, partial(with_successor, broker_id))
+    affected = _filter_rows(context, candidates, is_offline)
+    changes = _remove_after_data_loss(context, broker_id, affected, partial(with_successor, broker_id))
     return ControllerResult(changes, None, atomic=False)
 
 
-def _where(context: Context, rows: Slice, matches: Callable[[PartitionRegistration], bool]) -> Slice:
+def _filter_rows(context: Context, rows: Slice, matches: Callable[[PartitionRegistration], bool]) -> Slice:
     """Returns the rows that still have a partition, and whose partition satisfies the predicate."""
     partitions = zip(rows, map(context.image.topics.table.partition, rows), strict=True)
     return [row for row, partition in partitions if partition is not None and matches(partition)]
@@ -459,7 +461,7 @@ def _where(context: Context, rows: Slice, matches: Callable[[PartitionRegistrati
 # --- the three rules (see `decisions.Rule`) -----------------------------------------------------------------
 
 
-def _taken_from(context: Context, broker_id: int, rows: Slice) -> Records:
+def _remove_from_isrs(context: Context, broker_id: int, rows: Slice) -> Records:
     """Returns a change for each partition that has the broker in its ISR."""
     # After a migration or a recovery, ISRs name brokers that have yet to register, and must not lose them meanwhile.
     is_expected = context.broker(broker_id) is None or broker_id in context.image.awaited_brokers
@@ -471,10 +473,10 @@ def _taken_from(context: Context, broker_id: int, rows: Slice) -> Records:
             return None
         return Target(isr=without(partition.isr, broker_id))
 
-    return Decisions(Electorate(context, leaving=broker_id), target).for_all(rows)
+    return Decisions(LeaderEligibility(context, leaving=broker_id), target).for_all(rows)
 
 
-def _given_to(context: Context, broker: BrokerRegistration, rows: Slice) -> Records:
+def _elect_or_rejoin(context: Context, broker: BrokerRegistration, rows: Slice) -> Records:
     """Returns a change for each partition that the active broker may lead, or whose ISR it rejoins."""
     rejoins = broker.is_lightweight
 
@@ -484,10 +486,10 @@ def _given_to(context: Context, broker: BrokerRegistration, rows: Slice) -> Reco
             return Target(isr=tuple([replica for replica in partition.replicas if replica in members]))
         return UNCHANGED_TARGET if partition.leader == NO_LEADER else None
 
-    return Decisions(Electorate(context, joining=broker.id), target).for_all(rows)
+    return Decisions(LeaderEligibility(context, joining=broker.id), target).for_all(rows)
 
 
-def _data_lost(
+def _remove_after_data_loss(
     context: Context,
     broker_id: int,
     rows: Slice,
@@ -503,7 +505,7 @@ def _data_lost(
             return None
         return Target(isr=without(partition.isr, broker_id), last_known=last_known(partition))
 
-    electorate = Electorate(context, leaving=broker_id)
+    electorate = LeaderEligibility(context, leaving=broker_id)
     return Decisions(electorate, target, stopped_uncleanly=(broker_id,)).for_all(rows)
 
 

@@ -20,14 +20,14 @@ from quorate.metadata.protocol.brokers import (
 )
 from quorate.metadata.records import MigrationOrder, MigrationState
 
-_NODES: Final = (
+_NODE_REQUESTS: Final = (
     BrokerRegistrationRequest,
     BrokerHeartbeatRequest,
     UnregisterBrokerRequest,
     ControllerRegistrationRequest,
     UnregisterControllerRequest,
 )
-_OF_NODES_AND_LEADERS: Final = (*_NODES, AlterPartitionRequest, AssignReplicasToDirsRequest)
+_NODE_AND_ISR_REQUESTS: Final = (*_NODE_REQUESTS, AlterPartitionRequest, AssignReplicasToDirsRequest)
 
 
 def is_controlled_by_broker(image: MetadataImage) -> bool:
@@ -58,7 +58,7 @@ def is_claiming(image: MetadataImage) -> bool:
 
 def is_dual_written(image: MetadataImage, request: object) -> bool:
     """Whether ZooKeeper must have room for what this request writes. Changes of leaders and ISRs always fit."""
-    return image.migration is MigrationState.MIGRATION and not isinstance(request, _OF_NODES_AND_LEADERS)
+    return image.migration is MigrationState.MIGRATION and not isinstance(request, _NODE_AND_ISR_REQUESTS)
 
 
 def rejection_reason(image: MetadataImage, request: object) -> str | None:
@@ -69,7 +69,7 @@ def rejection_reason(image: MetadataImage, request: object) -> str | None:
         return (
             "The cluster was rolled back to ZooKeeper, and a broker is its controller. Nothing was changed."
         )
-    if image.migration is MigrationState.PRE_MIGRATION and not isinstance(request, _NODES):
+    if image.migration is MigrationState.PRE_MIGRATION and not isinstance(request, _NODE_REQUESTS):
         return (
             "The metadata is still in ZooKeeper: a broker in ZooKeeper mode is the controller until the migration has "
             "copied it to the quorum. Nothing was changed."
@@ -77,13 +77,13 @@ def rejection_reason(image: MetadataImage, request: object) -> str | None:
     return None
 
 
-FLAG_WITHOUT_EFFECT: Final = (
+INEFFECTIVE_FLAG_WARNING: Final = (
     "zookeeper.metadata.migration.enable has no effect: this cluster was first started without it, and already has "
     "its own metadata. To migrate from ZooKeeper, stop the controllers, format new directories for all of them and "
     "start them with the flag."
 )
 
-FLAG_IS_MISSING: Final = (
+MISSING_FLAG_REASON: Final = (
     "the cluster is migrating from ZooKeeper, and this controller was started without "
     "zookeeper.metadata.migration.enable: its changes would not reach ZooKeeper, and a rollback would lose them. "
     "Start it with the flag, or end the migration (`quorate migrate finalize` or `rollback`) while another controller "

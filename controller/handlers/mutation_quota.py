@@ -24,7 +24,7 @@ from quorate.metadata.image.settings import QuotaKey, QuotasImage
 RATE: Final = "controller_mutation_rate"
 MAX_BUCKETS: Final = 10_000
 """Clients choose their client ids freely. A bucket takes about 400 bytes."""
-_LONGEST_MS: Final = 2**31 - 1
+_MAX_THROTTLE_MS: Final = 2**31 - 1
 _USER: Final = "user"
 _CLIENT: Final = "client-id"
 
@@ -75,14 +75,14 @@ class PartitionBudget:
 
     def _debt_ms(self) -> int:
         """The time until the bucket is at 0, limited to the int32 of the response."""
-        return math.floor(min(-self.bucket.permits / self.rate * 1000 + 0.5, _LONGEST_MS))
+        return math.floor(min(-self.bucket.permits / self.rate * 1000 + 0.5, _MAX_THROTTLE_MS))
 
 
 class MutationQuotas:
     """The buckets of all clients, by a digest of their key: a client id or user name can have 32 KiB."""
 
     def __init__(self, config: ControllerConfig) -> None:
-        self._seconds = config.quota_window_num * config.quota_window_size_ms / 1000
+        self._window_s = config.quota_window_num * config.quota_window_size_ms / 1000
         self._buckets: dict[bytes, tuple[Bucket, float]] = {}
         """Each bucket, and the time when it is full again."""
         self._by_full_ms: list[tuple[float, bytes]] = []
@@ -98,7 +98,7 @@ class MutationQuotas:
             return PartitionBudget()
         key, rate = quota
         owner = hashlib.blake2b(repr(key).encode(), digest_size=16).digest()
-        capacity = rate * self._seconds
+        capacity = rate * self._window_s
         stored = self._buckets.get(owner)
         bucket = Bucket(capacity, now_ms) if stored is None else stored[0].filled(rate, capacity, now_ms)
         return PartitionBudget(rate, bucket, strict, owner)
@@ -108,7 +108,7 @@ class MutationQuotas:
         if budget.owner is None:
             return
         bucket = budget.bucket
-        full_ms = bucket.at_ms + (self._seconds - bucket.permits / budget.rate) * 1000
+        full_ms = bucket.at_ms + (self._window_s - bucket.permits / budget.rate) * 1000
         if budget.owner not in self._buckets:
             if len(self._buckets) >= MAX_BUCKETS:
                 self._evict(bucket.at_ms)

@@ -131,7 +131,7 @@ def change_partition(
     isr = _still_in_sync(partition, target, may_lead, served_until)
     if not isr and partition.isr and _keeps_member(partition, target, may_lead, min_isr, stopped_uncleanly):
         isr = (_last_member(partition, target, served_until, stopped_uncleanly),)
-    goal = _completed(_goal(partition, target, isr))
+    goal = _complete_reassignment(_target_assignment(partition, target, isr))
     candidates = _eligible(partition, goal, min_isr, stopped_uncleanly)
     goal = attrs.evolve(
         goal, eligible=tuple([member for member in candidates if served_until(member) != NEVER])
@@ -264,7 +264,7 @@ def _last_member(
     return max(candidates, key=lambda member: (member not in stopped_uncleanly, served_until(member)))
 
 
-def _goal(partition: PartitionRegistration, target: Target, isr: tuple[int, ...]) -> _Assignment:
+def _target_assignment(partition: PartitionRegistration, target: Target, isr: tuple[int, ...]) -> _Assignment:
     return _Assignment(
         partition.replicas if target.replicas is None else target.replicas,
         isr,
@@ -273,7 +273,7 @@ def _goal(partition: PartitionRegistration, target: Target, isr: tuple[int, ...]
     )
 
 
-def _completed(goal: _Assignment) -> _Assignment:
+def _complete_reassignment(goal: _Assignment) -> _Assignment:
     """Ends a reassignment as soon as every added replica is in the ISR (KAFKA-19975): the other replicas may be dead.
     If more replicas are removed than added, all of the target must be in sync, or [0, 1, 2, 3, 4] to [2, 3, 4, 5] with
     0, 1 and 5 in sync would leave 5 alone.

@@ -36,7 +36,7 @@ def create_partitions(
                 reject(ErrorCode.invalid_request, "Duplicate topic name.")
             if not context.permits(Operation.ALTER, Resource.TOPIC, topic.name):
                 reject(ErrorCode.topic_authorization_failed, f"Not authorized to alter topic '{topic.name}'.")
-            records.extend(_grow(context, topic, records, partitions))
+            records.extend(_add_partitions(context, topic, records, partitions))
         except TooLarge:
             raise
         except RequestRejected as rejection:
@@ -51,7 +51,7 @@ def create_partitions(
     return ControllerResult(() if request.validate_only else records, response)
 
 
-def _grow(
+def _add_partitions(
     context: Context, growth: CreatePartitionsTopic, before: Records, partitions: NewPartitions
 ) -> Sequence[Part]:
     topic = context.image.topics.by_name(growth.name)
@@ -79,7 +79,7 @@ def _grow(
     if growth.assignments is None:
         assigned = partitions.place(additional, factor)
     else:
-        assigned = _checked(context, growth.assignments, existing, factor)
+        assigned = _validated_assignments(context, growth.assignments, existing, factor)
     return partitions.records(topic.id, existing, assigned)
 
 
@@ -90,7 +90,7 @@ def _replication_factor(topic: TopicImage) -> int:
     return 0 if first is None else len(without(first.replicas, *first.removing_replicas))
 
 
-def _checked(
+def _validated_assignments(
     context: Context,
     assignments: Sequence[CreatePartitionsAssignment],
     first_partition: int,

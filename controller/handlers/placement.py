@@ -75,9 +75,9 @@ class Placer:
             RequestRejected: INVALID_REPLICATION_FACTOR; too few brokers, or all of them fenced.
         """
         if replication_factor > len(self._brokers) or not self._unfenced_count:
-            raise _too_few(self._brokers, replication_factor, self._left_out)
+            raise _too_few_brokers_error(self._brokers, replication_factor, self._left_out)
         if self._are_racks_equal and replication_factor <= self._unfenced_count:
-            return _on_rings(self._racks, partition_count, replication_factor, rng)
+            return _place_on_rings(self._racks, partition_count, replication_factor, rng)
         if self._stripes is None or partition_count > self._turns_left:
             self._stripes = _Stripes(self._members, rng)
             sizes = [*filter(None, self._sizes)]
@@ -86,7 +86,9 @@ class Placer:
         return [self._stripes.next_partition(replication_factor) for _ in range(partition_count)]
 
 
-def _on_rings(racks: list[list[int]], count: int, factor: int, rng: random.Random) -> list[tuple[int, ...]]:
+def _place_on_rings(
+    racks: list[list[int]], count: int, factor: int, rng: random.Random
+) -> list[tuple[int, ...]]:
     """Places partitions on racks of equal size. Each round shuffles the brokers onto a ring where the racks alternate.
 
     The leaders are a window on the ring, and so are the second replicas and each further ones. The windows follow
@@ -98,7 +100,7 @@ def _on_rings(racks: list[list[int]], count: int, factor: int, rng: random.Rando
         ring = [*chain.from_iterable(zip(*shuffled, strict=True))]
         size = len(ring)
         leaders = min(size, count - len(placed))
-        starts = _starts(leaders, size, len(racks), factor)
+        starts = _window_starts(leaders, size, len(racks), factor)
         ring += ring
         placed += zip(*[ring[start : start + leaders] for start in starts], strict=True)
     return placed
@@ -109,7 +111,7 @@ def _shuffled(items: list[_T], rng: random.Random) -> list[_T]:
 
 
 @lru_cache(256)
-def _starts(leaders: int, size: int, racks: int, factor: int) -> tuple[int, ...]:
+def _window_starts(leaders: int, size: int, racks: int, factor: int) -> tuple[int, ...]:
     """Where the window of each replica begins: after the last one, or as little further as the rules require."""
     starts = [0]
     while len(starts) < factor:
@@ -121,7 +123,9 @@ def _starts(leaders: int, size: int, racks: int, factor: int) -> tuple[int, ...]
     return tuple(starts)
 
 
-def _too_few(brokers: list[Candidate], replication_factor: int, left_out: Sequence[str]) -> RequestRejected:
+def _too_few_brokers_error(
+    brokers: list[Candidate], replication_factor: int, left_out: Sequence[str]
+) -> RequestRejected:
     ids = listed([broker.id for broker in brokers]) if brokers else "none"
     if replication_factor > len(brokers):
         reason = (

@@ -80,7 +80,7 @@ def _may_write_somewhere(context: Context) -> bool:
     topic named exactly like the prefix may be denied while others are not.
     """
     names = {_SOME_TOPIC} | {
-        _name_under(acl)
+        _sample_topic_name(acl)
         for acl in context.image.acls.by_id.values()
         if acl.resource_type == Resource.TOPIC
         and acl.permission_type == Permission.ALLOW
@@ -89,7 +89,7 @@ def _may_write_somewhere(context: Context) -> bool:
     return any(context.permits(Operation.WRITE, Resource.TOPIC, name, log_if_denied=False) for name in names)
 
 
-def _name_under(acl: Acl) -> str:
+def _sample_topic_name(acl: Acl) -> str:
     if acl.pattern_type == Pattern.PREFIXED:
         return acl.resource_name + _SOME_TOPIC
     return _SOME_TOPIC if acl.resource_name == WILDCARD else acl.resource_name

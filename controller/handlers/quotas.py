@@ -29,14 +29,14 @@ IP: Final = "ip"
 _COMBINATIONS: Final = ({USER}, {CLIENT_ID}, {USER, CLIENT_ID}, {IP})
 _WHOLE: Final = True
 _FRACTION: Final = False
-_OF_CLIENTS: Final[Mapping[str, bool]] = {
+_CLIENT_QUOTAS: Final[Mapping[str, bool]] = {
     "producer_byte_rate": _WHOLE,
     "consumer_byte_rate": _WHOLE,
     "request_percentage": _FRACTION,
     "controller_mutation_rate": _FRACTION,
 }
-_OF_ADDRESSES: Final[Mapping[str, bool]] = {"connection_creation_rate": _WHOLE}
-_LARGEST: Final = {
+_IP_QUOTAS: Final[Mapping[str, bool]] = {"connection_creation_rate": _WHOLE}
+_MAX_VALUES: Final = {
     "producer_byte_rate": 2**63,
     "consumer_byte_rate": 2**63,
     "connection_creation_rate": 2**31 - 1,
@@ -56,7 +56,7 @@ def alter_client_quotas(
             if counts[_key(entry.entity)] > 1:
                 reject(
                     ErrorCode.invalid_request,
-                    f"The entity {_named(entry.entity)} is named twice in this request.",
+                    f"The entity {_describe_entity(entry.entity)} is named twice in this request.",
                 )
             added = _changes(context, entry)
         except RequestRejected as rejection:
@@ -86,7 +86,7 @@ def _changes(context: Context, entry: AlteredEntry) -> list[AnyDataRecord]:
     current = context.image.quotas.of(
         tuple(sorted((part.entity_type, part.entity_name) for part in entry.entity))
     )
-    address = entry.entity[0].entity_name if allowed is _OF_ADDRESSES else None
+    address = entry.entity[0].entity_name if allowed is _IP_QUOTAS else None
     # A stored quota can be removed whatever its address is: an earlier release or Kafka accepted it.
     if address is not None and not (current and all(op.remove for op in entry.ops)):
         _check_address(address)
@@ -95,7 +95,8 @@ def _changes(context: Context, entry: AlteredEntry) -> list[AnyDataRecord]:
     for op in entry.ops:
         if op.key in seen:
             reject(
-                ErrorCode.invalid_request, f"The quota {op.key} is changed twice for {_named(entry.entity)}."
+                ErrorCode.invalid_request,
+                f"The quota {op.key} is changed twice for {_describe_entity(entry.entity)}.",
             )
         seen.add(op.key)
         if not op.remove:
@@ -119,7 +120,7 @@ def _check_entity(entity: tuple[EntityData, ...]) -> Mapping[str, bool]:
     if len(set(types)) < len(types) or set(types) not in _COMBINATIONS:
         reject(
             ErrorCode.invalid_request,
-            f"Invalid entity {_named(entity)}: quotas are for a user, a client-id, a user with a client-id, or an ip.",
+            f"Invalid entity {_describe_entity(entity)}: quotas are for a user, a client-id, a user with a client-id, or an ip.",
         )
     for part in entity:
         if part.entity_name == "":
@@ -127,7 +128,7 @@ def _check_entity(entity: tuple[EntityData, ...]) -> Mapping[str, bool]:
                 ErrorCode.invalid_request,
                 f"Empty {part.entity_type}: omit the name to set the default quota.",
             )
-    return _OF_ADDRESSES if types == [IP] else _OF_CLIENTS
+    return _IP_QUOTAS if types == [IP] else _CLIENT_QUOTAS
 
 
 def _check_address(text: str) -> None:
@@ -144,20 +145,20 @@ def _check_value(op: OpData, allowed: Mapping[str, bool], entity: tuple[EntityDa
     if is_integer is None:
         reject(
             ErrorCode.invalid_request,
-            f"Invalid configuration key {op.key} for {_named(entity)}: the valid keys are {', '.join(allowed)}.",
+            f"Invalid configuration key {op.key} for {_describe_entity(entity)}: the valid keys are {', '.join(allowed)}.",
         )
     if not math.isfinite(op.value) or op.value <= 0:
         reject(ErrorCode.invalid_request, f"Quota {op.key} must be greater than 0, and is {op.value}.")
     if is_integer and op.value != math.floor(op.value):
         reject(ErrorCode.invalid_request, f"Quota {op.key} must be a whole number, and is {op.value}.")
-    if op.value > _LARGEST.get(op.key, math.inf):
+    if op.value > _MAX_VALUES.get(op.key, math.inf):
         reject(
             ErrorCode.invalid_request,
-            f"Quota {op.key} must be at most {_LARGEST[op.key]}, and is {op.value}.",
+            f"Quota {op.key} must be at most {_MAX_VALUES[op.key]}, and is {op.value}.",
         )
 
 
-def _named(entity: tuple[EntityData, ...]) -> str:
+def _describe_entity(entity: tuple[EntityData, ...]) -> str:
     parts = (
         f"{part.entity_type} {'default' if part.entity_name is None else repr(part.entity_name)}"
         for part in entity

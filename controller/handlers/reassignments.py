@@ -25,7 +25,7 @@ import attrs
 from quorate.controller.handlers import absence, former_isr
 from quorate.controller.handlers.assignments import check_manual_assignment
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.decisions import Electorate
+from quorate.controller.handlers.decisions import LeaderEligibility
 from quorate.controller.handlers.isr import default_directory
 from quorate.controller.handlers.partition_change import UNCHANGED_TARGET, Target, change_partition, without
 from quorate.controller.handlers.result import ControllerResult, TooLarge, reject
@@ -41,7 +41,7 @@ from quorate.metadata.protocol.topics import (
 )
 from quorate.metadata.records import RECOVERING, AnyDataRecord, PartitionChangeRecord
 
-_ANY_NUMBER: Final = None
+_ANY_REPLICA_COUNT: Final = None
 """Accepts any number of replicas, because the assignments in one request may differ in size."""
 
 
@@ -106,7 +106,7 @@ def _alter(
             f"Unable to find partition {name}:{requested.partition_index}.",
         )
     if absence.is_suspended(context.image, partition):
-        reject(ErrorCode.invalid_replica_assignment, absence.why_suspended(partition))
+        reject(ErrorCode.invalid_replica_assignment, absence.suspension_reason(partition))
     if former_isr.is_held(context.image, topic.id, requested.partition_index, partition):
         change = functools.partial(_change, context, topic, requested.partition_index, partition)
         # The operator chooses the leader by the order of the replicas. Neither an unregistered or cordoned broker nor
@@ -117,10 +117,10 @@ def _alter(
             return change(Target(replicas=requested.replicas, removing=(), adding=()))
     if requested.replicas is None:
         return _cancel(context, topic, requested.partition_index, partition)
-    check_manual_assignment(context, requested.replicas, _ANY_NUMBER)
+    check_manual_assignment(context, requested.replicas, _ANY_REPLICA_COUNT)
     if not may_resize:
         _require_same_size(partition, requested.replicas)
-    target = _reassigned(context, partition, requested.replicas)
+    target = _reassignment_target(context, partition, requested.replicas)
     return _change(context, topic, requested.partition_index, partition, target)
 
 
@@ -139,7 +139,9 @@ def _cancelled_while_held(
     return Target(replicas=without(partition.replicas, *partition.adding_replicas), removing=(), adding=())
 
 
-def _reassigned(context: Context, partition: PartitionRegistration, replicas: tuple[int, ...]) -> Target:
+def _reassignment_target(
+    context: Context, partition: PartitionRegistration, replicas: tuple[int, ...]
+) -> Target:
     """Returns the target state of a reassignment. It is compared with all current replicas, including those still
     being added.
     """
@@ -174,7 +176,7 @@ def _cancel(
     incomplete replica.
     """
     change = functools.partial(_change, context, topic, index)
-    target = _cancelled(context, topic.name, index, partition)
+    target = _cancellation_target(context, topic.name, index, partition)
     is_unclean = target.leader_recovery_state == RECOVERING
     if is_unclean and former_isr.members_with_logs(context.image, topic.id, index, partition):
         reject(
@@ -194,13 +196,13 @@ def _cancel(
     return removal + change(after, attrs.evolve(target, isr=chosen))
 
 
-def _cancelled(context: Context, name: str, index: int, partition: PartitionRegistration) -> Target:
+def _cancellation_target(context: Context, name: str, index: int, partition: PartitionRegistration) -> Target:
     if not partition.is_reassigning:
         reject(ErrorCode.no_reassignment_in_progress, "No partition reassignment is in progress.")
     replicas = without(partition.replicas, *partition.adding_replicas)
     isr = without(partition.isr, *partition.adding_replicas)
     reverted = Target(isr=isr, replicas=replicas, removing=(), adding=())
-    may_lead = functools.partial(Electorate(context).admits, partition=partition)
+    may_lead = functools.partial(LeaderEligibility(context).admits, partition=partition)
     if context.keeps_eligible_leaders or not partition.isr:
         complete = (*isr, *without(partition.eligible_leader_replicas, *partition.adding_replicas))
     else:  # a member that has left stays only if it is the last one
@@ -241,17 +243,17 @@ def _change(
         topic_id=topic.id,
         partition_id=index,
         version=context.version_of(PartitionChangeRecord),
-        may_lead=functools.partial(_admits, context, partition, target),
+        may_lead=functools.partial(_may_lead, context, partition, target),
         target=target,
         directory_of=lambda broker_id: default_directory(context.broker(broker_id)),
         min_isr=context.effective_min_isr(topic),
-        served_until=functools.partial(Electorate(context).served_until, partition=partition),
+        served_until=functools.partial(LeaderEligibility(context).served_until, partition=partition),
     )
     return [] if record is None else [record]
 
 
-def _admits(context: Context, partition: PartitionRegistration, target: Target, replica: int) -> bool:
+def _may_lead(context: Context, partition: PartitionRegistration, target: Target, replica: int) -> bool:
     """Whether a replica may lead. A new replica has no directory yet that could be offline."""
     if replica in partition.replicas:
-        return Electorate(context).admits(replica, partition)
+        return LeaderEligibility(context).admits(replica, partition)
     return replica in (target.replicas or ()) and context.is_active(replica)

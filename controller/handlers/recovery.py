@@ -26,7 +26,7 @@ import attrs
 from quorate.controller.handlers import absence, former_isr
 from quorate.controller.handlers.context import Context
 from quorate.controller.handlers.result import ControllerResult
-from quorate.controller.handlers.roll_call import RollCall, called_brokers
+from quorate.controller.handlers.roll_call import RollCall, roll_call_brokers
 from quorate.controller.handlers.scans import partitions_in
 from quorate.metadata.ids import NodeId
 from quorate.metadata.image.cluster import BrokerRegistration
@@ -46,7 +46,7 @@ from quorate.metadata.records import (
 CLOCK_START_MS: Final = 1_767_225_600_000
 """The beginning of 2026, in UTC."""
 
-HELD: Final = (
+KAFKA_BROKERS_BLOCKED: Final = (
     "Apache Kafka's brokers are held back, because the backup was not compared with their disks: outdated metadata "
     "would make them delete messages. Stop the restored controllers, "
     "run `quorate storage set-aside --force` for each, and repeat "
@@ -91,7 +91,7 @@ IDS: Final = Counter(margin=1_000_000, per_second=1_000_000, limit=2**62)
 # --- raising the counters
 
 
-def is_raising(image: MetadataImage) -> bool:
+def has_counters_to_raise(image: MetadataImage) -> bool:
     """Tells whether counters are still to be raised. Until then the controller changes nothing else."""
     return image.recovery_state is not None and not image.recovery_state.is_raised
 
@@ -111,7 +111,7 @@ class CounterRaise:
         """
         state = image.recovery_state
         assert state is not None
-        for broker_id in called_brokers(image):
+        for broker_id in roll_call_brokers(image):
             if state.first_offset <= loaded_offset(broker_id) <= image.offset:
                 self._roll_call.note_answer(broker_id, now_ms)
 
@@ -127,10 +127,10 @@ class CounterRaise:
         state = context.image.recovery_state
         assert state is not None
         if not state.is_decided:
-            exited_ids = [broker_id for broker_id in state.running_brokers if _has_ended(context, broker_id)]
+            exited_ids = [broker_id for broker_id in state.running_brokers if _has_exited(context, broker_id)]
             silent = sorted({*self._roll_call.silent(context.image), *exited_ids})
-            decision = _decide(_with_absent(state, silent), context.wall_ms)
-            return ControllerResult([*decision, *_fenced(context, silent)], None)
+            decision = _choose_counters(_with_absent(state, silent), context.wall_ms)
+            return ControllerResult([*decision, *_fence_records(context, silent)], None)
         row_count = len(context.image.topics.table.pages) * PAGE_ROWS
         if self._checked_rows >= row_count:
             return ControllerResult([attrs.evolve(state, is_raised=True)], None)
@@ -142,7 +142,7 @@ class CounterRaise:
         return ControllerResult(records, None, atomic=False)
 
 
-def _has_ended(context: Context, broker_id: int) -> bool:
+def _has_exited(context: Context, broker_id: int) -> bool:
     """Whether a broker's process is gone. It can answer the roll call, and die while the controller waits for the
     others.
     """
@@ -160,7 +160,7 @@ def _with_absent(state: RecoveryStateRecord, broker_ids: Sequence[int]) -> Recov
     )
 
 
-def _fenced(context: Context, broker_ids: Sequence[int]) -> Iterator[BrokerRegistrationChangeRecord]:
+def _fence_records(context: Context, broker_ids: Sequence[int]) -> Iterator[BrokerRegistrationChangeRecord]:
     """Yields records that fence these brokers. A broker that gets no metadata can still send heartbeats, so its
     session might never expire.
     """
@@ -172,7 +172,7 @@ def _fenced(context: Context, broker_ids: Sequence[int]) -> Iterator[BrokerRegis
             )
 
 
-def _decide(state: RecoveryStateRecord, wall_ms: int) -> list[AnyDataRecord]:
+def _choose_counters(state: RecoveryStateRecord, wall_ms: int) -> list[AnyDataRecord]:
     """Returns the records that set the first epochs and producer id after the recovery."""
     decided = attrs.evolve(
         state,
@@ -262,7 +262,9 @@ def depends_on_inspected_disk(image: MetadataImage, partition: PartitionRegistra
     return complete == (broker_id,) and len(partition.replicas) > 1
 
 
-def would_empty_others(image: MetadataImage, partition: PartitionRegistration, broker_id: int) -> bool:
+def would_truncate_other_replicas(
+    image: MetadataImage, partition: PartitionRegistration, broker_id: int
+) -> bool:
     """Tells whether a replica on a replaced disk must not become the first leader, not even by an unclean election."""
 
     def has_its_disk(other_id: int) -> bool:

@@ -6,7 +6,7 @@ A repeated registration by the same process keeps epoch and flags.
 Another process with the same id is rejected while the first one is alive, and replaces it afterwards. A killed
 and restarted broker need not wait for the end of its session: it has the same directories, and the connection of its
 previous process is closed. The directories alone prove nothing, since they may be copies. It does wait for
-the brokers that stopped responding before it (`_check_order_of_silence`).
+the brokers that stopped responding before it (`_check_session_expiry_order`).
 
 Controllers and brokers share one id space (`shared_ids`). A new broker with a controller's id is rejected. A
 registered broker with data is accepted with a warning: its id is in its directories and in every partition, so the
@@ -90,11 +90,11 @@ def register_broker(
     existing = context.broker(request.broker_id)
     _check_cluster(context, request)
     if recovery.holds_kafka_brokers(context.image) and not _is_lightweight(request):
-        reject(ErrorCode.broker_id_not_registered, recovery.HELD)
-    if reason := absence.refusal_of_registration(context.image, request.broker_id, request.log_dirs):
+        reject(ErrorCode.broker_id_not_registered, recovery.KAFKA_BROKERS_BLOCKED)
+    if reason := absence.registration_rejection_reason(context.image, request.broker_id, request.log_dirs):
         reject(ErrorCode.broker_id_not_registered, reason)
     _check_incarnation(context, request, existing)
-    _check_order_of_silence(context, request, existing)
+    _check_session_expiry_order(context, request, existing)
     warning = _check_controllers(context, request, existing)
     _check_mode(context, request)
     _check_voters(context, request)
@@ -103,7 +103,7 @@ def register_broker(
     _check_features(context, request)
     same_process = existing is not None and existing.incarnation_id == request.incarnation_id
     if same_process:
-        return _registered(request, warning, context, isr.NO_CHANGE)
+        return _write_registration(request, warning, context, isr.NO_CHANGE)
     holds = isr.NO_CHANGE
     if context.image.former_isrs or request.broker_id in context.image.absent_brokers:
         # This comes first, because the registration erases the evidence of an unclean shutdown.
@@ -120,13 +120,13 @@ def _restart(request: BrokerRegistrationRequest, existing: BrokerRegistration | 
 def _register_new_process(
     context: Context, request: BrokerRegistrationRequest, warning: str | None
 ) -> ControllerResult[BrokerRegistrationResponse]:
-    removal = _former_process_removed(context, request, context.broker(request.broker_id))
+    removal = _remove_former_process(context, request, context.broker(request.broker_id))
     if removal is None:
-        return _not_yet(context, request.broker_id)
-    return isr.conclude(context, removal, partial(_registered, request, warning))
+        return _defer_registration(context, request.broker_id)
+    return isr.conclude(context, removal, partial(_write_registration, request, warning))
 
 
-def _registered(
+def _write_registration(
     request: BrokerRegistrationRequest, warning: str | None, context: Context, removal: isr.BrokerChange
 ) -> ControllerResult[BrokerRegistrationResponse]:
     """Writes the registration after the last changes for the former process."""
@@ -165,7 +165,7 @@ def _check_id(node_id: int) -> None:
         reject(ErrorCode.invalid_registration, f"The id {node_id} is negative. Set node.id to 0 or more.")
 
 
-def _former_process_removed(
+def _remove_former_process(
     context: Context, request: BrokerRegistrationRequest, existing: BrokerRegistration | None
 ) -> isr.BrokerChange | None:
     """Returns the partition changes that remove the broker's previous process.
@@ -192,11 +192,11 @@ def _former_process_removed(
     return isr.NO_CHANGE
 
 
-def _not_yet(context: Context, broker_id: int) -> ControllerResult[BrokerRegistrationResponse]:
+def _defer_registration(context: Context, broker_id: int) -> ControllerResult[BrokerRegistrationResponse]:
     """Defers a registration. The controller changes the partitions in slices, and then runs the request again
     (`held_registrations`).
     """
-    fencing = isr.only_fence(context, context.broker(broker_id))
+    fencing = isr.fence_registration_only(context, context.broker(broker_id))
     # A repeated request must not restart the work, or enough of them would keep it from ending.
     is_under_way = not fencing and not context.sessions.are_partitions_done(broker_id)
     response = BrokerRegistrationResponse(error_code=ErrorCode.request_timed_out)
@@ -281,7 +281,7 @@ def _check_incarnation(
     )
 
 
-def _check_order_of_silence(
+def _check_session_expiry_order(
     context: Context, request: BrokerRegistrationRequest, existing: BrokerRegistration | None
 ) -> None:
     """Lets a new process replace an active one only when no other session would expire first.
@@ -295,7 +295,7 @@ def _check_order_of_silence(
         return
     if not existing.is_active or existing.is_lightweight:
         return  # it has left its ISRs already, or it rejoins them by itself
-    other = context.sessions.silent_for_longer(existing.id)
+    other = context.sessions.broker_expiring_before(existing.id)
     if other is not None:
         reject(
             ErrorCode.duplicate_broker_registration,
@@ -382,7 +382,7 @@ def _check_directories(context: Context, request: BrokerRegistrationRequest) -> 
     elif len(set(directories)) != len(directories):
         problem = "Duplicate directory ID in request"
     if problem is None:
-        owner = _owner(context, directories, request.broker_id)
+        owner = _directory_owner(context, directories, request.broker_id)
         if owner is not None:
             problem = f"Broker {owner[0]} is already registered with directory {uuid_to_text(owner[1])}"
     if problem is not None:
@@ -393,7 +393,9 @@ def _check_directories(context: Context, request: BrokerRegistrationRequest) -> 
         )
 
 
-def _owner(context: Context, directories: Iterable[UUID], requester: int) -> tuple[int, UUID] | None:
+def _directory_owner(
+    context: Context, directories: Iterable[UUID], requester: int
+) -> tuple[int, UUID] | None:
     for broker in context.image.cluster.brokers.values():
         if broker.id != requester:
             for directory in directories:

@@ -10,7 +10,7 @@ from uuid import UUID
 
 from quorate.controller.handlers import recovery
 from quorate.controller.handlers.context import Context
-from quorate.controller.handlers.decisions import Decisions, Electorate
+from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
 from quorate.controller.handlers.missing_disks import with_successor
 from quorate.controller.handlers.partition_change import Target, awaits_any_member, without
 from quorate.controller.handlers.result import ControllerResult, Records, reject
@@ -68,8 +68,8 @@ class _Assignment:
     def __init__(self, context: Context, broker: BrokerRegistration) -> None:
         self.changes: list[FlatChange] = []
         self._context = context
-        self._with_data = Decisions(Electorate(context))
-        self._without_data = Decisions(Electorate(context), stopped_uncleanly=(broker.id,))
+        self._with_data = Decisions(LeaderEligibility(context))
+        self._without_data = Decisions(LeaderEligibility(context), stopped_uncleanly=(broker.id,))
         self._broker = broker
         self._seen: set[tuple[UUID, int]] = set()
 
@@ -106,7 +106,9 @@ class _Assignment:
         self._seen.add((topic.id, index))
         is_replaced = self._is_replaced(partition)
         keeps_data = not is_replaced and self._broker.has_online_directory(directory)
-        if is_replaced and recovery.would_empty_others(self._context.image, partition, self._broker.id):
+        if is_replaced and recovery.would_truncate_other_replicas(
+            self._context.image, partition, self._broker.id
+        ):
             # The broker asks again. Meanwhile its empty replica cannot lead, which would empty the others too.
             return ErrorCode.not_leader_or_follower
         target = Target(
@@ -115,7 +117,7 @@ class _Assignment:
             last_known=None if keeps_data or is_replaced else with_successor(self._broker.id, partition),
         )
         decisions = self._with_data if keeps_data else self._without_data
-        change = decisions.decide_alone(topic.key, index, partition, target)
+        change = decisions.decide_for_target(topic.key, index, partition, target)
         if change is not None:
             self.changes.append(change)
         return ErrorCode.none

@@ -10,7 +10,7 @@ to a dead host.
 """
 
 
-def called_brokers(image: MetadataImage) -> tuple[int, ...]:
+def roll_call_brokers(image: MetadataImage) -> tuple[int, ...]:
     """Returns the running brokers that the roll call waits for, or none once the new epochs are chosen."""
     state = image.recovery_state
     return () if state is None or state.is_decided else state.running_brokers
@@ -32,7 +32,7 @@ class RollCall:
             self._ends_ms = now_ms + ROLL_CALL_MS
 
     def silent(self, image: MetadataImage) -> list[int]:
-        return [broker_id for broker_id in called_brokers(image) if broker_id not in self._answered]
+        return [broker_id for broker_id in roll_call_brokers(image) if broker_id not in self._answered]
 
     def is_over(self, image: MetadataImage, now_ms: int) -> bool:
         is_late = self._ends_ms is not None and now_ms >= self._ends_ms

@@ -16,13 +16,13 @@ from quorate.metadata.image.patterns import Pattern, Trait
 from quorate.metadata.image.table import PAGE_ROWS, Table
 
 Slice: TypeAlias = Sequence[int]
-Newest: TypeAlias = Callable[[], MetadataImage]
+ImageSource: TypeAlias = Callable[[], MetadataImage]
 """A function that returns the newest image. A search calls it at each page, so that it keeps no old image alive."""
-Wanted: TypeAlias = Callable[[Pattern, int], bool]
+ReplicaFilter: TypeAlias = Callable[[Pattern, int], bool]
 """A predicate on a row's pattern and the position of a broker in it."""
 _Replica: TypeAlias = tuple[int, Pattern, int]
 """A row, its pattern, and the position of a broker in it."""
-_Found = TypeVar("_Found")
+_Match = TypeVar("_Found")
 
 WORK_PER_SLICE: Final = 20_000
 """A slice ends after this much searching, even if it is empty. The unit is one replica found: about 0.5 µs."""
@@ -32,18 +32,18 @@ _WIDE_PAGE_BYTES: Final = 2_048
 """Searching this many bytes of brokers counts as a further page."""
 
 
-def replicas_on(newest: Newest, broker_id: int, matches: Wanted, size: int) -> Iterator[Slice]:
+def replicas_on(newest: ImageSource, broker_id: int, matches: ReplicaFilter, size: int) -> Iterator[Slice]:
     """Finds the matching rows with a replica on the broker, in slices of at most `size`."""
     pages = (
         ([row for row, pattern, position in replicas if matches(pattern, position)], work)
         for replicas, work in _search(newest, broker_id)
     )
-    return _limited(pages, size)
+    return _into_slices(pages, size)
 
 
 def first_replicas_on(image: MetadataImage, broker_id: int, size: int) -> tuple[Slice, Slice]:
     """Returns the first slice of the rows with a replica on the broker, and those among them that it leads."""
-    replicas = next(_limited(_search(lambda: image, broker_id), size), [])
+    replicas = next(_into_slices(_search(lambda: image, broker_id), size), [])
     rows = [row for row, _, _ in replicas]
     led = [row for row, pattern, position in replicas if position == pattern.leader]
     return rows, led
@@ -56,7 +56,7 @@ class InSyncSearch:
     search. Nothing else depends on the order of the two: without complete notes, `followed` searches for itself.
     """
 
-    def __init__(self, newest: Newest, broker_id: int, size: int) -> None:
+    def __init__(self, newest: ImageSource, broker_id: int, size: int) -> None:
         self._newest = newest
         self._broker_id = broker_id
         self._size = size
@@ -65,7 +65,7 @@ class InSyncSearch:
 
     def led(self) -> Iterator[Slice]:
         """Yields the rows that the broker leads."""
-        return _limited(self._led_by_page(), self._size)
+        return _into_slices(self._led_by_page(), self._size)
 
     def followed(self) -> Iterator[Slice]:
         """Yields the rows that have the broker in their ISR, and another leader or none."""
@@ -96,7 +96,7 @@ def partitions_with(trait: Trait, image: MetadataImage, size: int) -> Iterator[S
     table = image.topics.table
     if table.count(trait) == 0:
         return iter(())
-    return _limited(_with_trait_by_page(table, trait), size)
+    return _into_slices(_with_trait_by_page(table, trait), size)
 
 
 def partitions_in(
@@ -117,7 +117,7 @@ def in_slices(rows: Sequence[int], size: int) -> Iterator[Slice]:
         yield rows[begin : begin + size]
 
 
-def _search(newest: Newest, broker_id: int) -> Iterator[tuple[list[_Replica], int]]:
+def _search(newest: ImageSource, broker_id: int) -> Iterator[tuple[list[_Replica], int]]:
     """Yields the broker's replicas in each page, with the work of finding them."""
     page_number = 0
     while page_number < len(newest().topics.table.pages):
@@ -142,12 +142,12 @@ def _with_trait_by_page(table: Table, trait: Trait) -> Iterator[tuple[list[int],
         yield rows, work
 
 
-def _limited(pages: Iterable[tuple[list[_Found], int]], size: int) -> Iterator[list[_Found]]:
+def _into_slices(pages: Iterable[tuple[list[_Match], int]], size: int) -> Iterator[list[_Match]]:
     """Regroups each page's matches, which come with the cost of finding them, into slices.
 
     A slice ends when it has `size` entries, or after `WORK_PER_SLICE`. It reads no page before it needs it.
     """
-    pending: list[_Found] = []
+    pending: list[_Match] = []
     work = 0
     for matches, page_work in pages:
         pending += matches

@@ -62,7 +62,7 @@ def create_delegation_token(
         issue_timestamp=context.wall_ms,
         max_timestamp=min(
             context.wall_ms
-            + _shorter(context.config.delegation_token_max_lifetime_ms, request.max_lifetime_ms),
+            + _capped_period_ms(context.config.delegation_token_max_lifetime_ms, request.max_lifetime_ms),
             _LAST_MS,
         ),
         expiration_timestamp=0,
@@ -95,10 +95,10 @@ def renew_delegation_token(
         RequestRejected: DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, DELEGATION_TOKEN_AUTH_DISABLED,
             DELEGATION_TOKEN_NOT_FOUND, DELEGATION_TOKEN_EXPIRED, DELEGATION_TOKEN_OWNER_MISMATCH.
     """
-    token_id, token = _found(context, request.hmac)
+    token_id, token = _find_token(context, request.hmac)
     _check_not_expired(context, token)
     _check_may_change(context, token)
-    period_ms = _shorter(context.config.delegation_token_expiry_time_ms, request.renew_period_ms)
+    period_ms = _capped_period_ms(context.config.delegation_token_expiry_time_ms, request.renew_period_ms)
     renewed = _with_expiry(token, context.wall_ms + period_ms)
     return ControllerResult(
         [_record(token_id, renewed)],
@@ -114,7 +114,7 @@ def expire_delegation_token(
     Raises:
         RequestRejected: as for `renew_delegation_token`.
     """
-    token_id, token = _found(context, request.hmac)
+    token_id, token = _find_token(context, request.hmac)
     _check_may_change(context, token)
     if request.expiry_time_period_ms < 0:
         return ControllerResult(
@@ -183,7 +183,7 @@ def _owner(context: Context, request: CreateDelegationTokenRequest) -> str:
         return context.principal
     if not request.owner_principal_type:
         reject(ErrorCode.invalid_principal_type, "The owner's principal type is missing. Use the type User.")
-    return _joined(request.owner_principal_type, request.owner_principal_name)
+    return _join_principal(request.owner_principal_type, request.owner_principal_name)
 
 
 def _renewers(request: CreateDelegationTokenRequest) -> tuple[str, ...]:
@@ -198,10 +198,12 @@ def _renewers(request: CreateDelegationTokenRequest) -> tuple[str, ...]:
             ErrorCode.invalid_request,
             f"A token can have at most {MAX_RENEWERS} renewers, not {len(request.renewers)}.",
         )
-    return tuple(_joined(renewer.principal_type, renewer.principal_name) for renewer in request.renewers)
+    return tuple(
+        _join_principal(renewer.principal_type, renewer.principal_name) for renewer in request.renewers
+    )
 
 
-def _joined(kind: str, name: str) -> str:
+def _join_principal(kind: str, name: str) -> str:
     return _checked_length(f"{kind}:{name}")
 
 
@@ -211,7 +213,7 @@ def _checked_length(principal: str) -> str:
     return principal
 
 
-def _found(context: Context, given_hmac: bytes) -> tuple[str, DelegationToken]:
+def _find_token(context: Context, given_hmac: bytes) -> tuple[str, DelegationToken]:
     """The token with this HMAC."""
     check_token_request_allowed(context.principal, by_token=context.by_token)
     token_id = context.image.tokens.id_of(given_hmac, _secret(context))
@@ -233,7 +235,7 @@ def _check_may_change(context: Context, token: DelegationToken) -> None:
         )
 
 
-def _shorter(allowed_ms: int, requested_ms: int) -> int:
+def _capped_period_ms(allowed_ms: int, requested_ms: int) -> int:
     return min(allowed_ms, requested_ms) if requested_ms > 0 else allowed_ms
 
 

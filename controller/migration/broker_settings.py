@@ -42,9 +42,9 @@ def settings_issues(
     """
     brokers = _brokers(reading, files or {})
     if not controllers:
-        return list(_needed(brokers))
+        return list(_needed_settings_issues(brokers))
     has_acls = any(batch.records for batch in reading.batches if batch.category is Category.ACLS)
-    issues = [*_unchecked(reading, brokers, controllers), *_different_chroots(controllers)]
+    issues = [*_unchecked_settings_issues(reading, brokers, controllers), *_different_chroots(controllers)]
     for controller in filter(None, controllers.values()):
         findings = settings_findings(controller, brokers, Handover.MIGRATION, accepted)
         if has_acls and all(node.values[keys.AUTHORIZER] == "" for node in (controller, *brokers)):
@@ -73,7 +73,7 @@ def _brokers(reading: Reading, files: Mapping[int, Texts]) -> list[ComparedSetti
     ]
 
 
-def _needed(brokers: Collection[ComparedSettings]) -> Iterator[Finding]:
+def _needed_settings_issues(brokers: Collection[ComparedSettings]) -> Iterator[Finding]:
     """Warns about the broker settings that the controllers will need."""
     needed = set()
     for broker in brokers:
@@ -89,7 +89,7 @@ def _needed(brokers: Collection[ComparedSettings]) -> Iterator[Finding]:
         )
 
 
-def _unchecked(
+def _unchecked_settings_issues(
     reading: Reading,
     brokers: Collection[ComparedSettings],
     controllers: Mapping[int, ComparedSettings | None],

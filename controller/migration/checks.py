@@ -120,8 +120,8 @@ _BY_DIFFERENCES: Final[tuple[tuple[int, str, Category, tuple[str, ...]], ...]] =
 class _Checks:
     tree: Tree
     image: MetadataImage
-    left: Model
-    right: Model
+    zookeeper_side: Model
+    log_side: Model
     differences: Sequence[Difference]
     facts: Facts
     just_copied: bool
@@ -144,19 +144,23 @@ class _Checks:
             and not d.expected
             and (d.field in fields if d.kind is Kind.DIFFERENT else "" in fields)
         ]
-        return _checked(number, about, mismatches, f"{len(self.left.rows[category]):,} compared")
+        return _check_result(
+            number, about, mismatches, f"{len(self.zookeeper_side.rows[category]):,} compared"
+        )
 
-    def _where(self, number: int, about: str, category: Category, of: str, without: str = "") -> Check:
+    def _check_by_prefix(
+        self, number: int, about: str, category: Category, of: str, without: str = ""
+    ) -> Check:
         """Checks only rows whose key begins with `of`."""
 
-        def mine(key: str) -> bool:
+        def is_selected(key: str) -> bool:
             return key.startswith(of) and not (without and without in key)
 
         mismatches = [
-            d for d in self.differences if d.category is category and not d.expected and mine(d.key)
+            d for d in self.differences if d.category is category and not d.expected and is_selected(d.key)
         ]
-        count = sum(mine(key) for key in self.left.rows[category])
-        return _checked(number, about, mismatches, f"{count:,} compared")
+        count = sum(is_selected(key) for key in self.zookeeper_side.rows[category])
+        return _check_result(number, about, mismatches, f"{count:,} compared")
 
     def _epochs_and_defaults(self) -> Iterator[Check]:
         about = "partition epochs are the versions of the states' znodes"
@@ -164,21 +168,23 @@ class _Checks:
             yield self._by_differences(11, about, Category.PARTITIONS, ("partition epoch",))
         else:
             yield _not_checked(11, about, "this holds only right after the copy")
-        count = len(self.left.defaulted)
-        detail = f"{count:,}: {', '.join(self.left.defaulted[:10])}" if count else "none"
+        count = len(self.zookeeper_side.defaulted)
+        detail = f"{count:,}: {', '.join(self.zookeeper_side.defaulted[:10])}" if count else "none"
         yield Check(number=12, about="partitions without a state", outcome=Outcome.PASSED, words=detail)
-        orphans = sorted({key.split(" ")[0] for key in self.left.not_copied[Category.TOPIC_CONFIGS]})
+        orphans = sorted(
+            {key.split(" ")[0] for key in self.zookeeper_side.not_copied[Category.TOPIC_CONFIGS]}
+        )
         detail = f"{len(orphans):,}: {', '.join(orphans[:10])}" if orphans else "none"
         yield Check(number=14, about="configs without a topic", outcome=Outcome.PASSED, words=detail)
 
     def _configs(self) -> Iterator[Check]:
         category = Category.BROKER_CONFIGS
         default = f"broker {DEFAULT} "
-        yield self._where(15, "configs of brokers", category, "broker ", without=DEFAULT)
-        yield self._where(16, "the default configs of all brokers", category, default)
+        yield self._check_by_prefix(15, "configs of brokers", category, "broker ", without=DEFAULT)
+        yield self._check_by_prefix(16, "the default configs of all brokers", category, default)
         hidden = {
             key
-            for model in (self.left, self.right)
+            for model in (self.zookeeper_side, self.log_side)
             for key, row in model.rows[category].items()
             if str(row.fields.get("value", "")).startswith("hidden:")
         }
@@ -187,19 +193,21 @@ class _Checks:
             for d in self.differences
             if d.category is category and not d.expected and (d.key in hidden or d.kind is Kind.UNREADABLE)
         ]
-        yield _checked(17, "passwords of brokers, in clear text", mismatches, f"{len(hidden):,} compared")
+        yield _check_result(
+            17, "passwords of brokers, in clear text", mismatches, f"{len(hidden):,} compared"
+        )
 
     def _quotas(self) -> Iterator[Check]:
         category = Category.QUOTAS
-        yield self._where(18, "quotas of users", category, "user ")
-        yield self._where(19, "quotas of clients", category, "client-id ", without=" user ")
+        yield self._check_by_prefix(18, "quotas of users", category, "user ")
+        yield self._check_by_prefix(19, "quotas of clients", category, "client-id ", without=" user ")
         pairs = [
             d for d in self.differences if d.category is category and not d.expected and " user " in d.key
         ]
-        count = sum(" user " in key for key in self.left.rows[category])
-        yield _checked(20, "quotas of users' clients", pairs, f"{count:,} compared")
-        yield self._where(21, "quotas of IPs", category, "ip ")
-        in_zookeeper, in_log = _shapes(self.left), _shapes(self.right)
+        count = sum(" user " in key for key in self.zookeeper_side.rows[category])
+        yield _check_result(20, "quotas of users' clients", pairs, f"{count:,} compared")
+        yield self._check_by_prefix(21, "quotas of IPs", category, "ip ")
+        in_zookeeper, in_log = _count_user_kinds(self.zookeeper_side), _count_user_kinds(self.log_side)
         detail = ", ".join(f"{in_log[shape]:,} with {shape}" for shape in sorted(in_log)) or "none"
         outcome = (
             Outcome.PASSED
@@ -212,7 +220,7 @@ class _Checks:
     def _producer_ids(self) -> Check:
         about = "the next producer id is above all that were given"
         zookeeper_row, log_row = (
-            m.rows[Category.PRODUCER_IDS].get("producer ids") for m in (self.left, self.right)
+            m.rows[Category.PRODUCER_IDS].get("producer ids") for m in (self.zookeeper_side, self.log_side)
         )
         if zookeeper_row is None:
             return Check(number=24, about=about, outcome=Outcome.PASSED, words="none was allocated")
@@ -279,7 +287,7 @@ class _Checks:
             number=28,
             about=about,
             outcome=_outcome(not mismatches and not missing),
-            words=_first(mismatches) if mismatches else detail,
+            words=_describe_mismatches(mismatches) if mismatches else detail,
         )
         yield self._protocols()
 
@@ -304,7 +312,7 @@ class _Checks:
         if self.facts.record_counts is None:
             yield _not_checked(29, about, "the log's records are unknown")
         else:
-            expected = _record_counts(self.left)
+            expected = _record_counts(self.zookeeper_side)
             actual = {kind: count for kind, count in self.facts.record_counts.items() if count}
             detail = ", ".join(
                 f"{actual.get(k, 0):,} of {expected.get(k, 0):,} {k}" for k in sorted({*expected, *actual})
@@ -340,7 +348,7 @@ def _record_counts(model: Model) -> dict[str, int]:
     return {kind: count for kind, count in counts.items() if count}
 
 
-def _shapes(model: Model) -> Counter[str]:
+def _count_user_kinds(model: Model) -> Counter[str]:
     """The number of users by what they have: credentials, quotas, quotas of clients, and combinations."""
     by_user: dict[str, set[str]] = {}
     for key in model.rows[Category.CREDENTIALS]:
@@ -354,16 +362,16 @@ def _shapes(model: Model) -> Counter[str]:
     return Counter(" and ".join(sorted(shape)) for shape in by_user.values())
 
 
-def _checked(number: int, about: str, mismatches: Sequence[Difference], detail: str) -> Check:
+def _check_result(number: int, about: str, mismatches: Sequence[Difference], detail: str) -> Check:
     return Check(
         number=number,
         about=about,
         outcome=_outcome(not mismatches),
-        words=_first(mismatches) if mismatches else detail,
+        words=_describe_mismatches(mismatches) if mismatches else detail,
     )
 
 
-def _first(mismatches: Sequence[Difference]) -> str:
+def _describe_mismatches(mismatches: Sequence[Difference]) -> str:
     return f"at {mismatches[0].key}" + (f", and {len(mismatches) - 1:,} more" if len(mismatches) > 1 else "")
 
 

@@ -83,7 +83,7 @@ class MachineAccess:
     def __init__(self, machine: ControllerMachine, node_id: NodeId) -> None:
         self.node_id: Final = node_id
         self._machine = machine
-        self._news = trio.Event()
+        self._change_event = trio.Event()
 
     @property
     def epoch(self) -> Epoch | None:
@@ -98,7 +98,7 @@ class MachineAccess:
         return self._machine.node.voters.last.ids
 
     def notify(self) -> None:
-        event, self._news = self._news, trio.Event()
+        event, self._change_event = self._change_event, trio.Event()
         event.set()
 
     async def write(
@@ -120,7 +120,7 @@ class MachineAccess:
             raise waiter.rejection
 
     async def changed(self) -> None:
-        await self._news.wait()
+        await self._change_event.wait()
 
     def resign(self, epoch: Epoch, why: str) -> None:
         self._machine.node.resign(epoch, why)

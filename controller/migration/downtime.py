@@ -10,11 +10,11 @@ from typing import Final
 
 import attrs
 
-_READINGS_OF_A_COPY: Final = 1
-_DECODINGS_OF_A_COPY: Final = 3
+_READS_PER_COPY: Final = 1
+_DECODES_PER_COPY: Final = 3
 """Writing the records to the log, on leader and followers, takes as long as decoding the znodes this many times."""
-_READINGS_OF_A_ROLLBACK: Final = 4
-_DECODINGS_OF_A_ROLLBACK: Final = 7
+_READS_PER_ROLLBACK: Final = 4
+_DECODES_PER_ROLLBACK: Final = 7
 """Three decodings and two comparisons. Measured with 29,000 znodes and three controllers."""
 _COMMIT_S: Final = 0.01
 """Assumed: the time to commit a batch."""
@@ -47,8 +47,8 @@ def estimate_downtime(measured: Measurement) -> Downtime:
     """Estimates how long `migrate run` and `migrate rollback` block metadata writes."""
     reading_s = measured.znodes * _READ_S if measured.reading_s is None else measured.reading_s
     return Downtime(
-        copy_s=_READINGS_OF_A_COPY * reading_s
-        + _DECODINGS_OF_A_COPY * measured.decoding_s
+        copy_s=_READS_PER_COPY * reading_s
+        + _DECODES_PER_COPY * measured.decoding_s
         + _COMMIT_S * measured.batches,
-        rollback_s=_READINGS_OF_A_ROLLBACK * reading_s + _DECODINGS_OF_A_ROLLBACK * measured.decoding_s,
+        rollback_s=_READS_PER_ROLLBACK * reading_s + _DECODES_PER_ROLLBACK * measured.decoding_s,
     )

@@ -19,7 +19,7 @@ from typing import Any, Final, NoReturn
 import structlog
 import trio
 
-from quorate.controller.handlers.migration_guard import FLAG_WITHOUT_EFFECT
+from quorate.controller.handlers.migration_guard import INEFFECTIVE_FLAG_WARNING
 from quorate.controller.migration import operations, readiness
 from quorate.controller.migration.claim import Claim, ClaimFailed, FenceLost, Owner, claim, read_claim
 from quorate.controller.migration.controller_access import ControllerAccess, wait_for_change
@@ -50,13 +50,13 @@ _S = DriverState
 
 _POLL_INTERVAL_S: Final = 1.0
 """The interval for polling ZooKeeper where no watch is set."""
-_EXPECTED: Final = (ZooKeeperError, ClaimFailed, FenceLost, StepBlocked, RequestRejected)
+_EXPECTED_ERRORS: Final = (ZooKeeperError, ClaimFailed, FenceLost, StepBlocked, RequestRejected)
 _FIRST_PAUSE_S: Final = 0.1
 _LONGEST_PAUSE_S: Final = 5.0
-_LONG_PAUSE_S: Final = 60.0
+_FINALIZED_PAUSE_S: Final = 60.0
 """The backoff after the migration is finalized, when ZooKeeper may be stopped permanently."""
 _CLAIM_CHECK_S: Final = 5.0
-_CLAIMS: Final = 5
+_MAX_CLAIM_ATTEMPTS: Final = 5
 """How often a claim is retried that fails because a znode changed."""
 _FINALIZE_EXPIRY_MS: Final = 30_000
 """A request to finalize expires if it is not repeated for so long."""
@@ -91,7 +91,7 @@ class MigrationDriver:
         self._wall_ms = wall_ms
         self._written = MetadataImage.EMPTY
         self._finalizing: FinalizeRequest | None = None
-        self._moved = trio.Event()
+        self._state_changed = trio.Event()
         self._brokers: Final = LiveBrokers(self.status, now_ms)
         self._reconciler: Final = Reconciler(
             status=self.status, settings=settings, now_ms=now_ms, wall_ms=wall_ms
@@ -116,12 +116,12 @@ class MigrationDriver:
         """
         image = self._controller.image
         if self.status.state is not _S.CLAIM_LOST:  # without the claim a rollback writes nothing
-            await self._reconciler.require_fitting(self._written, image)
+            await self._reconciler.require_znodes_fit(self._written, image)
 
     async def order_applied(self) -> None:
         """Returns when the driver's state matches the current order."""
         while not self.status.matches(order_of(self._controller.image)):
-            await self._moved.wait()
+            await self._state_changed.wait()
 
     # ---- active and inactive -------------------------------------------------------------------------
 
@@ -154,8 +154,8 @@ class MigrationDriver:
         while not self._controller.image.features.levels:
             await self._controller.changed()
         if self._controller.image.migration is MigrationState.NONE:
-            _log.warning(FLAG_WITHOUT_EFFECT)
-            self._move(_S.INACTIVE, FLAG_WITHOUT_EFFECT)
+            _log.warning(INEFFECTIVE_FLAG_WARNING)
+            self._move(_S.INACTIVE, INEFFECTIVE_FLAG_WARNING)
             await trio.sleep_forever()
         self.status.is_active = True
         while True:
@@ -168,23 +168,23 @@ class MigrationDriver:
                 self._failed(error)
                 is_refused = isinstance(error, CannotConnect) and error.kind is not Kind.NO_ANSWER
                 pause = _LONGEST_PAUSE_S if is_refused else _POLL_INTERVAL_S  # a refusal comes at once
-                await trio.sleep(_LONG_PAUSE_S if self._is_finalized() else pause)
+                await trio.sleep(_FINALIZED_PAUSE_S if self._is_finalized() else pause)
 
     async def _keep_driving(self, epoch: Epoch, zk: ZooKeeper) -> NoReturn:
         pause = _FIRST_PAUSE_S
         while True:
             try:
                 await self._drive(epoch, zk)
-            except _EXPECTED as error:
+            except _EXPECTED_ERRORS as error:
                 self._failed(error)
-            await trio.sleep(_LONG_PAUSE_S if self._is_finalized() else pause)
+            await trio.sleep(_FINALIZED_PAUSE_S if self._is_finalized() else pause)
             pause = min(_LONGEST_PAUSE_S, pause * 2)
 
     def _is_finalized(self) -> bool:
         return self._controller.image.migration is MigrationState.POST_MIGRATION
 
     def _failed(self, error: Exception) -> None:
-        if not isinstance(error, (CannotConnect, *_EXPECTED)):
+        if not isinstance(error, (CannotConnect, *_EXPECTED_ERRORS)):
             survive("migrating", error)
         path = error.path if isinstance(error, ZooKeeperError) else ""
         self.status.failed(str(error) or type(error).__name__, path, self._wall_ms())
@@ -248,7 +248,7 @@ class MigrationDriver:
             await self._read_ownership(zk)
             live = await self._brokers.read(zk, image)
             if order is MigrationOrder.RUN and self.has_kafka_brokers():
-                await self._withdraw(epoch)
+                await self._withdraw_order(epoch)
                 continue
             forced = image.migration_order is not None and image.migration_order.forced
             missing = readiness.missing_controllers(image, self._controller.voters)
@@ -284,10 +284,10 @@ class MigrationDriver:
             return False
         if self.status.state is _S.CHECK_TREE:
             self._move(_S.WAIT_FOR_CONTROLLER_QUORUM, "metadata in ZooKeeper cannot be copied")
-        await self._withdraw(epoch)
+        await self._withdraw_order(epoch)
         return True
 
-    async def _withdraw(self, epoch: Epoch) -> None:
+    async def _withdraw_order(self, epoch: Epoch) -> None:
         _log.error("the migration is blocked", first=self.document()["blockers"][0])
         current = self._controller.image.migration_order
         attempt = ZERO_UUID if current is None else current.attempt
@@ -315,7 +315,7 @@ class MigrationDriver:
         logged = LoggedClaims.of(self._controller.image, self._controller.voters)
         current = self._controller.image.migration_order
         assert current is not None
-        for _ in range(_CLAIMS):
+        for _ in range(_MAX_CLAIM_ATTEMPTS):
             znodes, ownership = await self._read_ownership(zk, logged)
             if not ownership.may_claim:
                 return None
@@ -327,7 +327,7 @@ class MigrationDriver:
                 return await self._claim(epoch, zk, znodes, ownership, above)
             except ClaimFailed as rejection:  # nothing was written; perhaps a broker became the controller
                 self.status.failed(str(rejection), paths.CONTROLLER, self._wall_ms())
-        raise StepBlocked(f"{_CLAIMS} claims in a row failed because ZooKeeper changed")
+        raise StepBlocked(f"{_MAX_CLAIM_ATTEMPTS} claims in a row failed because ZooKeeper changed")
 
     async def _claim_again(self, epoch: Epoch, zk: ZooKeeper) -> Claim:
         """Renews the quorum's claim. If that was lost, waits for an order and writes nothing to ZooKeeper."""
@@ -386,7 +386,7 @@ class MigrationDriver:
                 await self._controller.write(epoch, "copy from ZooKeeper", operations.copy(records))
                 batches += 1
                 counts.update(type(record).__name__ for record in records)
-                self._count(gathered)
+                self._record_progress(gathered)
             await zk_claim.require()
             await self._controller.write(
                 epoch, "end the copy", operations.end_copy(order.attempt), changes_partitions=True
@@ -410,7 +410,7 @@ class MigrationDriver:
         await zk_claim.advance(image.offset, image.provenance.epoch)
         return tree
 
-    def _count(self, batches: Iterable[Batch]) -> None:
+    def _record_progress(self, batches: Iterable[Batch]) -> None:
         for batch in batches:
             progress = self.status.begin(batch.category.value, 0, self._now_ms())
             progress.done += len(batch.records)
@@ -426,7 +426,7 @@ class MigrationDriver:
         image = self._controller.image
         self.status.fall_behind(self._wall_ms())
         self._reconciler.require_few_deletions(tree, image)
-        await self._write_all(zk_claim, await self._reconciler.differing(tree, image, zk_claim.epoch))
+        await self._write_all(zk_claim, await self._reconciler.sync_writes(tree, image, zk_claim.epoch))
         await self._mark_in_sync(zk_claim, image)
 
     async def _dual_write(self, epoch: Epoch, zk: ZooKeeper, zk_claim: Claim) -> None:
@@ -547,7 +547,7 @@ class MigrationDriver:
             except RequestRejected as rejection:
                 obstacles.append(str(rejection.message))
             else:
-                await zk_claim.finish(_reason(image))
+                await zk_claim.finish(_finalized_text(image))
                 await self._stay_in(_S.FINISHED, _FINISHED)
         self._finalizing = None
         request.reject("; ".join(obstacles))
@@ -564,7 +564,7 @@ class MigrationDriver:
                 znodes,
                 self._wall_ms(),
                 is_signed=True,
-                finished=_reason(self._controller.image),
+                finished=_finalized_text(self._controller.image),
             )
         await self._stay_in(_S.FINISHED, _FINISHED)
 
@@ -576,7 +576,7 @@ class MigrationDriver:
         image = self._controller.image
         tree, reading = await self._read(zk)
         self._reconciler.require_few_deletions(tree, image)
-        changes = await self._reconciler.differing(tree, image, zk_claim.epoch)
+        changes = await self._reconciler.sync_writes(tree, image, zk_claim.epoch)
         await self._write_all(zk_claim, changes)
         if not await self._reconciler.are_equal(zk, image, None if changes else tree):
             raise StepBlocked("ZooKeeper differs from the log; the claim is kept until they are equal")
@@ -637,7 +637,7 @@ class MigrationDriver:
     ) -> None:
         current = self._controller.image.migration_order
         operator = "" if current is None else current.operator  # this order results from the operator's
-        operation = operations.give_order(order, attempt, operator=operator, expected=expected)
+        operation = operations.write_order(order, attempt, operator=operator, expected=expected)
         await self._controller.write(epoch, f"migration order {order.name}", operation)
 
     def _owner(self, epoch: Epoch) -> Owner:
@@ -652,9 +652,9 @@ class MigrationDriver:
     def _move(self, to: DriverState, why: str, waiting_for: Iterable[str] = ()) -> None:
         if self.status.move(to, why, self._wall_ms(), waiting_for):
             _log.info("migration", state=to.value, why=why)
-            event, self._moved = self._moved, trio.Event()
+            event, self._state_changed = self._state_changed, trio.Event()
             event.set()
 
 
-def _reason(image: MetadataImage) -> str:
+def _finalized_text(image: MetadataImage) -> str:
     return f"finished at offset {image.offset}; the quorum is the controller"

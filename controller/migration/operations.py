@@ -34,12 +34,12 @@ from quorate.metadata.zookeeper.kafka_znodes.reading import Batch
 
 Operation = Callable[[Context], ControllerResult[None]]
 
-_NOTHING_YET = MigrationOrder.WAIT
+_INITIAL_ORDER = MigrationOrder.WAIT
 
 
 def order_of(image: MetadataImage) -> MigrationOrder:
     """Returns the current migration order, which is the last decision in the log to wait, run or roll back."""
-    return _NOTHING_YET if image.migration_order is None else MigrationOrder(image.migration_order.order)
+    return _INITIAL_ORDER if image.migration_order is None else MigrationOrder(image.migration_order.order)
 
 
 def gathered(batches: Iterable[Batch], records: int) -> Iterator[list[Batch]]:
@@ -70,7 +70,7 @@ def try_copy(batches: Iterable[Batch], image: MetadataImage) -> tuple[MetadataIm
             message = f"The znode contradicts other metadata: {error}"
             blockers.append(_blocker(batch, "contradiction", batch.path, message))
         except (MalformedRecord, RequestRejected) as error:
-            path, subject = _without_form(batch)
+            path, subject = _find_unencodable(batch)
             blockers.append(
                 _blocker(batch, "malformed-record", path, f"The log cannot store {subject}: {error}")
             )
@@ -96,7 +96,7 @@ def _blocker(batch: Batch, code: str, path: str, message: str) -> Finding:
     )
 
 
-def _without_form(batch: Batch) -> tuple[str, str]:
+def _find_unencodable(batch: Batch) -> tuple[str, str]:
     """The znode and key of the first record that cannot be encoded: a batch may have records of several znodes."""
     for record in batch.records:
         if not isinstance(record, ConfigRecord):
@@ -188,7 +188,7 @@ def finish() -> Operation:
     return run
 
 
-def give_order(
+def write_order(
     order: MigrationOrder,
     attempt: uuid.UUID,
     *,

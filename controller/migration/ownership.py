@@ -240,13 +240,13 @@ def ownership_of(znodes: ClaimZnodes, logged: LoggedClaims = LoggedClaims()) -> 
                 standing=OwnershipState.FREE, words="No quorum has claimed the cluster", name=name
             )
         description = "This quorum's claim was removed from ZooKeeper"
-        cost = _OF_RECLAIMING if logged.is_copied else ""
+        cost = _RECLAIM_COST if logged.is_copied else ""
         return Ownership(standing=OwnershipState.GONE, words=description, cost=cost, name=name)
-    state = _of_another(znodes)
+    state = _foreign_claim_state(znodes)
     return Ownership(
         standing=state,
         words=_describe_claim(znodes, state),
-        cost=_OF_RECLAIMING if logged.is_copied else _cost(znodes, state),
+        cost=_RECLAIM_COST if logged.is_copied else _cost(znodes, state),
         name=name,
         path=paths.CONTROLLER if state is OwnershipState.HALF_DONE else paths.MIGRATION,
     )
@@ -266,7 +266,7 @@ def _was_not_signed_yet(znodes: ClaimZnodes, logged: LoggedClaims) -> bool:
     )
 
 
-def _of_another(znodes: ClaimZnodes) -> OwnershipState:
+def _foreign_claim_state(znodes: ClaimZnodes) -> OwnershipState:
     if znodes.finished is not None:
         return OwnershipState.FINISHED
     if not znodes.is_copied:
@@ -298,7 +298,7 @@ def _describe_claim(znodes: ClaimZnodes, state: OwnershipState) -> str:
             return f"{copied}; {holder_name} holds /controller"
 
 
-_OF_RECLAIMING: Final = (
+_RECLAIM_COST: Final = (
     "The claim makes ZooKeeper equal to this quorum's log: changes that others wrote there are lost."
 )
 

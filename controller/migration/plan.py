@@ -31,11 +31,11 @@ from quorate.metadata.zookeeper.kafka_znodes.reconcile import reconcile
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, Entropy
 from quorate.metadata.zookeeper.znodes import Tree
 
-AROUND_THE_COPY: Final = 3
+COPY_OVERHEAD_RECORDS: Final = 3
 """The records that begin and end the transaction, and the ZkMigrationState record."""
 _WRITE_S: Final = 0.005
 """Assumed: the time of a ZooKeeper write."""
-_SHOWN: Final = 20
+_MAX_PATHS_SHOWN: Final = 20
 
 
 @attrs.frozen(kw_only=True)
@@ -106,7 +106,7 @@ class Plan:
 
     @property
     def total(self) -> int:
-        """The number of records in the copy, without those of `AROUND_THE_COPY`."""
+        """The number of records in the copy, without those of `COPY_OVERHEAD_RECORDS`."""
         return sum(self.records.values())
 
     @property
@@ -171,13 +171,13 @@ class Plan:
             },
             "records": dict(self.records),
             "total_records": self.total,
-            "records_with_transaction": self.total + AROUND_THE_COPY,
+            "records_with_transaction": self.total + COPY_OVERHEAD_RECORDS,
             "batches": self.batches,
             "pending_deletions": list(self.reading.pending_deletions),
             "partitions_without_state": [f"{topic}-{index}" for topic, index in self.reading.defaulted],
             "first_sync": {
                 "writes": {category.value: count for category, count in self.sync_writes.items()},
-                "removes": list(self.sync_removes[:_SHOWN]),
+                "removes": list(self.sync_removes[:_MAX_PATHS_SHOWN]),
                 "removed": len(self.sync_removes),
             },
             "estimated_seconds": {
@@ -248,10 +248,10 @@ def plan(tree: Tree, options: PlanOptions) -> Plan:
 def planned(tree: Tree, reading: Reading, options: PlanOptions) -> Plan:
     """Simulates the migration of a tree that is already decoded."""
     image, uncopyable = try_copy(reading.batches, MetadataImage.EMPTY)
-    writes = list(reconcile(tree, image, _comparing(reading, options)))
+    writes = list(reconcile(tree, image, _write_options(reading, options)))
     logged = LoggedClaims() if options.replaces is None else LoggedClaims(own=frozenset({options.replaces}))
     claim = ownership_of(ClaimZnodes.of(tree), logged)
-    issues = (*reading.issues, *uncopyable, *claim.issues, *_more_issues(tree, reading, options))
+    issues = (*reading.issues, *uncopyable, *claim.issues, *_migration_issues(tree, reading, options))
     return Plan(
         reading=reading,
         znodes=sum(not path.startswith(f"{paths.CONSUMERS}/") for path in tree),
@@ -265,7 +265,7 @@ def planned(tree: Tree, reading: Reading, options: PlanOptions) -> Plan:
     )
 
 
-def _comparing(reading: Reading, options: PlanOptions) -> WriteOptions:
+def _write_options(reading: Reading, options: PlanOptions) -> WriteOptions:
     return WriteOptions(
         controller_epoch=max(reading.controller_epoch or 0, reading.highest_controller_epoch) + 1,
         secret=options.reading.secrets[0] if options.reading.secrets else None,
@@ -274,7 +274,7 @@ def _comparing(reading: Reading, options: PlanOptions) -> WriteOptions:
     )
 
 
-def _more_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator[Finding]:
+def _migration_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator[Finding]:
     """Issues that matter only for a migration."""
     shared_ids = sorted({*reading.brokers, *reading.assigned}.intersection(options.controller_ids))
     for broker_id in shared_ids:
@@ -293,11 +293,11 @@ def _more_issues(tree: Tree, reading: Reading, options: PlanOptions) -> Iterator
         yield _issue(
             Severity.WARNING, Category.BROKERS, "generated-ids", paths.BROKER_SEQUENCE, message, remedy
         )
-    yield from _epochs(reading, options)
+    yield from _epoch_issues(reading, options)
     yield from _unknown_keys(reading)
 
 
-def _epochs(reading: Reading, options: PlanOptions) -> Iterator[Finding]:
+def _epoch_issues(reading: Reading, options: PlanOptions) -> Iterator[Finding]:
     epoch = reading.controller_epoch
     if epoch is not None and options.quorum_epoch is not None and options.quorum_epoch >= epoch:
         message = (

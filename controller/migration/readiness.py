@@ -14,11 +14,11 @@ from quorate.metadata.zookeeper.kafka_znodes.nodes import decode_broker
 from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 from quorate.metadata.zookeeper.znodes import Tree, Znode
 
-_BEFORE_THE_COPY: Final = (
+_REMEDY_BEFORE_COPY: Final = (
     "Stop the cluster, and move it with `quorate migrate offline` (docs/offline-migration.md). Or migrate to Kafka's "
     "own controllers first, then use `quorate storage import-kraft` (docs/kafka-brokers.md)"
 )
-_AFTER_THE_COPY: Final = "Restart the broker in KRaft mode, or roll back with `quorate migrate rollback`"
+_REMEDY_AFTER_COPY: Final = "Restart the broker in KRaft mode, or roll back with `quorate migrate rollback`"
 
 
 def missing_controllers(image: MetadataImage, voters: Iterable[int]) -> tuple[str, ...]:
@@ -108,7 +108,7 @@ def kafka_brokers(image: MetadataImage, in_zookeeper: frozenset[int]) -> tuple[F
         if broker.is_migrating_zk_broker and not broker.is_lightweight
     }
     live = {broker_id for broker_id in in_zookeeper if not image.cluster.is_active(broker_id)}
-    remedy = _AFTER_THE_COPY if image.migration is MigrationState.MIGRATION else _BEFORE_THE_COPY
+    remedy = _REMEDY_AFTER_COPY if image.migration is MigrationState.MIGRATION else _REMEDY_BEFORE_COPY
     unregister_hint = ". If the broker is permanently gone, run `quorate brokers unregister --id {}`"
     return tuple(
         Finding(
@@ -124,10 +124,10 @@ def kafka_brokers(image: MetadataImage, in_zookeeper: frozenset[int]) -> tuple[F
 
 
 def awaited_brokers(
-    image: MetadataImage, in_zookeeper: Iterable[int], of_kafka: frozenset[int]
+    image: MetadataImage, in_zookeeper: Iterable[int], kafka_ids: frozenset[int]
 ) -> tuple[tuple[str, ...], str]:
-    """The brokers that keep the copy from beginning, and a summary. `of_kafka`: see `kafka_znodes`."""
-    if issues := kafka_brokers(image, of_kafka):
+    """The brokers that keep the copy from beginning, and a summary. `kafka_ids`: see `kafka_znodes`."""
+    if issues := kafka_brokers(image, kafka_ids):
         return tuple(issue.message for issue in issues), "Apache Kafka brokers cannot be migrated"
     return missing_brokers(image, in_zookeeper), "not every broker of ZooKeeper has registered"
 
@@ -139,7 +139,7 @@ def blockers(
     issues = [*reading.of(Severity.BLOCKER), *others]
     if reading.cluster_id is not None and reading.cluster_id != cluster_id:
         issues.append(
-            _of_the_cluster(
+            _cluster_blocker(
                 "another-cluster",
                 paths.CLUSTER_ID,
                 f"ZooKeeper has cluster {reading.cluster_id}, and the controllers were formatted for {cluster_id}",
@@ -160,7 +160,7 @@ def blocker_document(issue: Finding) -> Mapping[str, str]:
     }
 
 
-def _of_the_cluster(code: str, path: str, message: str, remedy: str) -> Finding:
+def _cluster_blocker(code: str, path: str, message: str, remedy: str) -> Finding:
     return Finding(
         category=Category.CLUSTER,
         severity=Severity.BLOCKER,

@@ -32,7 +32,7 @@ from quorate.metadata.zookeeper.kafka_znodes.writes import Write
 from quorate.metadata.zookeeper.live_tree import differences, read_tree
 from quorate.metadata.zookeeper.znodes import Tree
 
-_READINGS: Final = 5
+_MAX_READINGS: Final = 5
 """The maximum number of readings until two in a row are equal."""
 _FEW_TOPICS: Final = 10
 """This many topics may always be deleted, whatever their share is."""
@@ -112,12 +112,12 @@ class Reconciler:
         return tree, reading
 
     async def _read_until_stable(self, zk: ZooKeeper, tree: Tree) -> Tree:
-        for _ in range(_READINGS):
+        for _ in range(_MAX_READINGS):
             next_tree = await read_tree(zk)
             if not differences(tree, next_tree):
                 return tree
             tree = next_tree
-        raise StepBlocked(f"the znodes changed during each of {_READINGS} readings")
+        raise StepBlocked(f"the znodes changed during each of {_MAX_READINGS} readings")
 
     def _progress(self, category: Category, done: int, total: int) -> None:
         progress = self.status.begin(f"reading {category}", 0, self.now_ms())
@@ -144,7 +144,7 @@ class Reconciler:
                 "controllers."
             )
 
-    async def require_fitting(self, written: MetadataImage, image: MetadataImage) -> None:
+    async def require_znodes_fit(self, written: MetadataImage, image: MetadataImage) -> None:
         """Checks the size of every znode that has grown since `written`, the last image that ZooKeeper has stored.
 
         Dual write rejects such changes, but an earlier release, or one with a larger limit, may have acknowledged them.
@@ -162,7 +162,7 @@ class Reconciler:
                 f"ZooKeeper cannot store the cluster's metadata: {problem}. Nothing was changed.",
             )
 
-    async def differing(self, tree: Tree, image: MetadataImage, controller_epoch: int) -> list[Write]:
+    async def sync_writes(self, tree: Tree, image: MetadataImage, controller_epoch: int) -> list[Write]:
         """The writes that make ZooKeeper equal to the log."""
         options = self.write_options(controller_epoch)
         writes: list[Write] = await self.settings.run_in_thread(lambda: list(reconcile(tree, image, options)))

@@ -30,12 +30,12 @@ from quorate.metadata.protocol.migration import (
 from quorate.metadata.records import MigrationOrder
 from quorate.metadata.server.metrics.families import Sample
 
-_FINALIZE_S: Final = 10.0
+_FINALIZE_TIMEOUT_S: Final = 10.0
 """The timeout of a request to finalize. Its error says what the driver waits for; the client repeats the request, which
 keeps it valid."""
-_APPLIED_S: Final = 5.0
+_APPLY_TIMEOUT_S: Final = 5.0
 """How long the response to an order waits for the driver's new state."""
-_QUEUE: Final = 100
+_MAX_QUEUED: Final = 100
 
 
 class MigrationRequests:
@@ -47,7 +47,7 @@ class MigrationRequests:
         self.driver: Final = driver
         self._controller = controller
         self._new_attempt = new_attempt
-        self._send, self._receive = trio.open_memory_channel[Call](_QUEUE)
+        self._send, self._receive = trio.open_memory_channel[Call](_MAX_QUEUED)
 
     def samples(self, wall_ms: int) -> Iterator[Sample]:
         return migration_samples(self.driver.status, self._controller.image, wall_ms)
@@ -60,7 +60,7 @@ class MigrationRequests:
             self._send.send_nowait(call)
         except trio.WouldBlock:
             call.reject(
-                ErrorCode.request_timed_out, f"{_QUEUE} migration requests are waiting. Try again later."
+                ErrorCode.request_timed_out, f"{_MAX_QUEUED} migration requests are waiting. Try again later."
             )
 
     async def run(self) -> None:
@@ -109,7 +109,7 @@ class MigrationRequests:
                 case WriteOrder() if request.step in (RUN, REPLACE) and self.driver.has_kafka_brokers():
                     self.driver.dry_run.request()  # no order is given; the status has the blockers
                 case WriteOrder() if not request.validate_only:
-                    order = operations.give_order(
+                    order = operations.write_order(
                         decision.order,
                         decision.attempt,
                         forced=decision.forced,
@@ -119,7 +119,7 @@ class MigrationRequests:
                     )
                     await self._controller.write(epoch, f"migration order {decision.order.name}", order)
                     self.driver.status.blockers = ()  # of an earlier check
-                    with trio.move_on_after(_APPLIED_S):
+                    with trio.move_on_after(_APPLY_TIMEOUT_S):
                         await self.driver.order_applied()
                 case _ if request.validate_only:
                     self.driver.dry_run.request()
@@ -144,7 +144,7 @@ class MigrationRequests:
         if validate_only:
             return
         reason: str | None = None
-        with trio.move_on_after(_FINALIZE_S) as limit:
+        with trio.move_on_after(_FINALIZE_TIMEOUT_S) as limit:
             reason = await self.driver.finalize()
         if limit.cancelled_caught:
             status = self.driver.status

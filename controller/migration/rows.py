@@ -243,12 +243,12 @@ def credential_key(user: str, mechanism: int) -> str:
     return f"user {user!r} mechanism {mechanism}"
 
 
-def keys_without_form(image: MetadataImage, with_secret: bool) -> frozenset[tuple[Category, str]]:
+def unstorable_keys(image: MetadataImage, with_secret: bool) -> frozenset[tuple[Category, str]]:
     """Rows of an image that ZooKeeper cannot store. `with_secret`: there is a secret to encrypt brokers' passwords."""
-    return frozenset(_without_form(image, with_secret))
+    return frozenset(_find_unstorable(image, with_secret))
 
 
-def _without_form(image: MetadataImage, with_secret: bool) -> Iterator[tuple[Category, str]]:
+def _find_unstorable(image: MetadataImage, with_secret: bool) -> Iterator[tuple[Category, str]]:
     for entity, quotas in image.quotas.entities():
         writable = quota_settings(entity, quotas) if is_storable(entity) else {}
         for key in quotas.keys() - writable.keys():

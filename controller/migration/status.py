@@ -50,8 +50,8 @@ _ROLLBACK_STATES: Final = frozenset(
 _DISCONNECTED: Final = (
     "Restart ZooKeeper, or correct zookeeper.connect of the controllers. The log works without ZooKeeper."
 )
-_CONNECTS: Final = "Nothing: the controller is connecting to ZooKeeper. A failure will be shown here."
-_NOT_YET: Final = "Nothing: the request was accepted, and is carried out after the current step."
+_CONNECTING: Final = "Nothing: the controller is connecting to ZooKeeper. A failure will be shown here."
+_ORDER_PENDING: Final = "Nothing: the request was accepted, and is carried out after the current step."
 _FAILING: Final = "Remove the cause of the last error. Dual write then resumes by itself."
 _BLOCKED: Final = "Remove the blockers, then run `quorate migrate run`, which checks again."
 _FINAL_STATES: Final = frozenset({_S.ROLLED_BACK, _S.FINISHED})
@@ -195,9 +195,9 @@ class MigrationStatus:
         if kafka_brokers and order is not MigrationOrder.ROLL_BACK:
             return f"{kafka_brokers[0].message}. {kafka_brokers[0].remedy}."
         if self.state is _S.INACTIVE and self.is_active:
-            return _CONNECTS
+            return _CONNECTING
         if self.state is not _S.INACTIVE and not self.matches(order):
-            return _NOT_YET
+            return _ORDER_PENDING
         needs_order = self.state in (_S.WAIT_FOR_ORDER, _S.CLAIM_LOST)
         if needs_order and self.ownership is not None and not self.ownership.may_claim:
             return f"{self.ownership.words}. {self.ownership.remedy}"

@@ -20,8 +20,8 @@ from quorate.controller.migration.rows import (
     Value,
     hider,
     is_secret_in_clear,
-    keys_without_form,
     model_of_image,
+    unstorable_keys,
 )
 from quorate.controller.migration.znode_rows import model_of_tree
 from quorate.metadata.findings import Category
@@ -169,12 +169,12 @@ def verify(tree: Tree, image: MetadataImage, options: VerifyOptions) -> Verifica
     hide = hider(options.facts.cluster_id)
     zookeeper = model_of_tree(tree, hide, options.secrets)
     log = model_of_image(image, hide)
-    comparison = _Comparison(zookeeper, log, options, tree, keys_without_form(image, bool(options.secrets)))
+    comparison = _Comparison(zookeeper, log, options, tree, unstorable_keys(image, bool(options.secrets)))
     compared = (*comparison.differences(), *_other_resources(image))
     shown = (_without_secrets(difference, hide) for difference in compared)
     all_differences = tuple(
         attrs.evolve(difference, expected="on-its-way")
-        if _is_moving(difference, options.before)
+        if _is_new_difference(difference, options.before)
         else difference
         for difference in shown
     )
@@ -186,7 +186,7 @@ def verify(tree: Tree, image: MetadataImage, options: VerifyOptions) -> Verifica
         if difference.expected not in ("", "partition-epoch")
     }
     for model in (zookeeper, log):
-        _forget_what_may_differ(model, options, forgotten)
+        _drop_expected_differences(model, options, forgotten)
     return Verification(
         phase=options.phase,
         offset=image.offset,
@@ -227,7 +227,7 @@ def _without_secrets(difference: Difference, hide: Hider) -> Difference:
     return attrs.evolve(difference, zookeeper=hidden(difference.zookeeper), log=hidden(difference.log))
 
 
-def _is_moving(difference: Difference, before: frozenset[tuple[str, ...]] | None) -> bool:
+def _is_new_difference(difference: Difference, before: frozenset[tuple[str, ...]] | None) -> bool:
     return not difference.expected and before is not None and difference.identity not in before
 
 
@@ -246,7 +246,7 @@ def _result(
     )
 
 
-def _forget_what_may_differ(
+def _drop_expected_differences(
     model: Model, options: VerifyOptions, expected: set[tuple[Category, str]]
 ) -> None:
     """Removes expected differences, so that the digests are equal exactly if there are no unexpected ones."""
@@ -263,30 +263,30 @@ def _forget_what_may_differ(
 
 @attrs.define
 class _Comparison:
-    left: Model
-    right: Model
+    zookeeper_model: Model
+    log_model: Model
     options: VerifyOptions
     tree: Tree
-    without_form: frozenset[tuple[Category, str]]
+    unstorable: frozenset[tuple[Category, str]]
 
     def differences(self) -> Iterator[Difference]:
         for category in Category:
             if category is Category.BROKERS and not self.options.facts.brokers_registered:
                 continue
-            zookeeper_rows, log_rows = self.left.rows[category], self.right.rows[category]
+            zookeeper_rows, log_rows = self.zookeeper_model.rows[category], self.log_model.rows[category]
             for key in sorted({*zookeeper_rows, *log_rows}):
-                yield from self._of(category, key, zookeeper_rows.get(key), log_rows.get(key))
-            for key, row in sorted(self.left.not_copied[category].items()):
+                yield from self._compare_rows(category, key, zookeeper_rows.get(key), log_rows.get(key))
+            for key, row in sorted(self.zookeeper_model.not_copied[category].items()):
                 yield self._not_copied(category, key, row)
-        for path, why in sorted(self.left.unreadable):
+        for path, why in sorted(self.zookeeper_model.unreadable):
             yield self._unreadable(path, why)
 
-    def _of(
+    def _compare_rows(
         self, category: Category, key: str, zookeeper_row: Row | None, log_row: Row | None
     ) -> Iterator[Difference]:
         if zookeeper_row is not None and log_row is not None:
             for field in sorted({*zookeeper_row.fields, *log_row.fields}):
-                yield from self._field(category, key, field, zookeeper_row, log_row)
+                yield from self._compare_field(category, key, field, zookeeper_row, log_row)
         elif zookeeper_row is not None:
             yield Difference(
                 category=category,
@@ -312,9 +312,9 @@ class _Comparison:
     def _why_only_log(self, category: Category, key: str) -> str:
         if category is Category.BROKERS:
             return "kraft-broker"
-        return "no-form" if (category, key) in self.without_form else ""
+        return "no-form" if (category, key) in self.unstorable else ""
 
-    def _field(
+    def _compare_field(
         self, category: Category, key: str, field: str, zookeeper_row: Row, log_row: Row
     ) -> Iterator[Difference]:
         zookeeper_value, log_value = zookeeper_row.fields.get(field), log_row.fields.get(field)

@@ -65,7 +65,7 @@ class _TreeModel:
     tree: Tree
     hide: Hider
     secrets: tuple[str, ...]
-    made: Model = attrs.Factory(Model)
+    result: Model = attrs.Factory(Model)
     names: dict[str, list[str]] = attrs.Factory(dict)
 
     def model(self) -> Model:
@@ -81,22 +81,22 @@ class _TreeModel:
             self._tokens,
         ):
             add_rows()
-        self._each("/brokers/ids", self._broker)
-        return self.made
+        self._decode_children("/brokers/ids", self._broker)
+        return self.result
 
-    def _each(self, folder: str, decode: Callable[[str, Znode], None]) -> None:
+    def _decode_children(self, folder: str, decode: Callable[[str, Znode], None]) -> None:
         """Calls `decode` for each child; errors go to `unreadable`."""
         for name in self.names.get(folder, ()):
             node = self.tree[f"{folder}/{name}"]
             try:
                 decode(name, node)
             except (ValueError, KeyError, TypeError, AttributeError, ZnodeFormatError) as error:
-                self.made.unreadable.append((node.path, _reason(error)))
+                self.result.unreadable.append((node.path, _reason(error)))
 
-    def _put(self, category: Category, key: str, node: Znode, **fields: Any) -> None:
+    def _add_row(self, category: Category, key: str, node: Znode, **fields: Any) -> None:
         named = {name.replace("_", " "): value for name, value in fields.items()}
         row = Row(fields=named, path=node.path, version=node.stat.version, mzxid=node.stat.mzxid)
-        self.made.add(category, key, row)
+        self.result.add(category, key, row)
 
     # ---- topics
 
@@ -106,15 +106,15 @@ class _TreeModel:
         def decode(name: str, node: Znode) -> None:
             topic = json.loads(node.data or b"")
             if name in deleted:
-                self.made.not_copied[Category.TOPICS][name] = Row(fields={}, path=node.path)
+                self.result.not_copied[Category.TOPICS][name] = Row(fields={}, path=node.path)
                 return
             indexes = sorted(map(int, topic["partitions"]))
             topic_id = base64.urlsafe_b64decode(topic["topic_id"] + "==").hex()
-            self._put(Category.TOPICS, name, node, id=topic_id, partitions=ids(indexes))
+            self._add_row(Category.TOPICS, name, node, id=topic_id, partitions=ids(indexes))
             for index in indexes:
                 self._partition(name, index, topic, node)
 
-        self._each("/brokers/topics", decode)
+        self._decode_children("/brokers/topics", decode)
 
     def _partition(self, name: str, index: int, topic: Mapping[str, Any], topic_node: Znode) -> None:
         reassigning = {
@@ -125,16 +125,16 @@ class _TreeModel:
         node = self.tree.get(f"/brokers/topics/{name}/partitions/{index}/state")
         key = partition_key(name, index)
         if node is None or node.data is None:
-            self.made.defaulted.append(key)
+            self.result.defaulted.append(key)
             state = {"leader": replicas[0] if replicas else -1, "leader_epoch": 0, "isr": replicas}
             node, epoch = topic_node, 0
         else:
             try:
                 state, epoch = json.loads(node.data), node.stat.version
             except ValueError as error:
-                self.made.unreadable.append((node.path, _reason(error)))
+                self.result.unreadable.append((node.path, _reason(error)))
                 return
-        self._put(
+        self._add_row(
             Category.PARTITIONS,
             key,
             node,
@@ -157,26 +157,26 @@ class _TreeModel:
         def of_topic(name: str, node: Znode) -> None:
             for key, value in _settings(node).items():
                 if name not in topics or name in deleted:
-                    self.made.not_copied[Category.TOPIC_CONFIGS][f"{name} {key}"] = Row(
+                    self.result.not_copied[Category.TOPIC_CONFIGS][f"{name} {key}"] = Row(
                         fields={}, path=node.path
                     )
                 else:
-                    self._put(Category.TOPIC_CONFIGS, f"{name} {key}", node, value=value)
+                    self._add_row(Category.TOPIC_CONFIGS, f"{name} {key}", node, value=value)
 
         def of_broker(name: str, node: Znode) -> None:
             for key, value in _settings(node).items():
                 owner = f"{broker_key('' if name == '<default>' else name)} {key}"
                 try:
-                    shown = self._shown(owner, key, value)
+                    shown = self._comparable_value(owner, key, value)
                 except ZnodeFormatError as error:
-                    self.made.unreadable.append((node.path, f"{key}: {error}"))
+                    self.result.unreadable.append((node.path, f"{key}: {error}"))
                 else:
-                    self._put(Category.BROKER_CONFIGS, owner, node, value=shown)
+                    self._add_row(Category.BROKER_CONFIGS, owner, node, value=shown)
 
-        self._each("/config/topics", of_topic)
-        self._each("/config/brokers", of_broker)
+        self._decode_children("/config/topics", of_topic)
+        self._decode_children("/config/brokers", of_broker)
 
-    def _shown(self, owner: str, key: str, value: str) -> str:
+    def _comparable_value(self, owner: str, key: str, value: str) -> str:
         if "encryptedPassword:" not in value:
             return self.hide(owner, value) if is_password(key) else value
         problem = ZnodeFormatError("no-secret", "it is encrypted, and no secret was given")
@@ -193,30 +193,30 @@ class _TreeModel:
             ("client-id", "/config/clients"),
             ("ip", "/config/ips"),
         ):
-            self._each(folder, self._entity({}, kind))
+            self._decode_children(folder, self._entity({}, kind))
         for user in self.names.get("/config/users", ()):
             parent = {"user": None if user == "<default>" else unquote_plus(user)}
-            self._each(f"/config/users/{user}/clients", self._entity(parent, "client-id"))
+            self._decode_children(f"/config/users/{user}/clients", self._entity(parent, "client-id"))
 
     def _entity(self, parent: Mapping[str, str | None], kind: str) -> Callable[[str, Znode], None]:
         def decode(name: str, node: Znode) -> None:
             parts = {**parent, kind: None if name == "<default>" else unquote_plus(name, errors="strict")}
-            if self._is_second(node.path):
-                self.made.not_copied[Category.QUOTAS][node.path] = Row(fields={}, path=node.path)
+            if self._is_duplicate_entity(node.path):
+                self.result.not_copied[Category.QUOTAS][node.path] = Row(fields={}, path=node.path)
                 return
             for key, value in _settings(node).items():
                 if key in _MECHANISMS:
                     self._credential(parts, key, value, node)
                 elif _is_used(kind, key, value):
-                    self._put(Category.QUOTAS, f"{entity_key(parts)} {key}", node, value=float(value))
+                    self._add_row(Category.QUOTAS, f"{entity_key(parts)} {key}", node, value=float(value))
                 else:
-                    self.made.not_copied[Category.QUOTAS][f"{node.path} {key}"] = Row(
+                    self.result.not_copied[Category.QUOTAS][f"{node.path} {key}"] = Row(
                         fields={}, path=node.path
                     )
 
         return decode
 
-    def _is_second(self, path: str) -> bool:
+    def _is_duplicate_entity(self, path: str) -> bool:
         """Whether another znode is for the same entity or parent entity, and has the name as Kafka encodes it."""
         while path.count("/") > 2:
             parent, _, name = path.rpartition("/")
@@ -233,7 +233,7 @@ class _TreeModel:
         if user is None or len(parts) > 1:
             raise ValueError(f"a {mechanism} credential needs a user")
         part = dict(pair.split("=", 1) for pair in value.split(","))
-        self._put(
+        self._add_row(
             Category.CREDENTIALS,
             credential_key(user, _MECHANISMS[mechanism]),
             node,
@@ -250,16 +250,16 @@ class _TreeModel:
         try:
             next_id = int(json.loads(node.data)["block_end"]) + 1
         except (ValueError, KeyError, TypeError) as error:
-            self.made.unreadable.append((node.path, _reason(error)))
+            self.result.unreadable.append((node.path, _reason(error)))
             return
-        self._put(Category.PRODUCER_IDS, "producer ids", node, next_id=next_id)
+        self._add_row(Category.PRODUCER_IDS, "producer ids", node, next_id=next_id)
 
     # ---- ACLs, tokens, brokers
 
     def _acls(self) -> None:
         for folder, pattern in (("/kafka-acl", 3), ("/kafka-acl-extended/prefixed", 4)):
             for kind, number in _KINDS.items():
-                self._each(f"{folder}/{kind}", self._acls_of(number, pattern))
+                self._decode_children(f"{folder}/{kind}", self._acls_of(number, pattern))
 
     def _acls_of(self, kind: int, pattern: int) -> Callable[[str, Znode], None]:
         def decode(name: str, node: Znode) -> None:
@@ -267,7 +267,7 @@ class _TreeModel:
                 operation = _OPERATIONS.get(acl["operation"].lower(), 0)
                 permission = _PERMISSIONS[acl["permissionType"].lower()]
                 key = acl_key(kind, pattern, name, acl["principal"], acl["host"], operation, permission)
-                self._put(Category.ACLS, key, node, there=True)
+                self._add_row(Category.ACLS, key, node, there=True)
 
         return decode
 
@@ -278,7 +278,7 @@ class _TreeModel:
             token = json.loads(node.data)
             owner = unquote_plus(token["owner"])
             renewers = sorted({unquote_plus(renewer) for renewer in token["renewers"]})
-            self._put(
+            self._add_row(
                 Category.TOKENS,
                 f"token {token['tokenId']}",
                 node,
@@ -290,7 +290,7 @@ class _TreeModel:
                 ends=token["maxTimestamp"],
             )
 
-        self._each("/delegation_token/tokens", decode)
+        self._decode_children("/delegation_token/tokens", decode)
 
     def _broker(self, name: str, node: Znode) -> None:
         broker = json.loads(node.data or b"")
@@ -302,7 +302,7 @@ class _TreeModel:
             host, port = address.rsplit(":", 1)
             bare = host.removeprefix("[").removesuffix("]")
             listeners[listener] = f"{bare}:{port} {protocols.get(listener, listener)}"
-        self._put(
+        self._add_row(
             Category.BROKERS, f"broker {int(name)}", node, **broker_fields(broker.get("rack"), listeners)
         )
 

@@ -28,8 +28,8 @@ from quorate.broker.lifecycle import (
     ShutdownRequested,
     Started,
     TimePassed,
-    Why,
-    become,
+    TransitionReason,
+    next_state,
 )
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import Offset
@@ -38,19 +38,19 @@ OURS, THEIRS = uuid.UUID(int=1000), uuid.UUID(int=2000)
 SETTINGS = LifecycleSettings()
 
 
-@pytest.mark.parametrize(("state", "why"), list(itertools.product(BrokerState, Why)))
-def test_every_transition_is_in_the_table_or_raises(state: BrokerState, why: Why) -> None:
+@pytest.mark.parametrize(("state", "why"), list(itertools.product(BrokerState, TransitionReason)))
+def test_every_transition_is_in_the_table_or_raises(state: BrokerState, why: TransitionReason) -> None:
     if (state, why) in TRANSITIONS:
-        assert become(state, why) is TRANSITIONS[state, why]
+        assert next_state(state, why) is TRANSITIONS[state, why]
     else:
         with pytest.raises(InvariantViolated):
-            become(state, why)
+            next_state(state, why)
 
 
 def test_shutting_down_is_final_and_reachable_from_every_state() -> None:
     assert not [pair for pair in TRANSITIONS if pair[0] is BrokerState.SHUTTING_DOWN]
     for state in set(BrokerState) - {BrokerState.SHUTTING_DOWN}:
-        assert TRANSITIONS[state, Why.SHUTDOWN_AT_ONCE] is BrokerState.SHUTTING_DOWN
+        assert TRANSITIONS[state, TransitionReason.SHUTDOWN_AT_ONCE] is BrokerState.SHUTTING_DOWN
 
 
 registrations = st.one_of(
@@ -140,7 +140,7 @@ def test_the_broker_stops_at_once_if_controlled_shutdown_is_disabled() -> None:
 
     effects = lifecycle.step(ShutdownRequested(), 10)
 
-    assert effects[-1] == ShutDown(reason=Why.SHUTDOWN_AT_ONCE.value, clean=False)
+    assert effects[-1] == ShutDown(reason=TransitionReason.SHUTDOWN_AT_ONCE.value, clean=False)
 
 
 def test_should_shut_down_is_ignored_unless_a_shutdown_was_requested() -> None:

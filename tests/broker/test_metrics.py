@@ -16,12 +16,12 @@ from quorate.broker.lifecycle import (
     TimePassed,
 )
 from quorate.broker.metrics import (
-    ACCEPTED,
     EPOCH,
     FAILURES,
+    HEARTBEAT_AGE,
     HEARTBEATS,
+    HEARTBEATS_ACCEPTED,
     REGISTRATIONS,
-    SILENCE,
     STATE,
     broker_samples,
 )
@@ -52,7 +52,7 @@ def test_the_metrics_show_an_unregistered_broker_before_the_start() -> None:
     told = SteppedLifecycle().told()
 
     assert (told[STATE], told[EPOCH], told[REGISTRATIONS], told[HEARTBEATS]) == ("not_running", -1, 0, 0)
-    assert SILENCE not in told
+    assert HEARTBEAT_AGE not in told
 
 
 def test_the_metrics_count_registrations_failures_and_accepted_heartbeats() -> None:
@@ -63,15 +63,15 @@ def test_the_metrics_count_registrations_failures_and_accepted_heartbeats() -> N
     life.take(TimePassed(), later_ms=200)
     assert (life.told()[REGISTRATIONS], life.told()[FAILURES]) == (2, 1)
     life.take(Registered(2, broker_epoch=7))
-    assert (life.told()[EPOCH], life.told()[HEARTBEATS], life.told()[ACCEPTED]) == (7, 1, 0)
+    assert (life.told()[EPOCH], life.told()[HEARTBEATS], life.told()[HEARTBEATS_ACCEPTED]) == (7, 1, 0)
 
     life.take(accepted(3))
     told = life.told()
-    assert (told[STATE], told[ACCEPTED], told[SILENCE]) == ("recovery", 1, 0)
+    assert (told[STATE], told[HEARTBEATS_ACCEPTED], told[HEARTBEAT_AGE]) == ("recovery", 1, 0)
 
     life.take(accepted(3), later_ms=500)  # a duplicate response is not counted
     told = life.told()
-    assert (told[ACCEPTED], told[SILENCE], told[FAILURES]) == (1, 0.5, 1)
+    assert (told[HEARTBEATS_ACCEPTED], told[HEARTBEAT_AGE], told[FAILURES]) == (1, 0.5, 1)
     assert set(told) == set(declared_in(metrics))
 
 
@@ -82,7 +82,7 @@ def test_a_heartbeat_without_a_response_counts_as_a_failure() -> None:
     life.take(TimePassed(), later_ms=LifecycleSettings().request_timeout_ms)
 
     told = life.told()
-    assert (told[HEARTBEATS], told[ACCEPTED], told[FAILURES]) == (1, 0, 1)
+    assert (told[HEARTBEATS], told[HEARTBEATS_ACCEPTED], told[FAILURES]) == (1, 0, 1)
 
 
 def test_the_state_metric_lists_every_broker_state() -> None:

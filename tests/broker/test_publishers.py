@@ -7,7 +7,7 @@ import pytest
 import structlog
 
 from quorate.broker.loader import MetadataLoader, Publication
-from quorate.broker.publishers import Publishers, log_changes, sentences
+from quorate.broker.publishers import Publishers, change_messages, log_changes
 from quorate.metadata.acls.permissions import Operation, Permission
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import NodeId, Offset
@@ -81,7 +81,7 @@ def test_the_log_says_what_changed() -> None:
         [UnregisterBrokerRecord(broker_id=NodeId(1), broker_epoch=7)],
         [RemoveTopicRecord(topic_id=topic(1).topic_id), *(topic(n) for n in range(2, 9))],
     )
-    assert [list(sentences(one)) for one in changes] == [
+    assert [list(change_messages(one)) for one in changes] == [
         ["the first image (brokers: 0, topics: 0, partitions: 0)"],
         ["created 1 topic: t1"],
         ["broker 1 registered with epoch 7"],
@@ -124,7 +124,7 @@ def test_logging_a_transaction_does_not_visit_the_other_topics() -> None:
             [topic(2), EndTransactionRecord()],
         )
         lines: list[str] = []
-        count = lines_executed(lambda: lines.extend(sentences(publication)))
+        count = lines_executed(lambda: lines.extend(change_messages(publication)))
         assert lines == ["created 2 topics: t1, t2", "broker 1 registered with epoch 7"]
         return count
 

@@ -10,7 +10,7 @@ import pytest
 import quorate
 from quorate.admin.clusters.cluster_files import ClusterSpec, lay_out
 from quorate.admin.directories.offline_log import LogFiles
-from quorate.controller.handlers.roll_call import called_brokers
+from quorate.controller.handlers.roll_call import roll_call_brokers
 from quorate.metadata.raft.log.files import RealFiles
 from quorate.metadata.raft.log.identity import read_meta
 from quorate.metadata.raft.log.successors import MetSuccessors
@@ -31,7 +31,7 @@ def _released_files(request, tmp_path, monkeypatch):
 def test_a_released_recovery_keeps_its_running_and_absent_brokers(run, tmp_path):
     image = LogFiles.at(tmp_path / "live").image()
 
-    assert (sorted(called_brokers(image)), sorted(image.absent_brokers)) == ([1, 2], [3])
+    assert (sorted(roll_call_brokers(image)), sorted(image.absent_brokers)) == ([1, 2], [3])
     for line, printed in json.loads((tmp_path / "recorded.json").read_text()).items():
         assert without_new_members(run(line), printed) == printed, line
 

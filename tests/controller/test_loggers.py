@@ -7,7 +7,7 @@ import pytest
 import structlog
 
 from quorate.admin.logs import LogFormat, configure_process_logs
-from quorate.controller.loggers import alter_log_levels, is_about_loggers
+from quorate.controller.loggers import alter_log_levels, is_log_level_request
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Permits, Resource, permit_everything
 from quorate.metadata.configs.codes import AlterOperation, ResourceType
 from quorate.metadata.errors import ErrorCode
@@ -101,9 +101,9 @@ def test_a_request_with_other_resources_is_not_handled_as_a_log_level_change() -
     loggers = request((SET, "raft", "DEBUG")).resources
     topic = IncrementalAlterConfigsResource(resource_type=ResourceType.TOPIC, resource_name="t")
 
-    assert is_about_loggers(IncrementalAlterConfigsRequest(resources=loggers))
-    assert not is_about_loggers(IncrementalAlterConfigsRequest(resources=(*loggers, topic)))
-    assert not is_about_loggers(IncrementalAlterConfigsRequest())
+    assert is_log_level_request(IncrementalAlterConfigsRequest(resources=loggers))
+    assert not is_log_level_request(IncrementalAlterConfigsRequest(resources=(*loggers, topic)))
+    assert not is_log_level_request(IncrementalAlterConfigsRequest())
 
 
 @pytest.fixture

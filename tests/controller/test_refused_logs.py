@@ -55,16 +55,16 @@ def fetch(epoch=1, high_watermark=None):
     [((), None, True), ((2,), None, False), ((2,), 20, False), ((2,), 21, True)],
 )
 def test_only_an_end_that_may_be_uncommitted_is_cut(tmp_path, kafkas, high_watermark, is_refused):
-    why = leader(tmp_path, kafkas=kafkas).judge(fetch(high_watermark=high_watermark))
+    why = leader(tmp_path, kafkas=kafkas).check_fetch(fetch(high_watermark=high_watermark))
 
     assert (why is not None) is is_refused
 
 
 def test_a_refusal_outlasts_a_restart_and_the_retention_of_its_evidence(tmp_path):
-    assert leader(tmp_path, log_start=50).judge(fetch()) is None
-    assert leader(tmp_path).judge(fetch())
-    assert leader(tmp_path, log_start=50).judge(fetch())
+    assert leader(tmp_path, log_start=50).check_fetch(fetch()) is None
+    assert leader(tmp_path).check_fetch(fetch())
+    assert leader(tmp_path, log_start=50).check_fetch(fetch())
 
 
 def test_a_deposed_leader_does_not_refuse_its_successors_records(tmp_path):
-    assert leader(tmp_path).judge(fetch(epoch=3)) is None
+    assert leader(tmp_path).check_fetch(fetch(epoch=3)) is None

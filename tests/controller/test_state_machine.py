@@ -15,7 +15,7 @@ import trio.testing
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import ControllerEffects
 from quorate.controller.engine.requests import OutboundResponse, PendingRequest
-from quorate.controller.handlers.cost import LONG
+from quorate.controller.handlers.cost import LONG_REQUEST_COST
 from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.acls.permissions import Operation, Permission
 from quorate.metadata.errors import ErrorCode, FatalError
@@ -165,7 +165,7 @@ def machine_with_broken_worker(monkeypatch: pytest.MonkeyPatch, error: Exception
     machine.node.disk_low = machine.node.is_draining = False
     machine.node.confirm_read = lambda tell: tell(True)
     machine.node.request_turn = lambda: machine.take_turn(stepped.log_end, stepped.now_ms)
-    request = create("t", partitions=LONG)
+    request = create("t", partitions=LONG_REQUEST_COST)
     machine.submit(PendingRequest(request=request, token=token, deadline_ms=10**9, api_version=7))
     return machine, token
 

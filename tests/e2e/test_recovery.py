@@ -19,7 +19,7 @@ from quorate.admin.demos.failover_parts import (
 )
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.ports import HeldPorts
-from quorate.controller.handlers.recovery import HELD
+from quorate.controller.handlers.recovery import KAFKA_BROKERS_BLOCKED
 from quorate.library.cluster.client_settings import load_client_settings
 from quorate.library.cluster.node_client import RequestOptions, call_node
 from quorate.metadata.errors import ErrorCode
@@ -280,7 +280,7 @@ async def test_a_restore_without_inventories_holds_kafkas_broker_back_and_status
                 status = await document_of(
                     "quorum", "status", *reach(files, files.bootstrap_controllers), code=None
                 )
-                if HELD in status["problems"]:
+                if KAFKA_BROKERS_BLOCKED in status["problems"]:
                     break
 
 

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorate.controller.handlers import decisions as decisions_module
-from quorate.controller.handlers.decisions import Decisions, Electorate
+from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
 from quorate.controller.handlers.partition_change import Election, Target, change_partition, without
 from quorate.controller.handlers.result import Records
 from quorate.metadata.image.runs import as_record
@@ -49,7 +49,9 @@ def rules(broker):
 def test_decisions_of_a_rule_equal_those_of_change_partition(seed, kind, election, is_unclean):
     rng = random.Random(seed)
     cluster, broker = drawn_cluster(rng), rng.choice(BROKERS)
-    electorate = Electorate(cluster.context(), **{"leaving" if kind == "leaves" else "joining": broker})
+    electorate = LeaderEligibility(
+        cluster.context(), **{"leaving" if kind == "leaves" else "joining": broker}
+    )
     rule, unclean = rules(broker)[kind], (rng.choice(BROKERS),) * is_unclean
 
     made = Decisions(electorate, rule, election=election, stopped_uncleanly=unclean).for_all(
@@ -70,7 +72,7 @@ def test_decisions_of_a_rule_equal_those_of_change_partition(seed, kind, electio
 def test_decisions_for_a_requested_isr_equal_those_of_change_partition(seed):
     rng = random.Random(seed)
     cluster = drawn_cluster(rng)
-    electorate = Electorate(cluster.context())
+    electorate = LeaderEligibility(cluster.context())
     decisions, made, expected = Decisions(electorate), Records(), []
 
     for topic, index in all_partitions(cluster) * 2:
@@ -90,7 +92,9 @@ def test_change_partition_is_asked_once_for_each_pattern(monkeypatch: pytest.Mon
         decisions_module, "change_partition", lambda *a, **k: asked.append(a) or change_partition(*a, **k)
     )
 
-    made = Decisions(Electorate(cluster.context(), leaving=0), rules(0)["leaves"]).for_all(all_rows(cluster))
+    made = Decisions(LeaderEligibility(cluster.context(), leaving=0), rules(0)["leaves"]).for_all(
+        all_rows(cluster)
+    )
 
     assert len(made) > 30
     assert len(asked) == 3, "the broker is the first, the second or the third replica"

@@ -80,7 +80,7 @@ class CrashDetector:
 
     def next_deadline_ms(self) -> int | None:
         """Returns when `run` has work to do. It must not write between the steps of another operation."""
-        return None if self._leadership.is_in_steps() else self._due_ms
+        return None if self._leadership.has_unfinished_operation() else self._due_ms
 
     def is_due(self, now_ms: int) -> bool:
         due_ms = self.next_deadline_ms()
@@ -289,7 +289,7 @@ class CrashDetector:
         if not alive:
             suspect.obstacle = "no other broker has shown that it is alive"
             return False
-        if not _is_rest_healthy(self._image, broker_id, alive):
+        if not _are_other_brokers_healthy(self._image, broker_id, alive):
             if not suspect.isrs.advance(
                 self._image.topics.table, self._leadership.tasks.partitions_per_slice
             ):
@@ -364,7 +364,11 @@ class CrashDetector:
             return Availability.DISABLED
         if migration_guard.is_migrating(image) or migration_guard.is_handed_back(image):
             return Availability.MIGRATION
-        if recovery.is_raising(image) or recovery.holds_kafka_brokers(image) or image.awaited_brokers:
+        if (
+            recovery.has_counters_to_raise(image)
+            or recovery.holds_kafka_brokers(image)
+            or image.awaited_brokers
+        ):
             return Availability.RECOVERY
         if self._awaits_rejoins and former_isr.are_followers_rejoining(image):
             return Availability.RECOVERY
@@ -375,7 +379,7 @@ def _all_refuse(probe: Probe, states: Mapping[int, PortState]) -> bool:
     return all(states.get(port) is PortState.REFUSED for port in probe.ports)
 
 
-def _is_rest_healthy(image: MetadataImage, broker_id: int, alive: set[int]) -> bool:
+def _are_other_brokers_healthy(image: MetadataImage, broker_id: int, alive: set[int]) -> bool:
     """Tells from the table's counts whether all ISRs are complete, and all other brokers with replicas are alive.
 
     That is the usual case, and it saves a search that takes about a second for a million partitions.

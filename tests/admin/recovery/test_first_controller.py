@@ -3,7 +3,12 @@
 import attrs
 import pytest
 
-from quorate.controller.handlers.recovery import CLOCK_START_MS, EPOCHS, HELD, is_raising
+from quorate.controller.handlers.recovery import (
+    CLOCK_START_MS,
+    EPOCHS,
+    KAFKA_BROKERS_BLOCKED,
+    has_counters_to_raise,
+)
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.protocol import brokers
@@ -116,14 +121,14 @@ def test_requests_and_brokers_wait_until_a_successor_has_raised_all_epochs(site,
         first.turn()
         first.commit()
     assert waiting not in first.responses
-    assert guard_of(first.image).judge(first.image, fetch(), 0) is not None
+    assert guard_of(first.image).check_fetch(first.image, fetch(), 0) is not None
 
     successor = RecoveredController.on(first.image, NOW_MS + DAY_MS)
     successor.pass_time(100)
-    assert not is_raising(successor.image)
+    assert not has_counters_to_raise(successor.image)
     epochs = {one.leader_epoch for _, one in successor.image.topics.by_name("t").partitions()}
     assert epochs == {first.image.recovery_state.first_epoch}
-    assert guard_of(successor.image).judge(successor.image, fetch(), 0) is None
+    assert guard_of(successor.image).check_fetch(successor.image, fetch(), 0) is None
 
 
 def test_a_broker_is_unfenced_only_once_it_has_loaded_its_registration(site):
@@ -206,10 +211,12 @@ def test_without_inventories_kafkas_brokers_are_held_back_also_by_a_successor(si
     successor = RecoveredController.on(site.start().image)
     guard = guard_of(successor.image)
 
-    assert [(one.text, one.is_outage) for one in guard.findings(successor.image, 0)] == [(HELD, True)]
-    assert guard.judge(successor.image, fetch(), 0) == HELD
-    assert guard.judge(MetadataImage.EMPTY, fetch(), 0) is not None, "the snapshot is not loaded yet"
-    assert guard.judge(successor.image, fetch(broker=-1), 0) is None
+    assert [(one.text, one.is_outage) for one in guard.findings(successor.image, 0)] == [
+        (KAFKA_BROKERS_BLOCKED, True)
+    ]
+    assert guard.check_fetch(successor.image, fetch(), 0) == KAFKA_BROKERS_BLOCKED
+    assert guard.check_fetch(MetadataImage.EMPTY, fetch(), 0) is not None, "the snapshot is not loaded yet"
+    assert guard.check_fetch(successor.image, fetch(broker=-1), 0) is None
     assert successor.call(registration(4)).error_code is ErrorCode.broker_id_not_registered
 
 
@@ -238,10 +245,10 @@ def test_a_broker_whose_log_has_lost_records_is_refused_and_named_until_it_is_mo
     image, end = site.start().image, site.cluster.next_offset
     guard = guard_of(image)
 
-    assert guard.judge(image, fetch(end, 1), 0) is None
-    assert guard.judge(image, fetch(image.offset, image.provenance.epoch), 0) is None
-    assert guard.judge(image, fetch(end, 2), 0) is not None
-    assert guard.judge(image, fetch(end + 1, 1), 0) is not None
+    assert guard.check_fetch(image, fetch(end, 1), 0) is None
+    assert guard.check_fetch(image, fetch(image.offset, image.provenance.epoch), 0) is None
+    assert guard.check_fetch(image, fetch(end, 2), 0) is not None
+    assert guard.check_fetch(image, fetch(end + 1, 1), 0) is not None
     assert [one.is_outage for one in guard.findings(image, 0)] == [True]
-    assert guard.judge(image, fetch(), 0) is None
+    assert guard.check_fetch(image, fetch(), 0) is None
     assert list(guard.findings(image, 0)) == []

@@ -57,7 +57,7 @@ def test_an_outdated_copy_holds_an_absent_broker_back_until_it_is_given_up(site,
     _, controller = compare_without_3(site, "--absent-broker", **disks)
 
     assert set(leaders(controller).values()) == {-1}
-    assert "is blocked" in guard_of(controller.image).judge(controller.image, fetch(broker=3), 0)
+    assert "is blocked" in guard_of(controller.image).check_fetch(controller.image, fetch(broker=3), 0)
     assert controller.finish(registration(3, life=1)).error_code is ErrorCode.broker_id_not_registered
     controller.finish(UnregisterBrokerRequest(broker_id=3))
     assert leaders(controller) == {"led": 2, "followed": 1, "stale": -1, "only": -1}
@@ -100,10 +100,10 @@ def test_the_old_disks_of_a_lost_broker_are_refused_and_new_ones_are_served(site
     )
     for asked in (fetch(broker=3, disk=old), fetch(2, 1, broker=3), snapshot):
         guard = guard_of(image)
-        why = guard.judge(image, asked, 0)
+        why = guard.check_fetch(image, asked, 0)
         assert "Broker 3 is refused" in why
         assert [(one.text, one.is_outage) for one in guard.findings(image, 0)] == [(why, True)]
-        assert guard.judge(image, fetch(broker=3, disk=new), 0) is None
+        assert guard.check_fetch(image, fetch(broker=3, disk=new), 0) is None
 
     assert controller.finish(registration(3, life=1)).error_code is ErrorCode.broker_id_not_registered
     assert controller.finish(attrs.evolve(registration(3), log_dirs=(new,))).error_code is ErrorCode.none

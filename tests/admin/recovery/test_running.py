@@ -3,7 +3,7 @@
 import attrs
 import pytest
 
-from quorate.controller.handlers.recovery import is_raising
+from quorate.controller.handlers.recovery import has_counters_to_raise
 from quorate.controller.handlers.roll_call import ROLL_CALL_MS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.protocol.brokers import AllocateProducerIdsRequest, UnregisterBrokerRequest
@@ -84,7 +84,7 @@ def test_nothing_changes_until_a_broker_has_loaded_the_new_log(site):
     (finding,) = guard_of(controller.image).findings(controller.image, 0)
     assert "Writes wait until broker 1, 2, 3" in finding.text
     controller.hear(1, 2, 3)
-    assert not is_raising(controller.image)
+    assert not has_counters_to_raise(controller.image)
     assert controller.image.absent_brokers == ()
 
 
@@ -93,11 +93,11 @@ def test_brokers_get_the_log_when_all_have_asked_or_the_time_is_over(site):
     image, end = site.start().image, site.cluster.next_offset
     all_ask, one_asks = guard_of(image), guard_of(image)
 
-    served = [all_ask.judge(image, fetch(end, 1, broker), 0) is None for broker in (1, 2, 3, 1)]
+    served = [all_ask.check_fetch(image, fetch(end, 1, broker), 0) is None for broker in (1, 2, 3, 1)]
     assert served == [False, False, True, True]
-    assert one_asks.judge(image, fetch(end, 1), 0) is not None
-    assert one_asks.judge(image, fetch(end, 1), ROLL_CALL_MS) is None
-    assert all_ask.judge(image, fetch(end + 5, 0), 0) is None, "the end of a deposed leader's epoch"
+    assert one_asks.check_fetch(image, fetch(end, 1), 0) is not None
+    assert one_asks.check_fetch(image, fetch(end, 1), ROLL_CALL_MS) is None
+    assert all_ask.check_fetch(image, fetch(end + 5, 0), 0) is None, "the end of a deposed leader's epoch"
 
 
 def test_a_broker_that_is_ahead_holds_all_back(site):
@@ -105,9 +105,9 @@ def test_a_broker_that_is_ahead_holds_all_back(site):
     image, end = site.start().image, site.cluster.next_offset
     guard = guard_of(image)
     for broker, offset in ((1, end), (2, end), (3, end + 1)):
-        assert guard.judge(image, fetch(offset, 1, broker), 0) is not None
+        assert guard.check_fetch(image, fetch(offset, 1, broker), 0) is not None
 
-    assert guard.judge(image, fetch(end, 1), 10 * ROLL_CALL_MS) is not None
+    assert guard.check_fetch(image, fetch(end, 1), 10 * ROLL_CALL_MS) is not None
     (finding,) = guard.findings(image, 0)
     assert finding.is_outage
     assert "Broker 3 is ahead" in finding.text
@@ -121,7 +121,7 @@ def test_a_second_attempt_from_the_same_copies_finds_the_brokers_ahead(site, mon
         images.append(site.start().image)
     first, second = images
 
-    why = guard_of(second).judge(second, fetch(first.offset, first.provenance.epoch), 0)
+    why = guard_of(second).check_fetch(second, fetch(first.offset, first.provenance.epoch), 0)
     assert "records that the recovered quorum lacks" in why
 
 

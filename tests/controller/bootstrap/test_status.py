@@ -89,4 +89,4 @@ def test_a_list_is_outdated_if_a_bootstrap_would_ask_no_majority(options, size, 
         for node_id in range(1, size + 1)
     )
 
-    assert any(tracker(**options).outdated_list(voters)) == warns
+    assert any(tracker(**options).outdated_voter_list_findings(voters)) == warns

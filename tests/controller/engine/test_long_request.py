@@ -10,7 +10,7 @@ from quorate.controller.engine import requests
 from quorate.controller.engine.active import ActiveController
 from quorate.controller.engine.events import Submitted
 from quorate.controller.engine.requests import PendingRequest
-from quorate.controller.handlers.cost import LONG, cost_of
+from quorate.controller.handlers.cost import LONG_REQUEST_COST, cost_of
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.image.delta import MetadataDelta
 from quorate.metadata.protocol.brokers import AlterPartitionRequest
@@ -52,7 +52,7 @@ def ask_long(node: SteppedController, request: Any) -> Any:
 def test_no_turn_replays_the_records_of_a_long_request(
     node: SteppedController, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    long, short = node.submit(create("t", partitions=LONG)), node.submit(create("t"))
+    long, short = node.submit(create("t", partitions=LONG_REQUEST_COST)), node.submit(create("t"))
     effects = node.turn()
     assert (effects.append, effects.responses, node.turn().run) == ((), (), None)
     beat = node.submit(node.heartbeat(1))
@@ -66,11 +66,11 @@ def test_no_turn_replays_the_records_of_a_long_request(
 
     assert node.responses[long].topics[0].error_code is ErrorCode.none
     assert node.responses[short].topics[0].error_code is ErrorCode.topic_already_exists
-    assert node.controller.committed_image.topics.partition_count == LONG
+    assert node.controller.committed_image.topics.partition_count == LONG_REQUEST_COST
 
 
 def test_nothing_is_appended_during_a_long_request_while_brokers_are_alive(node: SteppedController) -> None:
-    node.submit(create("t", partitions=LONG), timeout_ms=10**6)
+    node.submit(create("t", partitions=LONG_REQUEST_COST), timeout_ms=10**6)
     node.turn()
     batches = len(node.log)
 
@@ -82,7 +82,7 @@ def test_nothing_is_appended_during_a_long_request_while_brokers_are_alive(node:
 
 
 def test_heartbeats_queued_behind_a_long_request_keep_their_broker_unfenced(node: SteppedController) -> None:
-    node.submit(create("t", partitions=LONG), timeout_ms=10**6)
+    node.submit(create("t", partitions=LONG_REQUEST_COST), timeout_ms=10**6)
     running = node.turn().run
 
     for _ in range(5):
@@ -99,7 +99,7 @@ def test_silent_broker_is_fenced_during_a_long_request_which_then_runs_again(nod
     node.use_slices_of(1)
     node.call(create("old", partitions=20))
     node.broker(2)
-    token = node.submit(create("t", partitions=LONG), timeout_ms=10**6)
+    token = node.submit(create("t", partitions=LONG_REQUEST_COST), timeout_ms=10**6)
     running = node.turn().run
     for _ in range(3):
         assert not node.is_fenced(1)
@@ -117,11 +117,11 @@ def test_silent_broker_is_fenced_during_a_long_request_which_then_runs_again(nod
     node.commit()
     new = node.controller.committed_image.topics.by_name("t")
     assert node.responses[token].topics[0].error_code is ErrorCode.none
-    assert {new.partition(index).leader for index in range(LONG)} == {2}
+    assert {new.partition(index).leader for index in range(LONG_REQUEST_COST)} == {2}
 
 
 def test_long_request_runs_again_after_raft_has_appended_records(node: SteppedController) -> None:
-    node.submit(create("t", partitions=LONG))
+    node.submit(create("t", partitions=LONG_REQUEST_COST))
     node.turn().run.run()
     node.log.append(control_batch(node.log_end, 1))
 
@@ -130,11 +130,11 @@ def test_long_request_runs_again_after_raft_has_appended_records(node: SteppedCo
     node.commit()
 
     image = node.controller.committed_image
-    assert (image.offset, image.topics.partition_count) == (node.log_end - 1, LONG)
+    assert (image.offset, image.topics.partition_count) == (node.log_end - 1, LONG_REQUEST_COST)
 
 
 def test_long_request_of_a_lost_leadership_is_rejected_and_appends_nothing(node: SteppedController) -> None:
-    token = node.submit(create("t", partitions=LONG))
+    token = node.submit(create("t", partitions=LONG_REQUEST_COST))
     running = node.turn().run
     node.lose_leadership()
     running.run()
@@ -156,7 +156,7 @@ def test_failover_gets_as_much_time_as_the_last_long_request(node: SteppedContro
     node.call(create("t", partitions=20))
     node.call(node.heartbeat(1, want_fence=True))
     for name in "uv":
-        node.submit(create(name, partitions=LONG))
+        node.submit(create(name, partitions=LONG_REQUEST_COST))
     running = node.turn().run
     node.now_ms += 300
     running.run()
@@ -167,10 +167,10 @@ def test_failover_gets_as_much_time_as_the_last_long_request(node: SteppedContro
 
 
 def test_long_election_waits_until_a_fenced_broker_leads_nothing(node: SteppedController) -> None:
-    ask_long(node, create("t", partitions=2 * LONG))
+    ask_long(node, create("t", partitions=2 * LONG_REQUEST_COST))
     node.use_slices_of(100)
     node.call(node.heartbeat(1, want_fence=True))
-    for _ in range(LONG // 100):  # until the election has enough work to be long
+    for _ in range(LONG_REQUEST_COST // 100):  # until the election has enough work to be long
         node.turn()
     node.submit(ElectLeadersRequest(election_type=0, topic_partitions=None))
 
@@ -183,7 +183,7 @@ def test_short_request_of_another_connection_waits_for_one_long_request_at_most(
     node: SteppedController,
 ) -> None:
     for name in "abc":
-        node.submit(create(name, partitions=LONG))
+        node.submit(create(name, partitions=LONG_REQUEST_COST))
     node.submit(create("same-connection"))
     running = node.turn().run
     for name in "de":
@@ -199,7 +199,7 @@ def test_short_request_of_another_connection_waits_for_one_long_request_at_most(
 
 
 def test_steady_short_requests_do_not_starve_a_long_one(node: SteppedController) -> None:
-    node.submit(create("long", partitions=LONG))
+    node.submit(create("long", partitions=LONG_REQUEST_COST))
 
     def turn_after_short_request(number: int) -> Any:
         node.submit(create(f"t{number}"), connected=lambda: True)
@@ -216,12 +216,12 @@ def test_one_turn_takes_requests_up_to_a_limit_of_cost(node: SteppedController) 
 
 
 def test_cost_of_a_small_request_includes_the_metadata_it_visits(node: SteppedController) -> None:
-    ask_long(node, create("t", partitions=LONG + 1))
+    ask_long(node, create("t", partitions=LONG_REQUEST_COST + 1))
 
     def is_long(request: Any, size_bytes: int = 100) -> bool:
-        return cost_of(request, size_bytes, node.controller.newest_image, config()) > LONG
+        return cost_of(request, size_bytes, node.controller.newest_image, config()) > LONG_REQUEST_COST
 
-    growing = CreatePartitionsTopic(name="t", count=3 * LONG, assignments=None)
+    growing = CreatePartitionsTopic(name="t", count=3 * LONG_REQUEST_COST, assignments=None)
     assert is_long(CreatePartitionsRequest(topics=(growing,), timeout_ms=1))
     assert not is_long(ElectLeadersRequest(topic_partitions=None))
     assert is_long(set_config("t", "retention.ms", "1"), size_bytes=10_000)
@@ -251,7 +251,7 @@ def test_only_large_isr_changes_and_deletions_are_long(node: SteppedController) 
         ask_long(node, create(name, partitions=8_000))
 
     def is_long(request: Any, size_bytes: int = 100) -> bool:
-        return cost_of(request, size_bytes, node.controller.newest_image, config()) > LONG
+        return cost_of(request, size_bytes, node.controller.newest_image, config()) > LONG_REQUEST_COST
 
     isrs = AlterPartitionRequest(broker_id=1, broker_epoch=0, topics=())
     topics = tuple(DeleteTopicState(name=name) for name in "abcd")
@@ -274,7 +274,7 @@ def test_a_change_of_client_metrics_is_long_only_with_regular_expressions(node: 
         return IncrementalAlterConfigsRequest(resources=(resource,), validate_only=False)
 
     def is_long(request: Any) -> bool:
-        return cost_of(request, 100, node.controller.newest_image, config()) > LONG
+        return cost_of(request, 100, node.controller.newest_image, config()) > LONG_REQUEST_COST
 
     assert not is_long(change("metrics", "org.apache"))
     assert is_long(change("match", "client_id=a.*"))

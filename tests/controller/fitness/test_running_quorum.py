@@ -132,7 +132,7 @@ class Quorum:
 
     def hears_broker(self):
         sessions = [watch.machine.active.sessions for watch in self.watches.values()]
-        return any(active.has_heard_any_broker() for active in sessions if active is not None)
+        return any(active.has_any_broker_contact() for active in sessions if active is not None)
 
     def said_by(self, id):
         return " ".join(finding.text for finding in self.watches[id].findings())

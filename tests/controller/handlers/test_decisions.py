@@ -1,6 +1,6 @@
 """Every rule of the handlers keeps the contract of `Rule`, and every part of a template's key is needed.
 
-The plain twin of the cache asks the rule and `decide_alone` for each partition.
+The plain twin of the cache asks the rule and `decide_for_target` for each partition.
 """
 
 import ast
@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorate.controller.handlers import decisions, elections, isr
-from quorate.controller.handlers.decisions import Decisions, Electorate
+from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
 from quorate.controller.handlers.partition_change import PartitionView, Target, without
 from quorate.metadata.image.runs import as_record
 from quorate.metadata.image.table import PAGE_ROWS
@@ -21,9 +21,11 @@ from tests.controller.drawn_clusters import BROKERS, all_rows, drawn_cluster
 from tests.rigs.sizes import size
 
 OPERATIONS = {
-    "_taken_from": lambda context, broker_id, rows: isr._taken_from(context, broker_id, rows),
-    "_given_to": lambda context, broker_id, rows: isr._given_to(context, context.broker(broker_id), rows),
-    "_data_lost": lambda context, broker_id, rows: isr._data_lost(context, broker_id, rows),
+    "_taken_from": lambda context, broker_id, rows: isr._remove_from_isrs(context, broker_id, rows),
+    "_given_to": lambda context, broker_id, rows: isr._elect_or_rejoin(
+        context, context.broker(broker_id), rows
+    ),
+    "_data_lost": lambda context, broker_id, rows: isr._remove_after_data_loss(context, broker_id, rows),
     "_if_preferred_can_lead": lambda context, _, rows: elections.elect_preferred(context, rows).records,
     "_if_leaderless": lambda context, _, rows: elections.elect_leaderless(context, rows).records,
 }
@@ -36,7 +38,7 @@ def decide_plainly(self, row):
     target = self._rule(partition)
     if target is None:
         return None
-    return self.decide_alone(page.topic_ids[slot], page.indexes[slot], partition, target)
+    return self.decide_for_target(page.topic_ids[slot], page.indexes[slot], partition, target)
 
 
 def with_and_without_cache(operation, seed):
@@ -63,7 +65,7 @@ def test_the_cached_decisions_of_a_rule_equal_those_made_alone(name):
 def test_a_rule_that_looks_for_a_broker_without_a_role_fails_that_comparison():
     def operation(context, _, rows):
         return Decisions(
-            Electorate(context), lambda partition: Target(isr=without(partition.isr, 3))
+            LeaderEligibility(context), lambda partition: Target(isr=without(partition.isr, 3))
         ).for_all(rows)
 
     results = (with_and_without_cache(operation, seed) for seed in range(12))
@@ -112,7 +114,7 @@ def change(cluster, topic, **fields):
 
 def after_broker_1_leaves(cluster):
     """Returns the one partition of topic "a", and that of topic "b"."""
-    cluster.replay(isr._taken_from(cluster.context(), 1, all_rows(cluster)))
+    cluster.replay(isr._remove_from_isrs(cluster.context(), 1, all_rows(cluster)))
     return cluster.partition("a"), cluster.partition("b")
 
 
@@ -154,7 +156,7 @@ def test_partitions_with_different_patterns_share_no_decision(cluster):
 
 def test_requests_for_different_isrs_share_no_decision(cluster):
     first, second = cluster.add_topic("a", [1, 2, 3], [1, 2, 3]).rows
-    made = Decisions(Electorate(cluster.context()))
+    made = Decisions(LeaderEligibility(cluster.context()))
 
     changes = [made.decide(first, (1, 2)), made.decide(second, (1, 3))]
 
@@ -173,7 +175,7 @@ def test_a_replica_that_stopped_uncleanly_shares_no_decision(cluster):
     cluster.replay([FeatureLevelRecord(name=ELR_VERSION, feature_level=1)])
     rows = cluster.add_topic("a", [1, 2], [1, 3]).rows
     configure(cluster, "a", "min.insync.replicas", "2")
-    made = Decisions(Electorate(cluster.context()), stopped_uncleanly=(3,))
+    made = Decisions(LeaderEligibility(cluster.context()), stopped_uncleanly=(3,))
 
     cluster.replay([as_record(made.decide(row, (1,))) for row in rows])
 
@@ -188,7 +190,7 @@ def test_a_partition_that_lists_a_broker_twice_shares_no_decision(cluster):
     cluster.add_topic("a", [1, 1, 7], isr=(1,))
     cluster.add_topic("b", [1, 2, 7], isr=(1,))
 
-    cluster.replay(isr._given_to(cluster.context(), returning, all_rows(cluster)))
+    cluster.replay(isr._elect_or_rejoin(cluster.context(), returning, all_rows(cluster)))
 
     assert cluster.partition("b").isr == (1, 7)
 
@@ -202,7 +204,7 @@ def test_eligible_replicas_in_a_different_order_of_ids_share_no_decision(cluster
         configure(cluster, topic, "min.insync.replicas", "4")
         eligible = replicas[1 : 1 + eligible_before]
         change(cluster, topic, isr=without(replicas, *eligible), eligible_leader_replicas=eligible)
-    made = Decisions(Electorate(cluster.context()))
+    made = Decisions(LeaderEligibility(cluster.context()))
 
     cluster.replay([as_record(made.decide(row, (4, 1))) for row in all_rows(cluster)])
 

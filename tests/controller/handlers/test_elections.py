@@ -140,9 +140,9 @@ def test_election_of_all_partitions_visits_only_those_that_need_it(
     cluster.add_topic("large", *[(1, 2)] * 1_000)
     cluster.add_topic("t", (2, 1), (1, 2), leader=2)
     visited = []
-    decide = elections._Requested.decide
+    decide = elections._RequestedElections.decide
     monkeypatch.setattr(
-        elections._Requested, "decide", lambda self, row: visited.append(row) or decide(self, row)
+        elections._RequestedElections, "decide", lambda self, row: visited.append(row) or decide(self, row)
     )
 
     assert elect(cluster, PREFERRED, None) == {"t-1": ErrorCode.none}

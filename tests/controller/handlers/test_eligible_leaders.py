@@ -5,7 +5,7 @@ import pytest
 from quorate.controller.engine.activation import activate
 from quorate.controller.handlers import isr
 from quorate.controller.handlers.configs import alter_configs, incremental_alter_configs
-from quorate.controller.handlers.decisions import Decisions, Electorate
+from quorate.controller.handlers.decisions import Decisions, LeaderEligibility
 from quorate.controller.handlers.elections import PREFERRED, UNCLEAN, elect_leaders
 from quorate.controller.handlers.feature_levels import SAFE_DOWNGRADE, UPGRADE, update_features
 from quorate.controller.handlers.partition_change import Election
@@ -125,7 +125,7 @@ def test_while_the_isr_has_members_an_eligible_replica_does_not_lead() -> None:
     rows = cluster.topic("t").rows
 
     assert state(cluster) == (1, (1,), (2,), ())
-    assert not Decisions(Electorate(cluster.context()), election=Election.PREFERRED).for_all(rows)
+    assert not Decisions(LeaderEligibility(cluster.context()), election=Election.PREFERRED).for_all(rows)
 
 
 def test_elr_is_cleared_when_the_isr_reaches_min_isr() -> None:

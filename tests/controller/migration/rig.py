@@ -19,7 +19,7 @@ import trio
 from quorate.controller.config import ControllerConfig
 from quorate.controller.engine.requests import OwnOperation
 from quorate.controller.migration.driver import MigrationDriver
-from quorate.controller.migration.operations import Operation, give_order, order_of
+from quorate.controller.migration.operations import Operation, order_of, write_order
 from quorate.controller.migration.settings import DriverSettings
 from quorate.controller.migration.states import DriverState
 from quorate.metadata.ids import Epoch
@@ -154,7 +154,7 @@ class Quorum:
         self, order: MigrationOrder, *, forced: bool = False, replaces: uuid.UUID | None = None
     ) -> None:
         assert self.epoch is not None
-        operation = give_order(
+        operation = write_order(
             order,
             self.attempt,
             forced=forced,

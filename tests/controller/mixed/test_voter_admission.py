@@ -8,7 +8,7 @@ import pytest
 
 from quorate.controller.engine.activation import activate
 from quorate.controller.handlers.feature_levels import UPGRADE
-from quorate.controller.migration.operations import give_order
+from quorate.controller.migration.operations import write_order
 from quorate.controller.mixed.voter_admission import VoterAdmission, lasting_obstacle
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId, ReplicaKey
@@ -185,7 +185,7 @@ def test_a_new_log_prepares_no_migration() -> None:
 def test_a_prepared_migration_does_not_begin() -> None:
     cluster = ClusterState(voters=VOTERS)
     cluster.replay([ZkMigrationStateRecord(zk_migration_state=MigrationState.PRE_MIGRATION.value)])
-    run = give_order(MigrationOrder.RUN, uuid.UUID(int=1), expected=MigrationOrder.WAIT)
+    run = write_order(MigrationOrder.RUN, uuid.UUID(int=1), expected=MigrationOrder.WAIT)
 
     assert run(cluster.context(fetchers=lambda: QUORATE_FETCHES)).records
     with pytest.raises(RequestRejected, match=f"Voter {OTHER} is a Kafka controller"):

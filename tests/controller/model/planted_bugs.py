@@ -45,7 +45,7 @@ BUGS = {
         missing_disks.Restart.keeps, "in self.directories", "in ()", 23
     ),
     "a quick restart overtakes a dead broker": Bug(
-        registration._check_order_of_silence, "other is not None", "False", 15
+        registration._check_session_expiry_order, "other is not None", "False", 15
     ),
     "the counts keep a trait that a row has lost": Bug(
         table.TableEdit.change, "+= sign", "+= max(sign, 0)", 1
@@ -69,7 +69,9 @@ BUGS = {
     "decisions ignore the roles of the replicas": Bug(
         decisions.Decisions.decide, "requested_isr, roles)", "requested_isr)", 4
     ),
-    "a slice skips the partition after it": Bug(scans._limited, "pending[size:]", "pending[size + 1 :]", 10),
+    "a slice skips the partition after it": Bug(
+        scans._into_slices, "pending[size:]", "pending[size + 1 :]", 10
+    ),
     "the first slice overlooks one more partition": Bug(
         isr._first_slice, "< replica_count", "< replica_count - 1", 4
     ),
@@ -89,7 +91,7 @@ BUGS = {
         partition_change._last_member, "max(candidates", "min(candidates", 86
     ),
     "a crash is forgotten while the feature is disabled": Bug(
-        registration._former_process_removed, "may_be_eligible and", "context.keeps_eligible_leaders and", 40
+        registration._remove_former_process, "may_be_eligible and", "context.keeps_eligible_leaders and", 40
     ),
     "eligible replicas outlast min.insync.replicas while the feature is disabled": Bug(
         eligible_leaders.clear_records, "context.image.topics.table.count(Trait.HAS_ELR)", "False", 471

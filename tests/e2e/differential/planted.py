@@ -6,7 +6,7 @@ from unittest import mock
 
 from quorate.controller.handlers import assignments, isr, registration
 
-_why_no_candidate = assignments._why_no_candidate
+_exclusion_reason = assignments._exclusion_reason
 
 
 def _take_all_eligibility(context: Any, restart: Any) -> Any:
@@ -14,7 +14,7 @@ def _take_all_eligibility(context: Any, restart: Any) -> Any:
 
 
 def _leave_out_stopped(broker: Any, **options: Any) -> str | None:
-    return "they have shut down" if broker.in_controlled_shutdown else _why_no_candidate(broker, **options)
+    return "they have shut down" if broker.in_controlled_shutdown else _exclusion_reason(broker, **options)
 
 
 BUGS: Final = {

@@ -5,7 +5,7 @@ from unittest import mock
 import pytest
 
 from quorate.controller.handlers.table import HANDLERS
-from quorate.controller.loggers import alter_log_levels, is_about_loggers
+from quorate.controller.loggers import alter_log_levels, is_log_level_request
 from quorate.metadata.acls.permissions import CLUSTER_NAME, Operation, Resource
 from quorate.metadata.protocol import cluster, configs, coordinators, tokens, topics
 from quorate.metadata.protocol.table import APIS, Access
@@ -95,7 +95,7 @@ def test_handlers_check_only_what_the_authorizer_was_asked(rule):
     for request, version in REQUESTS:
         verdicts = verdicts_for(request, rule)
         permits = mock.Mock(side_effect=lambda *action, **_: rule(*action))
-        if is_about_loggers(request):
+        if is_log_level_request(request):
             alter_log_levels(LOG_LEVELS, 1, request, permits)
         elif type(request) in HANDLERS:
             decided(STATE.context(permits=permits, principal="User:alice"), request)
