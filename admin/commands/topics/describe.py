@@ -98,7 +98,9 @@ async def describe_topics(
 
 
 def _print_described(
-    session: CommandSession, described: Sequence[_TopicDescription], partition_filter: "_Kept | None"
+    session: CommandSession,
+    described: Sequence[_TopicDescription],
+    partition_filter: "_PartitionFilter | None",
 ) -> None:
     """Prints the topics. With a filter, it prints only matching partitions, and omits topics without one."""
     shown = list(described)
@@ -156,7 +158,7 @@ def _id(text: str) -> uuid.UUID:
 
 
 async def _describe(
-    session: CommandSession, names: Sequence[str], candidates: "_Kept | None"
+    session: CommandSession, names: Sequence[str], candidates: "_PartitionFilter | None"
 ) -> list[_TopicDescription]:
     """Describes the topics page by page, as the API requires. A topic may span two pages.
 
@@ -183,7 +185,7 @@ async def _describe(
     return [described[name] for name in names if name in described]
 
 
-def _has_any(topic: _TopicDescription, partition_filter: "_Kept | None") -> bool:
+def _has_any(topic: _TopicDescription, partition_filter: "_PartitionFilter | None") -> bool:
     return partition_filter is None or any(
         partition_filter(topic, partition) for partition in topic.partitions
     )

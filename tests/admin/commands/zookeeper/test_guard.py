@@ -141,7 +141,7 @@ def test_a_process_that_survives_sigkill_is_waited_for_while_the_lock_is_held(mo
     monkeypatch.setattr(system, "descendants", lambda *_: [system.Process(pid=77, group=77, depth=1)])
     monkeypatch.setattr(guard, "send_signal", lambda *sent: signals.append(sent))
     monkeypatch.setattr(guard.Descendants, "reap", lambda _: True)
-    monkeypatch.setattr(guard, "_KILL_PATIENCE_S", 0)
+    monkeypatch.setattr(guard, "_KILL_TIMEOUT_S", 0)
 
     guard.Descendants("mark").kill(is_held.__next__)
 
