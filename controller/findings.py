@@ -20,7 +20,7 @@ from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.image.patterns import Trait
 from quorate.metadata.network.addresses import Address
 
-RETURNS_LOGGED: Final = 3
+MAX_TIMES_LOGGED: Final = 3
 """How many times an intermittent finding is logged."""
 FORGET_AFTER_MS: Final = 600_000
 """A finding that was absent for this time is a new one."""
@@ -180,9 +180,9 @@ class FindingsLog:
             if history is None or history.absent_since_ms is None:
                 continue
             history.times, history.absent_since_ms = history.times + 1, None
-            if history.times < RETURNS_LOGGED:
+            if history.times < MAX_TIMES_LOGGED:
                 lines.append(text)
-            elif history.times == RETURNS_LOGGED:
+            elif history.times == MAX_TIMES_LOGGED:
                 lines.append(
                     f"{text} This keeps returning; from now on only `quorate quorum status` reports it."
                 )

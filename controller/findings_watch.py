@@ -19,7 +19,7 @@ from quorate.controller.state_machine import ControllerMachine
 from quorate.metadata.image.cluster import ClusterImage
 from quorate.metadata.slices import in_slices
 
-_REST: Final = 19
+_PAUSE_RATIO: Final = 19
 """The ratio of pause to work: the task uses a twentieth of the event loop at most."""
 _SCAN_EVERY_S: Final = 2.0
 """Stored values are polled, so that a stream of config changes does not start a scan each."""
@@ -38,7 +38,7 @@ class FindingsWatch:
         self._machine = machine
         self._logged = FindingsLog()
         self._changed = trio.Event()
-        self._judged: tuple[object, object, object] = (None, None, None)
+        self._last_checked: tuple[object, object, object] = (None, None, None)
         self._addresses: tuple[ClusterImage, tuple[HealthProblem, ...]] = (ClusterImage.EMPTY, ())
         self._values = InvalidValues()
         machine.follow(self._on_change)
@@ -64,7 +64,7 @@ class FindingsWatch:
         """Scans stored values and logs new findings until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._scan_values)
-            await self._log_news()
+            await self._log_new_problems()
 
     async def _scan_values(self) -> None:
         """Scans the stored values whenever they may have become invalid.
@@ -93,24 +93,24 @@ class FindingsWatch:
                 scan = self._values.scan(image.configs, image.quotas)
             del image
             if scan is not None:
-                await in_slices(scan, _REST)
+                await in_slices(scan, _PAUSE_RATIO)
                 if self._values.findings != before:
                     self._changed.set()
             await trio.sleep(_SCAN_EVERY_S)
 
-    async def _log_news(self) -> None:
+    async def _log_new_problems(self) -> None:
         while True:
             self._changed, began, machine = trio.Event(), trio.current_time(), self._machine
             if (image := machine.caught_up_image) is not None:
-                self._judged = image.cluster, image.acls, machine.active.sessions
+                self._last_checked = image.cluster, image.acls, machine.active.sessions
                 for warning in self._logged.news(self.findings(), machine.node.now_ms()):
                     _log.warning(warning)
             del image
-            await trio.sleep((trio.current_time() - began) * _REST)
+            await trio.sleep((trio.current_time() - began) * _PAUSE_RATIO)
             await self._changed.wait()
 
     def _on_change(self) -> None:
-        active, (cluster, acls, sessions) = self._machine.active, self._judged
+        active, (cluster, acls, sessions) = self._machine.active, self._last_checked
         image = active.committed_image
         if image.cluster is not cluster or image.acls is not acls or active.sessions is not sessions:
             self._changed.set()

@@ -336,7 +336,7 @@ def _node_parts(
         auto_join=config.auto_join or (directory.path / JOINS).exists(),
         client_security=certificates.client_security(),
         limits=ReplicaLimits(observer_outlives_replay=True),
-        kafka=KafkaDialect(identity.may_name_itself),
+        kafka=KafkaDialect(identity.may_send_node_id),
         convert_snapshot=choose_converter,
     )
     machine.node = parts.node

@@ -30,7 +30,7 @@ from quorate.admin.text.wording import plural
 from quorate.controller.config import ControllerConfig
 from quorate.controller.main import run_controller
 from quorate.controller.migration.plan import PlanOptions, plan
-from quorate.controller.mixed.compared_settings import ACCEPTED, MOVING
+from quorate.controller.mixed.compared_settings import ACCEPTED, MIGRATED_KEYS
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.errors import ErrorCode
 from quorate.metadata.ids import ZERO_UUID
@@ -121,7 +121,7 @@ async def rehearse_migration(
             "zookeeper.connect": "embedded",
             "broker.session.timeout.ms": str(_SESSION_MS),
             ACCEPTED: ",".join(
-                (*MOVING, *TOPIC_KEYS)
+                (*MIGRATED_KEYS, *TOPIC_KEYS)
             ),  # the rehearsal does not check the operator's controller configuration
         }
         if secret is not None:

@@ -37,7 +37,7 @@ def write_checked(path: pathlib.Path, noun: str, value: object) -> None:
     replace_file(RealFiles(), path.absolute(), head.encode() + content + b"}\n")
 
 
-def begins_as(path: pathlib.Path, noun: str) -> bool:
+def has_file_header(path: pathlib.Path, noun: str) -> bool:
     """Tells whether the path is a file that begins like one of this kind."""
     if not path.is_file():
         return False

@@ -15,7 +15,7 @@ from quorate.metadata.varints import LONG_BYTES, read_varint, signed
 
 Release = tuple[int, int, int]
 
-TOLERANT: Final[Release] = (3, 4, 1)
+FIRST_TOLERANT_RELEASE: Final[Release] = (3, 4, 1)
 OFFSETS: Final = "__consumer_offsets"
 TRANSACTIONS: Final = "__transaction_state"
 
@@ -35,7 +35,7 @@ _GZIP: Final = 1
 _MAX_BATCH_BYTES: Final = 128 * 1024 * 1024
 
 
-class TooNew(NamedTuple):
+class TooNewRecord(NamedTuple):
     """A record that an old release cannot read, with its segment and the release that it needs."""
 
     segment: str
@@ -43,7 +43,7 @@ class TooNew(NamedTuple):
     needs: Release
 
 
-def too_new(replica: str, topic: str, release: Release) -> TooNew | None:
+def find_too_new_record(replica: str, topic: str, release: Release) -> TooNewRecord | None:
     """Finds the record that needs the newest Kafka release, among those that `release` cannot read.
 
     Raises:
@@ -56,28 +56,30 @@ def too_new(replica: str, topic: str, release: Release) -> TooNew | None:
             what, readers = _KINDS.get((topic, key), (f"a record with key version {key}", ()))
             if value is None and readers:  # a tombstone
                 continue
-            needs = readers[value] if value is not None and value < len(readers) else TOLERANT
+            needs = readers[value] if value is not None and value < len(readers) else FIRST_TOLERANT_RELEASE
             if needs > (release if worst is None else worst.needs):
-                worst = TooNew(path, f"{what} in value version {value}" if readers else what, needs)
-                if needs == TOLERANT:
+                worst = TooNewRecord(path, f"{what} in value version {value}" if readers else what, needs)
+                if needs == FIRST_TOLERANT_RELEASE:
                     return worst
     return worst
 
 
 def _versions_in(path: str) -> Iterator[tuple[int, int | None]]:
     with open(path, "rb") as file:
-        for batch in segments.pieces(file, path):
+        for batch in segments.scan_batches(file, path):
             # Kafka truncates a torn end, and only the old release wrote the formats v0 and v1.
             if isinstance(batch, Batch) and batch.magic == 2 and not batch.attributes & _CONTROL:
                 try:
                     if batch.size > _MAX_BATCH_BYTES:
                         raise ValueError("it is too large")
-                    yield from _versions(_plain(segments.batch_records(file, batch), batch), batch.records)
+                    yield from _versions(
+                        _decompressed(segments.batch_records(file, batch), batch), batch.records
+                    )
                 except (ValueError, IndexError, zlib.error) as error:
                     raise Unreadable(path, f"the batch at byte {batch.position}: {error}") from error
 
 
-def _plain(data: bytes, batch: Batch) -> bytes:
+def _decompressed(data: bytes, batch: Batch) -> bytes:
     codec = batch.attributes & _CODEC
     if codec > _GZIP:
         raise ValueError("it is compressed, and not with gzip")

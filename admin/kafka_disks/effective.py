@@ -32,10 +32,12 @@ log.initial.task.delay.ms would delay the first retention check, and it delays f
 runs, and `undeletion` brings back what it has renamed.
 """
 
-UNSEEN: Final = "a JAAS file, and --override or environment variables with which the old brokers were started"
+UNREAD_CONFIG_SOURCES: Final = (
+    "a JAAS file, and --override or environment variables with which the old brokers were started"
+)
 """The other sources of broker configuration, which no migration step reads."""
 
-CHOSEN: Final = "quorate.chosen."
+OVERRIDE_PREFIX: Final = "quorate.chosen."
 """The new file has CHOSEN + KEY for each `prepare --set KEY`. Brokers list unknown keys, so `verify` sees it."""
 
 _THREADS: Final = (
@@ -72,7 +74,7 @@ class OldConfig:
         return is_true(self.values.get(key))
 
 
-def ran_with(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]) -> OldConfig:
+def effective_config(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]) -> OldConfig:
     """Merges a broker's static and dynamic configuration. `broker_id` is None if it is unknown.
 
     `stored` has the dynamic configs by broker id, and the cluster defaults under the empty string.
@@ -82,7 +84,7 @@ def ran_with(broker_id: int | None, file: Configs, stored: Mapping[str, Configs]
     return OldConfig(file=file, defaults=stored.get("", {}), dynamic=dynamic, values={**file, **dynamic})
 
 
-def is_too_far(key: str, present: str, new: str) -> bool | None:
+def is_illegal_thread_change(key: str, present: str, new: str) -> bool | None:
     """Tells whether Kafka rejects this dynamic change of a thread count. Returns None for other keys, and for
     values that are not numbers.
     """

@@ -110,7 +110,7 @@ class Inventory:
     config: Configs | None = attrs.field(default=None, metadata=ADDED)
     """All of server.properties, without secrets."""
     token_secret: str | None = None
-    """The `secret_mark` of delegation.token.secret.key or delegation.token.master.key."""
+    """The `secret_hash` of delegation.token.secret.key or delegation.token.master.key."""
     directories: tuple[DirectoryInventory, ...]
     after_start: bool = False
     """The broker has run in KRaft mode. While it runs, directories have only `path` and `strays`, for `verify`."""
@@ -127,7 +127,7 @@ class Inventory:
         return {**(self.config or {}), **self.settings}
 
 
-def secret_mark(secret: str) -> str:
+def secret_hash(secret: str) -> str:
     """Returns a short hash that tells two secrets apart, but is too short to identify either."""
     return hashlib.sha256(secret.encode()).hexdigest()[:6]
 

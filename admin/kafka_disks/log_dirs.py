@@ -219,10 +219,10 @@ def unexpected_directories(broker: Broker) -> Iterable[Finding]:
                 remedy += f", or move this partial copy out of the log directory: the replica is in {home}"
             message = "a move of this replica between log directories has not ended"
             yield host_blocker(code="future", path=f"{log_dir.path}/{name}", message=message, remedy=remedy)
-    yield from falsely_clean(broker)
+    yield from false_clean_shutdowns(broker)
 
 
-def falsely_clean(broker: Broker) -> Iterable[Finding]:
+def false_clean_shutdowns(broker: Broker) -> Iterable[Finding]:
     """Yields a blocker for each log directory that claims a clean shutdown but has an untrimmed index.
 
     Kafka trusts the indexes after a clean shutdown. It does not close a stray replica, though, and a copied replica
@@ -291,7 +291,7 @@ class Fingerprint:
         path = f"{self._path}/{replica}"
         names = os.listdir(path)
         epoch = max([-1, *(epoch for epoch, _ in segments.read_epochs(path))])
-        self._hash.update(ascii((replica, segments.content_mark(path, names))).encode())
+        self._hash.update(ascii((replica, segments.content_signature(path, names))).encode())
         self._epochs += epoch + 1
         return names, epoch
 
@@ -316,8 +316,8 @@ def is_unchanged(
     directory: LogDir, fingerprint: str, progress: Progress, *, may_have_led: bool = False
 ) -> bool:
     """Returns whether a directory still matches a fingerprint. `may_have_led` ignores new, empty leader epochs."""
-    if is_of_times(fingerprint):
-        return fingerprint == _fingerprint_of_times(directory)
+    if is_mtime_fingerprint(fingerprint):
+        return fingerprint == _mtime_fingerprint(directory)
     digest, _, epochs = fingerprint.partition(":")
     current_digest, _, current_epochs = fingerprint_of(directory, progress).partition(":")
     return (
@@ -327,7 +327,7 @@ def is_unchanged(
     )
 
 
-def is_of_times(fingerprint: str) -> bool:
+def is_mtime_fingerprint(fingerprint: str) -> bool:
     """Tells whether a fingerprint has the format of release 0.2.0, which is based on modification times."""
     return bool(fingerprint) and ":" not in fingerprint
 
@@ -349,7 +349,7 @@ def metadata_end(broker: Broker) -> int | None:
     return max(ends, default=None)
 
 
-def _fingerprint_of_times(directory: LogDir) -> str:
+def _mtime_fingerprint(directory: LogDir) -> str:
     """Computes the fingerprint of release 0.2.0, which is based on file sizes and modification times."""
     digest = hashlib.sha256(repr((directory.clean_shutdown, directory.futures)).encode())
     for replica in directory.replicas:

@@ -39,9 +39,9 @@ _V2: Final = Struct(">Ihiqqqhii")
 _V2_SUMMARY: Final = Struct(">qiibI2xi16xq")
 """Offset, size, leader epoch, format, checksum, the last record's offset delta, and the producer id."""
 _V2_CHECKED_FROM: Final = 21
-_UNCOUNTED: Final = 12
+_LOG_OVERHEAD: Final = 12
 _V2_HEADER: Final = _PREFIX.size + _V2.size
-_SMALLEST: Final = (26, 34, _V2_HEADER)
+_MIN_BATCH_BYTES: Final = (26, 34, _V2_HEADER)
 _INDEX_ENTRY: Final = Struct(">II")
 _TIME_ENTRY: Final = Struct(">q4x")
 _TWO_TIME_ENTRIES: Final = 2 * _TIME_ENTRY.size
@@ -221,10 +221,12 @@ def read_log_end(
     for index in range(first, len(bases)):
         path, end = segment_path(replica, bases[index]), bases[index]
         with open(path, "rb") as file:
-            position = _indexed(file, path, end, start) if index == first and recovery_point is None else 0
+            position = (
+                _indexed_position(file, path, end, start) if index == first and recovery_point is None else 0
+            )
             if recovery_point is not None and _was_written_since(file, up_since_ms):
-                position = _indexed(file, path, end, LAST_SEGMENT)
-            for piece in _runs_and_pieces(file, path, position, end):
+                position = _indexed_position(file, path, end, LAST_SEGMENT)
+            for piece in _scan_summarized(file, path, position, end):
                 if isinstance(piece, Torn):
                     torn = piece
                 elif piece.end_offset <= end:
@@ -253,25 +255,25 @@ def _was_written_since(file: BinaryIO, time_ms: int | None) -> bool:
     return time_ms is not None and os.fstat(file.fileno()).st_mtime_ns // 1_000_000 > time_ms
 
 
-def _runs_and_pieces(file: BinaryIO, path: str, position: int, end: int) -> Iterator[Batch | Torn]:
+def _scan_summarized(file: BinaryIO, path: str, position: int, end: int) -> Iterator[Batch | Torn]:
     """Scans a segment like `scan_batches`, but summarizes consecutive batches as one. The first batch must end
     after offset `end`.
     """
-    while (run := _run(os.pread(file.fileno(), _CHUNK, position), position, end)) is not None:
+    while (run := _summarize_batches(os.pread(file.fileno(), _CHUNK, position), position, end)) is not None:
         yield run
         position, end = position + run.size, run.end_offset
-    yield from pieces(file, path, position)
+    yield from scan_batches(file, path, position)
 
 
-def _run(data: bytes, position: int, end: int) -> Batch | None:
+def _summarize_batches(data: bytes, position: int, end: int) -> Batch | None:
     """Sums up the intact, ascending batches of format v2 with which the data begins. Returns None if there is none.
 
-    It takes one read and one object for a megabyte, where `pieces` takes three reads and an object for each batch.
+    It takes one read and one object for a megabyte, where `scan_batches` takes three reads and an object for each batch.
     """
     view, at, highest_epoch, highest_producer = memoryview(data), 0, -1, -1
     while at + _V2_HEADER <= len(data):
         offset, counted, epoch, magic, checksum, last, producer_id = _V2_SUMMARY.unpack_from(data, at)
-        following = at + counted + _UNCOUNTED
+        following = at + counted + _LOG_OVERHEAD
         if magic != 2 or not at + _V2_HEADER <= following <= len(data):
             break
         if offset + last < end or crc32c(view[at + _V2_CHECKED_FROM : following]) != checksum:
@@ -281,7 +283,7 @@ def _run(data: bytes, position: int, end: int) -> Batch | None:
     return Batch(position, at, 2, end, highest_epoch, highest_producer) if at else None
 
 
-def content_mark(replica: str, names: Sequence[str]) -> tuple[object, ...]:
+def content_signature(replica: str, names: Sequence[str]) -> tuple[object, ...]:
     """Returns a signature of a log's content: its segments with their sizes, and the header of its last intact
     batch.
 
@@ -292,7 +294,7 @@ def content_mark(replica: str, names: Sequence[str]) -> tuple[object, ...]:
     for at in reversed(range(len(bases))):
         path, last = segment_path(replica, bases[at]), None
         with open(path, "rb") as file:
-            size, position = os.fstat(file.fileno()).st_size, _indexed(file, path, bases[at], 2**63)
+            size, position = os.fstat(file.fileno()).st_size, _indexed_position(file, path, bases[at], 2**63)
             file.seek(position)
             while isinstance(batch := _batch(file, position, size - position), Batch):
                 last, position = position, position + batch.size
@@ -314,7 +316,7 @@ def oldest_format(replica: str, names: Sequence[str]) -> int:
     return -1
 
 
-def pieces(file: BinaryIO, path: str, position: int = 0) -> Iterator[Batch | Torn]:
+def scan_batches(file: BinaryIO, path: str, position: int = 0) -> Iterator[Batch | Torn]:
     """Yields the intact batches from a position on, followed by a `Torn` if the rest is not all zeros."""
     size = os.fstat(file.fileno()).st_size
     while position < size:
@@ -336,14 +338,14 @@ def batch_records(file: BinaryIO, batch: Batch) -> bytes:
 
 def _batch(file: BinaryIO, position: int, remaining: int) -> Batch | str:
     """Reads and verifies the batch at the file's position. Returns the reason if it is invalid."""
-    head = file.read(_SMALLEST[0])
-    if len(head) < _SMALLEST[0]:
+    head = file.read(_MIN_BATCH_BYTES[0])
+    if len(head) < _MIN_BATCH_BYTES[0]:
         return f"{len(head)} bytes are too few for a batch"
     offset, counted, epoch_or_crc, magic = _PREFIX.unpack_from(head)
-    size = counted + _UNCOUNTED
+    size = counted + _LOG_OVERHEAD
     if magic not in (0, 1, 2):
         return f"message format {magic} is unknown"
-    if not _SMALLEST[magic] <= size <= remaining:
+    if not _MIN_BATCH_BYTES[magic] <= size <= remaining:
         return f"a batch of {size} bytes cannot be here, where {remaining} are left"
     if magic < 2:
         checksum, expected = zlib.crc32(head[16:]), epoch_or_crc
@@ -359,7 +361,7 @@ def _batch(file: BinaryIO, position: int, remaining: int) -> Batch | str:
     return batch if checksum == expected else "the checksum of the batch is wrong"
 
 
-def _indexed(file: BinaryIO, path: str, base: int, before: int) -> int:
+def _indexed_position(file: BinaryIO, path: str, base: int, before: int) -> int:
     """Looks up the position of a batch before offset `before` in the offset index, or returns 0. An index has no
     checksum, so the batch is verified.
     """

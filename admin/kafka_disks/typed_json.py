@@ -38,8 +38,8 @@ class Mismatch(ValueError):
 class Rule:
     """An annotation that narrows a type: `Annotated[int, Rule("a port", lambda n: 0 < n < 65536)]`."""
 
-    words: str
-    holds: Callable[[Any], object]
+    description: str
+    predicate: Callable[[Any], object]
 
 
 def plain(value: Any) -> dict[str, Any]:
@@ -89,8 +89,8 @@ def _exactly(kind: type, value: Any) -> Any:
 def _narrowed(wide: Decoder, rule: Rule) -> Decoder:
     def decode(value: Any) -> Any:
         decoded = wide(value)
-        if not rule.holds(decoded):
-            raise Mismatch(f"{value!r:.60} is not {rule.words}")
+        if not rule.predicate(decoded):
+            raise Mismatch(f"{value!r:.60} is not {rule.description}")
         return decoded
 
     return decode

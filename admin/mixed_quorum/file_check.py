@@ -17,7 +17,12 @@ from quorate.admin.client.quorum_voters import VoterReport, describe_voters, wor
 from quorate.admin.client.session import Session, open_session
 from quorate.admin.directories import kraft_log
 from quorate.admin.mixed_quorum.kafka_files import KafkaFile
-from quorate.admin.mixed_quorum.nodes import DescribedNode, ask_voters, id_and_address_findings, unasked
+from quorate.admin.mixed_quorum.nodes import (
+    DescribedNode,
+    ask_voters,
+    id_and_address_findings,
+    unchecked_node_findings,
+)
 from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.admin.mixed_quorum.trial_fetch import fetched_image
@@ -172,7 +177,7 @@ async def check_file(session: Session, file: ControllerFile, kafka_files: Sequen
     voters = await ask_voters(session, report)
     verdict = _compare(settings, voters, kafka_files)
     cluster_id = await session.cluster_id()
-    findings = [*verdict.findings, *_own_findings(file, report), *_among_partitions(file, kafka_files)]
+    findings = [*verdict.findings, *_own_findings(file, report), *_log_dir_findings(file, kafka_files)]
     findings += await _stop_findings(session, report, voters, settings.node_id)
     if verdict.allows(voting=False):  # otherwise the controller's own connection would only time out
         is_mixed = any(voter.kind is not Kind.QUORATE for voter in voters)
@@ -206,7 +211,7 @@ def _compare(
     # The voter that is being replaced may be stopped already.
     stopped = [voter for voter in voters if voter.node_id == settings.node_id and voter.versions is None]
     unknown = [voter for voter in voters if voter.node_id not in texts and voter not in stopped]
-    findings = [*settings_findings(settings, kafka_settings), *unasked(unknown)]
+    findings = [*settings_findings(settings, kafka_settings), *unchecked_node_findings(unknown)]
     return Verdict(findings=worst_first(findings), node_id=settings.node_id, compared_with=sorted(texts))
 
 
@@ -249,11 +254,11 @@ def _own_findings(file: ControllerFile, report: VoterReport) -> Iterator[Incompa
         )
 
 
-def _among_partitions(file: ControllerFile, kafka_files: Sequence[KafkaFile]) -> Iterator[Incompatibility]:
+def _log_dir_findings(file: ControllerFile, kafka_files: Sequence[KafkaFile]) -> Iterator[Incompatibility]:
     """Reports a metadata.log.dir that lies inside a Kafka broker's log directory."""
     directory = pathlib.Path(os.path.realpath(file.config.metadata_log_dir))
     for kafka in kafka_files:
-        if kafka.has_partitions_around(directory):
+        if kafka.is_inside_log_dirs(directory):
             yield Incompatibility(
                 "kafkas-directory",
                 VoterSeverity.REFUSED,

@@ -83,7 +83,7 @@ class KafkaFile:
         directories = self.listed(_DIRECTORY) or self.log_directories
         return pathlib.Path(os.path.realpath(directories[0]))
 
-    def has_partitions_around(self, directory: pathlib.Path) -> bool:
+    def is_inside_log_dirs(self, directory: pathlib.Path) -> bool:
         """Tells whether this resolved path is known to be in a log directory of the node's broker."""
         is_known = all(self.texts.get(key, "") is not None for key in ("log.dirs", "log.dir"))
         if "broker" not in self.listed("process.roles") or not is_known:
@@ -92,7 +92,7 @@ class KafkaFile:
 
 
 @attrs.frozen(kw_only=True)
-class Place:
+class ControllerLocation:
     """The id, addresses and directory in which the new controller differs from the Kafka one. A replacement needs
     none.
     """
@@ -145,7 +145,7 @@ def read_kafka_file(path: pathlib.Path) -> KafkaFile:
         path=path,
         node_id=-1,
         written={key: text.value for key, text in raw.texts.items()},
-        texts={key: _provided(raw, key) for key in raw.texts},
+        texts={key: _resolved_value(raw, key) for key in raw.texts},
     )
     ids = file.listed("node.id") or file.listed("broker.id")
     if "controller" not in file.listed("process.roles"):
@@ -165,7 +165,7 @@ def read_kafka_file(path: pathlib.Path) -> KafkaFile:
     )
 
 
-def _provided(raw: RawSettings, key: str) -> str | None:
+def _resolved_value(raw: RawSettings, key: str) -> str | None:
     """Resolves a key's config provider placeholders, or returns None. A missing secret thus hides no other key's
     value.
     """
@@ -183,7 +183,7 @@ def _provided(raw: RawSettings, key: str) -> str | None:
 
 
 def write_from(
-    kafka: KafkaFile, path: pathlib.Path, location: Place, accepted: Sequence[str] = ()
+    kafka: KafkaFile, path: pathlib.Path, location: ControllerLocation, accepted: Sequence[str] = ()
 ) -> WrittenFile:
     """Writes a Quorate controller configuration that is equivalent to the Kafka controller's. Only its owner can
     read it.
@@ -195,7 +195,7 @@ def write_from(
         Refused: the file exists.
         WrongUsage: `location` does not fit.
     """
-    overrides = _own_keys(kafka, path, location)
+    overrides = _identity_settings(kafka, path, location)
     overrides |= _equivalent_keys(kafka)
     if accepted:
         overrides[ACCEPTED] = ",".join(accepted)
@@ -205,7 +205,7 @@ def write_from(
     values = overrides | {
         key: text for key, text in kafka.written.items() if key not in overrides and key not in dropped
     }
-    dropped |= _without_effect(values)
+    dropped |= _ignored_keys(values)
     dropped |= {
         key: f"{own_key} has its value" for key, own_key in OWN_LIMITS.items() if own_key in overrides
     }
@@ -225,17 +225,17 @@ def write_from(
     )
 
 
-def _own_keys(kafka: KafkaFile, path: pathlib.Path, location: Place) -> dict[str, str]:
+def _identity_settings(kafka: KafkaFile, path: pathlib.Path, location: ControllerLocation) -> dict[str, str]:
     """Returns the settings for the new controller's id, addresses and directory. A broker's listeners are left out."""
     names = [name.upper() for name in kafka.listed(_NAMES)]
-    _check_place(kafka, location, names)
+    _check_location(kafka, location, names)
     node_id = kafka.node_id if location.node_id is None else location.node_id
     if location.addresses:
         names = names[: len(location.addresses)]
         listeners = [f"{name}://{address}" for name, address in zip(names, location.addresses, strict=True)]
         advertised = []
     else:
-        listeners = _of_listeners(kafka, "listeners", names)
+        listeners = _listener_entries(kafka, "listeners", names)
         advertised = _advertised(kafka, location)
         if advertised == listeners and "advertised.listeners" not in kafka.written:
             advertised = []
@@ -245,7 +245,7 @@ def _own_keys(kafka: KafkaFile, path: pathlib.Path, location: Place) -> dict[str
         "listeners": ",".join(listeners),
         "advertised.listeners": ",".join(advertised),
         _NAMES: ",".join(names),
-        _PROTOCOLS: ",".join(_of_listeners(kafka, _PROTOCOLS, names)),
+        _PROTOCOLS: ",".join(_listener_entries(kafka, _PROTOCOLS, names)),
         _SERVERS: ",".join(kafka.listed(_SERVERS)) or servers_of_voters(kafka.listed(_VOTERS)) or "",
         _DIRECTORY: str(location.directory.absolute())
         if location.directory
@@ -254,7 +254,7 @@ def _own_keys(kafka: KafkaFile, path: pathlib.Path, location: Place) -> dict[str
     return {key: value for key, value in values.items() if value}
 
 
-def _check_place(kafka: KafkaFile, location: Place, names: Sequence[str]) -> None:
+def _check_location(kafka: KafkaFile, location: ControllerLocation, names: Sequence[str]) -> None:
     has_new_id = location.node_id not in (None, kafka.node_id)
     if "broker" in kafka.listed("process.roles") and not has_new_id:
         raise WrongUsage(
@@ -274,12 +274,12 @@ def _check_place(kafka: KafkaFile, location: Place, names: Sequence[str]) -> Non
         )
 
 
-def _of_listeners(kafka: KafkaFile, key: str, names: Sequence[str]) -> list[str]:
+def _listener_entries(kafka: KafkaFile, key: str, names: Sequence[str]) -> list[str]:
     """Returns the entries of a list setting that belong to these listeners."""
     return [member for member in kafka.listed(key) if member.partition(":")[0].strip().upper() in names]
 
 
-def _advertised(kafka: KafkaFile, location: Place) -> list[str]:
+def _advertised(kafka: KafkaFile, location: ControllerLocation) -> list[str]:
     """Returns what each controller listener advertises. The voter's known address fills in a host that is left open.
 
     Kafka would use its machine's canonical name there, and Quorate the short one, which other hosts may not resolve.
@@ -288,8 +288,8 @@ def _advertised(kafka: KafkaFile, location: Place) -> list[str]:
     voter_endpoints = location.logged or _static_endpoints(kafka, names[0])
     advertised = []
     for name in names:
-        configured = _of_listeners(kafka, "advertised.listeners", [name])
-        for member in configured or _of_listeners(kafka, "listeners", [name]):
+        configured = _listener_entries(kafka, "advertised.listeners", [name])
+        for member in configured or _listener_entries(kafka, "listeners", [name]):
             if voter_endpoints and _lacks_host(member):
                 on_same_host = Endpoint(name, voter_endpoints[0].host, int(member.rpartition(":")[2]))
                 advertised.append(
@@ -322,9 +322,7 @@ def _static_endpoints(kafka: KafkaFile, listener: str) -> list[Endpoint]:
 
 def _new_directory(kafka: KafkaFile, path: pathlib.Path, node_id: int) -> str:
     kafka_dir = kafka.metadata_directory
-    return str(
-        choose_directory(kafka_dir, path, node_id, has_partitions=kafka.has_partitions_around(kafka_dir))
-    )
+    return str(choose_directory(kafka_dir, path, node_id, has_partitions=kafka.is_inside_log_dirs(kafka_dir)))
 
 
 def _equivalent_keys(kafka: KafkaFile) -> dict[str, str]:
@@ -339,7 +337,7 @@ def _equivalent_keys(kafka: KafkaFile) -> dict[str, str]:
     return {key: value for key, value in keys.items() if value}
 
 
-def _without_effect(values: Mapping[str, str]) -> dict[str, str]:
+def _ignored_keys(values: Mapping[str, str]) -> dict[str, str]:
     """Returns the keys that the controller would ignore with a warning at each start, and the reason for each."""
     reader = Reader(RawSettings.of(values))
     for _, declared in settings_of(ControllerConfig):

@@ -76,12 +76,12 @@ async def ask_nodes(session: Session, addresses: Mapping[int, Address]) -> list[
     }
     configs = await call_nodes(requests, options)
     return [
-        _asked(DescribedNode(node_id=id, address=address), versions[id], configs.get(id))
+        _with_responses(DescribedNode(node_id=id, address=address), versions[id], configs.get(id))
         for id, address in addresses.items()
     ]
 
 
-def _asked(
+def _with_responses(
     node: DescribedNode,
     versions: ApiVersionsResponse | Failure,
     configs: DescribeConfigsResponse | Failure | None,
@@ -108,7 +108,7 @@ def _asked(
     return attrs.evolve(node, report=NodeReport.parse(reports[0]) if reports else None)
 
 
-def unasked(nodes: Iterable[DescribedNode]) -> Iterator[Incompatibility]:
+def unchecked_node_findings(nodes: Iterable[DescribedNode]) -> Iterator[Incompatibility]:
     """Yields a finding for each node whose settings could not be compared."""
     for node in nodes:
         if node.error is not None:

@@ -39,7 +39,7 @@ _LISTENERS: Final = ("listeners", "advertised.listeners")
 _KEYS: Final = (_SERVERS, _VOTERS, _ROLES, AUTO_JOIN, *_LISTENERS)
 _LIST_OFFSETS: Final = 2
 """The key of an API that Kafka brokers offer, and lightweight brokers do not."""
-_AT_ONCE: Final = 100
+_MAX_CONCURRENT_REQUESTS: Final = 100
 _CONNECTIONS_PER_SERVER: Final = 12
 """How often a server is probed. A load balancer may repeatedly pick the voter that is being removed."""
 _LOOKUP_TIMEOUT_S: Final = 3.0
@@ -47,7 +47,7 @@ _ADD_SERVERS: Final = f"add the remaining voters to {_SERVERS} of these brokers,
 
 
 @attrs.frozen(kw_only=True)
-class _Harm:
+class _RemovalRisk:
     """A problem that a voter's removal may cause. Only a certain one blocks the removal."""
 
     what: str
@@ -99,42 +99,42 @@ async def check_removal(
     added = [step.endpoint for step in steps if step.endpoint is not None]
     keeps_address = report.endpoints.get(removed.id) in added
     endpoints = dict(report.endpoints)
-    controllers = await _ask(session, _addresses(endpoints))
+    controllers = await _describe_nodes(session, _addresses(endpoints))
     if report.leader_id in controllers:  # otherwise the request would only time out
         with contextlib.suppress(ExplainedError):
             registered = await registered_controllers(session, report)
             others = {id: endpoint for id, endpoint in registered.items() if id not in endpoints}
-            controllers |= await _ask(session, _addresses(others))
+            controllers |= await _describe_nodes(session, _addresses(others))
             endpoints |= others
     risks = list(_rejoining(removed, controllers, has_successor=keeps_address))
     if not keeps_address:
-        addresses = _places(report, endpoints, controllers)
+        addresses = _controller_addresses(report, endpoints, controllers)
         reachable = [address for id in report.voters if id != removed.id for address in addresses.get(id, ())]
         reachable += [Address(endpoint.host, endpoint.port) for endpoint in added]
         # The removal of a stopped voter takes nothing from the brokers.
         controller_addresses = (
             [address for own in addresses.values() for address in own] if removed.id in controllers else []
         )
-        brokers, unasked = await _brokers(session, report, removed, controllers)
+        brokers, unchecked = await _brokers(session, report, removed, controllers)
         remaining = {key for key in report.voters.values() if key != removed}
         remaining |= {step.key for step in steps if step.adds}
         doubtful = [node.servers for node in brokers.values() if set(node.servers).isdisjoint(reachable)]
         unknown = {server for servers in doubtful for server in servers}.difference(*addresses.values())
-        reachable += await _leading_to(session, unknown, remaining)
-        risks += [*await _stranded(brokers, reachable, controller_addresses), *unasked]
-    certain = [harm for harm in risks if harm.is_certain]
+        reachable += await _servers_reaching(session, unknown, remaining)
+        risks += [*await _stranded(brokers, reachable, controller_addresses), *unchecked]
+    certain = [risk for risk in risks if risk.is_certain]
     if certain and not force:
         raise Refused(
             f"Controller {removed.id} cannot leave the voters yet; nothing was changed.",
-            why="\n".join(harm.what for harm in certain),
-            remedy="\n".join([*(harm.remedy for harm in certain), "--force proceeds anyway"]),
+            why="\n".join(risk.what for risk in certain),
+            remedy="\n".join([*(risk.remedy for risk in certain), "--force proceeds anyway"]),
         )
-    return [f"{harm.what} What to do: {harm.remedy}." for harm in risks]
+    return [f"{risk.what} What to do: {risk.remedy}." for risk in risks]
 
 
 def _rejoining(
     removed: ReplicaKey, controllers: Mapping[int, _Node], *, has_successor: bool
-) -> Iterator[_Harm]:
+) -> Iterator[_RemovalRisk]:
     """Yields a problem if a Kafka controller with auto-join would take its vote back.
 
     `has_successor` means that the process at the voter's address is the one that replaces it.
@@ -142,7 +142,7 @@ def _rejoining(
     controller = controllers.get(removed.id)
     if controller is not None and not has_successor:
         if controller.joins_again:
-            yield _Harm(
+            yield _RemovalRisk(
                 what=f"Kafka controller {removed.id} has {AUTO_JOIN}, so it would join again at once.",
                 remedy="remove that key from its configuration, and restart it while the other voters are a majority",
                 is_certain=True,
@@ -150,14 +150,14 @@ def _rejoining(
     elif controller is not None and controller.runs_kafka:
         return  # a rollback
     elif any(node.joins_again for node in controllers.values()):
-        yield _Harm(
+        yield _RemovalRisk(
             what=f"Kafka controllers have {AUTO_JOIN}. If the former voter {removed.id} is one of them, it takes "
             "its vote back whenever it runs.",
             remedy="remove that key from its configuration, or disable its service",
         )
 
 
-def _places(
+def _controller_addresses(
     report: VoterReport, endpoints: Mapping[int, Endpoint], controllers: Mapping[int, _Node]
 ) -> dict[int, list[Address]]:
     """Returns all addresses of each controller. Brokers may use a listener that Kafka's leader does not report."""
@@ -173,12 +173,12 @@ def _places(
     return addresses
 
 
-async def _leading_to(
+async def _servers_reaching(
     session: Session, servers: Collection[Address], voters: Collection[ReplicaKey]
 ) -> list[Address]:
     """Returns the servers at which one of these voters responds. Kafka controllers do not identify themselves."""
     confirmed = []
-    undecided = sorted(servers, key=str)[:_AT_ONCE]
+    undecided = sorted(servers, key=str)[:_MAX_CONCURRENT_REQUESTS]
     options = attrs.evolve(session.request_options, lookup_ms=int(_LOOKUP_TIMEOUT_S * 1000))
     for _ in range(_CONNECTIONS_PER_SERVER):
         responses = await call_nodes({server: (server, API_VERSIONS) for server in undecided}, options)
@@ -195,7 +195,7 @@ async def _leading_to(
 
 async def _stranded(
     brokers: Mapping[int, _Node], remaining: Collection[Address], controller_addresses: Collection[Address]
-) -> list[_Harm]:
+) -> list[_RemovalRisk]:
     """Finds the brokers with no bootstrap server in `remaining`. The risk is certain for a Kafka broker whose
     servers are all in `controller_addresses`.
     """
@@ -204,7 +204,7 @@ async def _stranded(
     }
     if not doubtful:
         return []
-    spellings = await _spellings(
+    spellings = await _resolve_addresses(
         {
             *remaining,
             *controller_addresses,
@@ -220,7 +220,7 @@ async def _stranded(
         if not any(is_among(server, remaining) for server in node.servers):
             ids_by_servers.setdefault(tuple(node.servers), []).append(id)
     return [
-        _Harm(
+        _RemovalRisk(
             what=f"The bootstrap servers of broker {listed(ids)} name no remaining voter, only "
             f"{', '.join(map(str, servers))}. A broker looks for the leader there.",
             remedy=_ADD_SERVERS,
@@ -231,7 +231,7 @@ async def _stranded(
     ]
 
 
-async def _spellings(addresses: Collection[Address]) -> dict[Address, set[Address]]:
+async def _resolve_addresses(addresses: Collection[Address]) -> dict[Address, set[Address]]:
     """Returns each address together with the IP addresses that its name has here."""
     spellings = {address: {address} for address in addresses}
 
@@ -248,7 +248,7 @@ async def _spellings(addresses: Collection[Address]) -> dict[Address, set[Addres
 
 async def _brokers(
     session: Session, report: VoterReport, removed: ReplicaKey, controllers: Mapping[int, _Node]
-) -> tuple[dict[int, _Node], list[_Harm]]:
+) -> tuple[dict[int, _Node], list[_RemovalRisk]]:
     """Fetches the settings of the brokers that will not be voters, and reports those that do not respond.
 
     Only brokers that fetch the log count, because a cloned cluster still has the original's registrations.
@@ -264,16 +264,16 @@ async def _brokers(
     brokers = {}
     if addresses is not None:
         ids &= addresses.keys()
-        brokers = await _ask(session, {id: addresses[id] for id in ids})
+        brokers = await _describe_nodes(session, {id: addresses[id] for id in ids})
     unresponsive_ids = sorted(ids - brokers.keys())
     if not unresponsive_ids:
         return combined | brokers, []
-    unasked = _Harm(
+    unchecked = _RemovalRisk(
         what=f"The bootstrap servers of node {listed(unresponsive_ids)} were not checked: "
         "this client cannot ask for them.",
         remedy=f"make sure that {_SERVERS} of each broker names a remaining voter",
     )
-    return combined | brokers, [unasked]
+    return combined | brokers, [unchecked]
 
 
 async def _broker_addresses(session: Session) -> dict[int, Address] | None:
@@ -300,12 +300,15 @@ def _addresses(endpoints: Mapping[int, Endpoint]) -> dict[int, Address]:
     return {id: Address(endpoint.host, endpoint.port) for id, endpoint in endpoints.items()}
 
 
-async def _ask(session: Session, addresses: Mapping[int, Address]) -> dict[int, _Node]:
+async def _describe_nodes(session: Session, addresses: Mapping[int, Address]) -> dict[int, _Node]:
     """Asks these nodes for their settings, and returns those that describe them."""
     nodes = {}
     ids = sorted(addresses)
-    for first in range(0, len(ids), _AT_ONCE):
-        requests = {id: (addresses[id], settings_request(id, _KEYS)) for id in ids[first : first + _AT_ONCE]}
+    for first in range(0, len(ids), _MAX_CONCURRENT_REQUESTS):
+        requests = {
+            id: (addresses[id], settings_request(id, _KEYS))
+            for id in ids[first : first + _MAX_CONCURRENT_REQUESTS]
+        }
         described = {
             id: {config.name: config.value or "" for config in result.configs}
             for id, response in (await call_nodes(requests, session.request_options)).items()

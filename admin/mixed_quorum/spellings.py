@@ -11,7 +11,7 @@ from quorate.metadata.network.security.salted import is_scram_user
 
 
 def spelling_findings(image: MetadataImage) -> Iterator[Incompatibility]:
-    hosts = set(filter(_matches_only_here, {acl.host for acl in image.acls.by_id.values()}))
+    hosts = set(filter(_matches_only_in_quorate, {acl.host for acl in image.acls.by_id.values()}))
     if hosts:
         yield Incompatibility(
             "acl-host",
@@ -31,7 +31,7 @@ def spelling_findings(image: MetadataImage) -> Iterator[Incompatibility]:
         )
 
 
-def _matches_only_here(host: str) -> bool:
+def _matches_only_in_quorate(host: str) -> bool:
     address = parse_host(host.partition("%")[0])
     if isinstance(address, IPv6Address):
         in_java = ":".join(group.lstrip("0") or "0" for group in address.exploded.split(":"))

@@ -19,7 +19,7 @@ from quorate.admin.mixed_quorum.nodes import (
     ask_nodes,
     ask_voters,
     id_and_address_findings,
-    unasked,
+    unchecked_node_findings,
 )
 from quorate.controller.mixed.compared_settings import ComparedSettings
 from quorate.controller.mixed.findings import Incompatibility, VoterSeverity, denied_voters, worst_first
@@ -47,7 +47,7 @@ class _Survey:
         return any(node.involves_kafka for node in (self.joining, *self.others))
 
     @property
-    def is_blind(self) -> bool:
+    def reaches_no_voter(self) -> bool:
         """Tells whether this client reaches none of the other voters, as when only brokers admit it."""
         return bool(self.others) and all(voter.versions is None for voter in self.others)
 
@@ -124,7 +124,7 @@ async def check_new_voter(
         else:
             if joining.report is not None and SCRAM_RESTRICTION in (joining.report.findings or ()):
                 _refuse(step.key.id, [SCRAM_RESTRICTION])
-            findings = [_unknown_kinds()] if survey.is_blind else []
+            findings = [_unknown_kinds()] if survey.reaches_no_voter else []
             obstacle = _obstacle_to_removal(survey) if guards_removal else None
         if obstacle is None:
             return findings
@@ -179,7 +179,7 @@ def _obstacle_to_removal(survey: _Survey) -> str | None:
     """Says why the old voter must not be removed yet. If no controller is reachable, only the leader's report
     counts.
     """
-    if survey.is_blind and survey.joining.versions is None:
+    if survey.reaches_no_voter and survey.joining.versions is None:
         return _not_caught_up(survey)
     return _wrong_process(survey) or _not_caught_up(survey)
 
@@ -248,7 +248,7 @@ def _findings(survey: _Survey) -> Iterator[Incompatibility]:
                 for finding in findings
                 if finding.severity is VoterSeverity.REFUSED or finding == SCRAM_RESTRICTION
             )
-        yield from unasked(survey.others)
+        yield from unchecked_node_findings(survey.others)
         return
     settings = [
         ComparedSettings.of(node.node_id, node.texts) for node in kafka_nodes if node.texts is not None
@@ -260,7 +260,7 @@ def _findings(survey: _Survey) -> Iterator[Incompatibility]:
     for node in (survey.joining, *survey.others):
         if node.kind is Kind.QUORATE and node.report is None and node.error is None:
             yield _earlier_release(node.node_id)
-    yield from unasked((survey.joining, *survey.others))
+    yield from unchecked_node_findings((survey.joining, *survey.others))
 
 
 def _unknown_kinds() -> Incompatibility:

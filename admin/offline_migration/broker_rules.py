@@ -9,7 +9,7 @@ from quorate.admin.kafka_disks.coordinator_logs import release_text
 from quorate.admin.kafka_disks.effective import OldConfig, is_true, known
 from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.offline_migration.config_rules import VENDORS_TIERING, block_tiered_storage
-from quorate.admin.offline_migration.lost_brokers import check_lost, declare
+from quorate.admin.offline_migration.lost_brokers import check_lost, lost_broker_advice
 from quorate.admin.offline_migration.survey import Survey
 from quorate.metadata.acls.permissions import Operation, Pattern, Permission, Resource
 from quorate.metadata.configs.effective import NodeConfigs, effective_topic_value
@@ -42,7 +42,7 @@ def check_brokers(
     for inventory in inventories:
         _check_identity(inventory, reading, active_ms, issues)
         old = survey.old_config(inventory.broker_id, inventory.file)
-        where = place(inventory.broker_id, inventory.server_properties)
+        where = broker_location(inventory.broker_id, inventory.server_properties)
         check_settings(where, old, reading, issues, knows_file=inventory.config is not None)
         _check_directories(inventory, issues)
     _check_directory_ids(inventories, issues)
@@ -64,7 +64,7 @@ def parse_release(text: str) -> tuple[int, int, int] | None:
     return None if match is None else (int(match[1]), int(match[2]), int(match[3] or 0))
 
 
-def oldest_possible(settings: Mapping[str, str], cluster_id: str | None) -> tuple[int, int, int]:
+def oldest_possible_release(settings: Mapping[str, str], cluster_id: str | None) -> tuple[int, int, int]:
     """Returns the oldest release that a broker can have run, judged by its protocol version and stored cluster id.
 
     A directory id proves nothing, because a new broker that was started too early generates one.
@@ -75,11 +75,13 @@ def oldest_possible(settings: Mapping[str, str], cluster_id: str | None) -> tupl
 
 def oldest_release(inventories: Sequence[Inventory]) -> str:
     """Returns the oldest release that any of the brokers can have run."""
-    releases = (oldest_possible(inventory.settings, inventory.cluster_id) for inventory in inventories)
+    releases = (
+        oldest_possible_release(inventory.settings, inventory.cluster_id) for inventory in inventories
+    )
     return release_text(min(releases, default=(0, 0, 0)))
 
 
-def place(broker_id: int, path: str) -> str:
+def broker_location(broker_id: int, path: str) -> str:
     return f"broker {broker_id}, {path}"
 
 
@@ -90,16 +92,16 @@ def _check_complete(
     for inventory in inventories:
         if (first := seen.setdefault(inventory.broker_id, inventory)) is not inventory:
             message = f"Two inventories are of this broker, from {first.host} and {inventory.host}"
-            where = place(inventory.broker_id, inventory.server_properties)
+            where = broker_location(inventory.broker_id, inventory.server_properties)
             issues.block(Category.BROKERS, where, "inventory-twice", message, "Give one file for each broker")
     for id in sorted(reading.assigned.keys() - seen.keys() - set(lost)):
         message = f"Broker {id} has replicas ({reading.assigned[id]:,}), and its inventory is missing"
-        remedy = f"{_INSPECT}. {declare(id)}"
+        remedy = f"{_INSPECT}. {lost_broker_advice(id)}"
         issues.block(Category.BROKERS, f"broker {id}", "inventory-missing", message, remedy)
 
 
 def _check_identity(inventory: Inventory, reading: Reading, active_ms: int, issues: FindingCollector) -> None:
-    where = place(inventory.broker_id, inventory.server_properties)
+    where = broker_location(inventory.broker_id, inventory.server_properties)
     if inventory.cluster_id not in (None, reading.cluster_id):
         message = (
             f"Its disks belong to cluster {inventory.cluster_id}, and ZooKeeper has {reading.cluster_id}"
@@ -227,7 +229,7 @@ def _check_deletions(
 
 def _check_directories(inventory: Inventory, issues: FindingCollector) -> None:
     for directory in inventory.directories:
-        where = place(inventory.broker_id, directory.path)
+        where = broker_location(inventory.broker_id, directory.path)
         for name in directory.futures:
             remedy = "Start the old cluster, let the move finish, stop it, and inspect again"
             message = "A move between log directories is unfinished"
@@ -251,7 +253,7 @@ def _check_directory_ids(inventories: Sequence[Inventory], issues: FindingCollec
     seen: dict[str, str] = {}
     for inventory in inventories:
         for directory in inventory.directories:
-            where = place(inventory.broker_id, directory.path)
+            where = broker_location(inventory.broker_id, directory.path)
             if (
                 directory.directory_id is not None
                 and (first := seen.setdefault(directory.directory_id, where)) != where
@@ -269,7 +271,7 @@ def _check_tokens(inventories: Sequence[Inventory], issues: FindingCollector) ->
             remedy = "Give all brokers the same secret, and inspect again"
             issues.block(
                 Category.TOKENS,
-                place(inventory.broker_id, inventory.server_properties),
+                broker_location(inventory.broker_id, inventory.server_properties),
                 "token-secret",
                 message,
                 remedy,

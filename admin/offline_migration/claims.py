@@ -32,7 +32,7 @@ _WAIT: Final = "quorateWait"
 
 
 @attrs.frozen(kw_only=True)
-class Wait:
+class PendingRollback:
     """A rollback that has restored ZooKeeper's metadata, and waits until these brokers' disks are compared with it."""
 
     brokers: tuple[int, ...]
@@ -55,7 +55,7 @@ class Claim:
     """The `content_digest` of the manifest."""
     is_returning: bool = False
     """`revert` has begun to write a backup to ZooKeeper."""
-    wait: Wait | None = None
+    wait: PendingRollback | None = None
     backup_sha256: str = attrs.field(default="", eq=False)
     """The SHA-256 of the conversion's backup. Release 0.2.0 did not write it."""
     reports: Mapping[int, int] = attrs.field(factory=dict, eq=False)
@@ -88,7 +88,7 @@ def claim_in(tree: Tree) -> Claim | None:
         return Claim(
             conversion,
             is_returning=members.get(_RETURNING) is True,
-            wait=None if members.get(_WAIT) is None else decoder(Wait)(members[_WAIT]),
+            wait=None if members.get(_WAIT) is None else decoder(PendingRollback)(members[_WAIT]),
             backup_sha256=decoder(str)(members.get(_BACKUP, "")),
             reports={int(id): report for id, report in reports.items()},
         )

@@ -7,11 +7,11 @@ from typing import Final
 import attrs
 
 from quorate.admin.kafka_disks.effective import (
-    CHOSEN,
     HOLD,
     HOLD_MS,
     LISTENER_KEYS,
     ONLY_DYNAMIC,
+    OVERRIDE_PREFIX,
     UNCLEAN_ELECTION,
     Configs,
     known,
@@ -20,7 +20,7 @@ from quorate.admin.offline_migration import controller_config, server_properties
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
 from quorate.controller.mixed.compared_settings import (
     AUTHORIZER,
-    MOVING,
+    MIGRATED_KEYS,
     POLICIES,
     SUPER_USERS,
     TOKEN_SECRET,
@@ -34,8 +34,8 @@ from quorate.metadata.configs.keys import BROKER_KEYS, TOPIC_KEYS, key_for
 from quorate.metadata.zookeeper.kafka_znodes.issues import FindingCollector
 
 _MAP: Final = "listener.security.protocol.map"
-_OF_KRAFT: Final = (*server_properties.FIXED_KEYS, "sasl.mechanism.controller.protocol")
-_OF_CONTROLLERS: Final = frozenset({*MOVING, "min.insync.replicas", UNCLEAN_ELECTION}) - {AUTHORIZER}
+_KRAFT_KEYS: Final = (*server_properties.FIXED_KEYS, "sasl.mechanism.controller.protocol")
+_CONTROLLER_KEYS: Final = frozenset({*MIGRATED_KEYS, "min.insync.replicas", UNCLEAN_ELECTION}) - {AUTHORIZER}
 """The keys that are compared on controllers. The authorizer is checked separately, and brokers apply the other
 topic defaults.
 """
@@ -43,7 +43,7 @@ _RETENTION: Final = ("retention.ms", "retention.bytes")
 
 
 @attrs.frozen
-class Running:
+class RunningConfigs:
     """The effective configs of a node or a topic, as DescribeConfigs reports them."""
 
     values: Configs
@@ -57,24 +57,26 @@ class BrokerCheck:
     """Compares one broker's running configuration with its old one. `accepted` has the keys changed on purpose."""
 
     def __init__(
-        self, manifest: Manifest, plan: BrokerPlan, running: Running, accepted: Collection[str]
+        self, manifest: Manifest, plan: BrokerPlan, running: RunningConfigs, accepted: Collection[str]
     ) -> None:
         self._id, self._running, self._knows_file = plan.id, running, plan.config is not None
         self._old = manifest.old_config(plan)
-        carried = server_properties.carried(self._old, manifest.target)
+        migrated_values = server_properties.migrated_values(self._old, manifest.target)
         # Without the file, only dynamic values are known.
-        self._wanted = (
-            carried
+        self._expected = (
+            migrated_values
             if self._knows_file
-            else {key: carried[key] for key in self._old.dynamic if key in carried}
+            else {key: migrated_values[key] for key in self._old.dynamic if key in migrated_values}
         )
-        self._node = NodeConfigs(static=known(self._wanted))
-        chosen = (key.removeprefix(CHOSEN) for key in running.values if key.startswith(CHOSEN))
+        self._node = NodeConfigs(static=known(self._expected))
+        chosen = (
+            key.removeprefix(OVERRIDE_PREFIX) for key in running.values if key.startswith(OVERRIDE_PREFIX)
+        )
         # Throttles are in no file. The comparison of the stored configs covers them.
-        self._skipped = {*accepted, *chosen, *self.held, *_OF_KRAFT, *ONLY_DYNAMIC}
+        self._skipped = {*accepted, *chosen, *self.held, *_KRAFT_KEYS, *ONLY_DYNAMIC}
         self._skipped.update(
             key
-            for key, value in self._wanted.items()
+            for key, value in self._expected.items()
             if value is None
             or "${" in value
             or not server_properties.is_accepted(key, value, manifest.target)
@@ -86,7 +88,7 @@ class BrokerCheck:
     def held(self) -> list[str]:
         """The keys that `prepare` has raised for `verify`."""
         values = self._running.values
-        return [key for key in HOLD if values.get(key) == str(HOLD_MS) != self._wanted.get(key)]
+        return [key for key in HOLD if values.get(key) == str(HOLD_MS) != self._expected.get(key)]
 
     @property
     def hidden(self) -> list[str]:
@@ -109,7 +111,7 @@ class BrokerCheck:
         prefixes = ("controller.", *(f"listener.name.{name.lower()}." for name in self._controllers))
         keys = [
             key
-            for key in sorted({*self._wanted, *(self._running.given if self._knows_file else ())})
+            for key in sorted({*self._expected, *(self._running.given if self._knows_file else ())})
             if (key in LISTENER_KEYS) == listeners
             and not (key in self._skipped or key.startswith(prefixes))
             and (key in self._old.dynamic or key not in shadowed)
@@ -119,20 +121,20 @@ class BrokerCheck:
         lost = [] if listeners else [key for key in self.hidden if key not in self._running.values]
         return len(keys), differences + [f"broker {self._id}: {key} is missing" for key in lost]
 
-    def inherited(self, topic: str, overrides: Mapping[str, str], running: Running) -> Iterator[str]:
+    def inherited(self, topic: str, overrides: Mapping[str, str], running: RunningConfigs) -> Iterator[str]:
         """Yields the differences in the defaults that a topic inherits from this broker."""
         for name, value in known(running.values).items():
             if name in overrides or name not in TOPIC_KEYS:
                 continue
             synonyms = {synonym.name for synonym in TOPIC_KEYS[name].synonyms}
-            is_known = not synonyms.isdisjoint(self._wanted) or (
+            is_known = not synonyms.isdisjoint(self._expected) or (
                 self._knows_file and bool(synonyms) and (name in running.given or name in _RETENTION)
             )
             expected = effective_topic_value(name, {}, self._node) if is_known else None
             if (
                 expected is not None
                 and synonyms.isdisjoint(self._skipped)
-                and _of_topic(name, expected) != _of_topic(name, value)
+                and _canonical_topic_value(name, expected) != _canonical_topic_value(name, value)
             ):
                 yield f"topic {topic}: {name} is {value} on broker {self._id} instead of {expected}"
 
@@ -150,7 +152,7 @@ class BrokerCheck:
         key = key_for(ResourceType.BROKER, name)
         assert key is not None
         default = key.default if key.name == name else None
-        expected, actual = self._wanted.get(name, default), self._running.values.get(name, default)
+        expected, actual = self._expected.get(name, default), self._running.values.get(name, default)
         if name in self._running.hidden:
             return
         if self._canonical(name, expected) != self._canonical(name, actual):
@@ -167,14 +169,14 @@ class BrokerCheck:
 
 
 def controller_differences(
-    manifest: Manifest, controllers: Mapping[int, Running], accepted: Collection[str]
+    manifest: Manifest, controllers: Mapping[int, RunningConfigs], accepted: Collection[str]
 ) -> tuple[int, list[str]]:
     """Compares the controllers' configs with the old brokers'. Returns the number of values and the differences."""
     old_configs = [manifest.old_config(broker) for broker in manifest.brokers if broker.config is not None]
-    new = [server_properties.carried(old, manifest.target) for old in old_configs]
+    new = [server_properties.migrated_values(old, manifest.target) for old in old_configs]
     expected = controller_config.shared(new, FindingCollector(frozenset()))
     before = ComparedSettings.of(-1, expected)
-    keys = _OF_CONTROLLERS - {*accepted, *(key for key, value in known(expected).items() if "${" in value)}
+    keys = _CONTROLLER_KEYS - {*accepted, *(key for key, value in known(expected).items() if "${" in value)}
     if not manifest.tokens:
         keys -= {TOKEN_SECRET}
     compared, differences = 0, list[str]()
@@ -201,5 +203,5 @@ def is_about_retention(difference: str) -> bool:
     return difference.partition(": ")[2].removeprefix("log.").startswith(("retention.", "cleanup.policy"))
 
 
-def _of_topic(name: str, value: str) -> str:
+def _canonical_topic_value(name: str, value: str) -> str:
     return "-1" if name in _RETENTION and value.strip().startswith("-") else TOPIC_KEYS[name].canonical(value)

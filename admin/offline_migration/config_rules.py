@@ -27,7 +27,7 @@ _OF_ZOOKEEPER: Final = ("zookeeper.", "password.encoder.")
 _RELEASES: Final = {Target.KAFKA_3_9: KAFKA_3_9, Target.KAFKA_4_4: KAFKA_4}
 
 
-def is_for_the_file(name: str, key: str) -> bool:
+def becomes_static(name: str, key: str) -> bool:
     """Whether a broker's dynamic config moves only into its file, because it would override what `prepare` writes.
 
     A dynamic map of protocols lacks the controllers' listener, so the broker would reject all its dynamic configs.
@@ -64,7 +64,7 @@ def converted_configs(
             message = f"{key} is dropped: Kafka {target} in KRaft mode does not use it"
             issues.warn(category, path, "config-dropped", message, "")
     if kind != TOPIC:
-        for key in [key for key in converted if is_for_the_file(name, key)]:
+        for key in [key for key in converted if becomes_static(name, key)]:
             del converted[key]
             issues.warn(category, path, "config-to-file", f"{key} moves into the brokers' new files", "")
         if target is Target.KAFKA_4_4 and JMX_REPORTER not in converted.get("metric.reporters", JMX_REPORTER):

@@ -21,7 +21,7 @@ from quorate.admin.kafka_disks.effective import (
     known,
     without_secrets,
 )
-from quorate.admin.kafka_disks.inventory import Inventory, secret_mark
+from quorate.admin.kafka_disks.inventory import Inventory, secret_hash
 from quorate.admin.offline_migration import server_properties
 from quorate.admin.offline_migration.formats import Controller, ControllersOf, Target
 from quorate.admin.offline_migration.server_properties import Choices, Protocol
@@ -30,7 +30,7 @@ from quorate.admin.text.config_text import properties_text
 from quorate.controller.mixed.compared_settings import (
     ALLOW_EVERYONE,
     AUTHORIZER,
-    MOVING,
+    MIGRATED_KEYS,
     POLICIES,
     PRINCIPAL_BUILDER,
     SUPER_USERS,
@@ -96,10 +96,10 @@ def old_brokers(
 ) -> list[OldBroker]:
     """Returns the brokers' old configurations, with secrets from matching `files`. Brokers with a file come first."""
     secrets = (file.get(key, "") for file in files for key in (TOKEN_SECRET, "delegation.token.master.key"))
-    by_mark = {secret_mark(secret): secret for secret in secrets if secret}
+    by_mark = {secret_hash(secret): secret for secret in secrets if secret}
     with_file, without = list[OldBroker](), list[OldBroker]()
     for inventory in inventories:
-        matching_file = next((file for file in files if _is_of(file, inventory)), None)
+        matching_file = next((file for file in files if _belongs_to(file, inventory)), None)
         file = {**(inventory.file if matching_file is None else matching_file)}
         if inventory.token_secret is not None:
             file[TOKEN_SECRET] = by_mark.get(inventory.token_secret)
@@ -130,13 +130,15 @@ def controller_settings(
         )
         issues.warn(Category.CLUSTER, _WHERE, "controller-settings", message, _GIVE_FILE)
     brokers = [broker for broker in brokers if broker.is_complete] or brokers
-    new = [server_properties.carried(broker.config, target, choices.for_brokers) for broker in brokers]
+    new = [
+        server_properties.migrated_values(broker.config, target, choices.for_brokers) for broker in brokers
+    ]
     if of is ControllersOf.QUORATE:
         for broker, values in zip(brokers, new, strict=True):
             _check_plugins(broker.where, values, choices, issues)
     settings: dict[str, str | None] = {**shared(new, issues)}
     if of is ControllersOf.KAFKA and new:
-        settings |= _of_kafka(new[0], brokers[0].config, issues)
+        settings |= _kafka_only_settings(new[0], brokers[0].config, issues)
     node_principal = _listener(settings, {**(new[0] if new else {}), **choices.settings}, of, issues)
     if has_tokens and new:
         settings.setdefault(TOKEN_SECRET, None)
@@ -192,7 +194,7 @@ def check_stores(
 
 def shared(brokers: Sequence[Configs], issues: FindingCollector) -> dict[str, str | None]:
     """Chooses one value for each key that moves to the controllers, from the brokers' new configurations."""
-    moving = {*MOVING, *inherited_keys()}
+    moving = {*MIGRATED_KEYS, *inherited_keys()}
     settings: dict[str, str | None] = {}
     for key in sorted(moving.intersection(key for broker in brokers for key in broker)):
         if key == TOKEN_SECRET:  # the brokers' secrets are compared by their marks
@@ -200,10 +202,10 @@ def shared(brokers: Sequence[Configs], issues: FindingCollector) -> dict[str, st
             continue
         default = "false" if key == ALLOW_EVERYONE else key in BROKER_KEYS and BROKER_KEYS[key].default
         values = [broker.get(key) or default or "" for broker in brokers]
-        value = settings[key] = _one_of(key, values)
+        value = settings[key] = _merged_value(key, values)
         if not server_properties.is_accepted(key, value, Target.KAFKA_4_4) or not value:
             del settings[key]  # `prepare` refuses it, or only the brokers of 3.9 accept it
-        elif len({_one_of(key, [candidate]) for candidate in values}) > 1:
+        elif len({_merged_value(key, [candidate]) for candidate in values}) > 1:
             message = f"The brokers have different values of {key}; the controllers get {value!r:.200}"
             remedy = "Choose another value with --controller-set KEY=VALUE"
             issues.warn(Category.BROKER_CONFIGS, _WHERE, "brokers-differ", message, remedy)
@@ -271,7 +273,7 @@ def _check_complete(settings: Configs, of: ControllersOf, issues: FindingCollect
         issues.block(Category.CLUSTER, _WHERE, "controller-secret", message, remedy)
 
 
-def _is_of(file: Mapping[str, str], inventory: Inventory) -> bool:
+def _belongs_to(file: Mapping[str, str], inventory: Inventory) -> bool:
     """Returns whether a properties file belongs to an inventory's broker. It may have extra ZooKeeper credentials."""
     if inventory.config is None:
         return (
@@ -281,7 +283,7 @@ def _is_of(file: Mapping[str, str], inventory: Inventory) -> bool:
     return shown == {key: text for key, text in inventory.config.items() if not key.startswith("quorate.")}
 
 
-def _one_of(key: str, values: Sequence[str]) -> str:
+def _merged_value(key: str, values: Sequence[str]) -> str:
     """Merges the brokers' values of one key into the controllers' value, preferring one that loses no protection."""
     if key == SUPER_USERS:
         return ";".join(sorted({principal for value in values for principal in principals(value)}))
@@ -321,7 +323,7 @@ def _check_plugins(where: str, values: Configs, choices: ControllerChoices, issu
         issues.block(Category.BROKER_CONFIGS, where, "java-plugin", message, remedy)
 
 
-def _of_kafka(values: Configs, old: OldConfig, issues: FindingCollector) -> Configs:
+def _kafka_only_settings(values: Configs, old: OldConfig, issues: FindingCollector) -> Configs:
     """Returns the extra settings for Kafka controllers: the principal builder and the thread counts.
 
     Like brokers, they apply the cluster's dynamic thread counts as a live change.

@@ -13,10 +13,10 @@ from quorate.admin.kafka_disks.effective import UNCLEAN_ELECTION, is_true
 from quorate.admin.kafka_disks.inventory import NONE, DirectoryInventory, Inventory
 from quorate.admin.offline_migration import claims
 from quorate.admin.offline_migration.broker_rules import (
+    broker_location,
     check_brokers,
     last_activity_ms,
     oldest_release,
-    place,
 )
 from quorate.admin.offline_migration.controller_config import (
     INCOMPLETE,
@@ -39,7 +39,7 @@ from quorate.admin.offline_migration.formats import (
     Target,
     TopicPlan,
 )
-from quorate.admin.offline_migration.leaders import Choice, Copy, Undecided, choose
+from quorate.admin.offline_migration.leaders import Choice, Copy, NoSafeLeader, choose
 from quorate.admin.offline_migration.lost_brokers import without_lost
 from quorate.admin.offline_migration.survey import (
     FIRST_METADATA_VERSION,
@@ -74,7 +74,7 @@ _MOVE_AWAY: Final = "Move the directory that is outdated out of log.dirs, and in
 
 
 @attrs.frozen(kw_only=True)
-class Order:
+class ConversionRequest:
     """The operator's inputs and options for a conversion."""
 
     target: Target
@@ -107,35 +107,35 @@ class Conversion:
     """The settings that all controllers share. A missing value is None."""
 
 
-def convert(tree: Tree, order: Order) -> Conversion:
+def convert(tree: Tree, request: ConversionRequest) -> Conversion:
     """Builds the image and the manifest. It collects all issues instead of failing at the first."""
-    order = attrs.evolve(
-        order, inventories=sorted(order.inventories, key=lambda inventory: inventory.broker_id)
+    request = attrs.evolve(
+        request, inventories=sorted(request.inventories, key=lambda inventory: inventory.broker_id)
     )
-    controller_ids = [controller.id for controller in order.controllers]
-    surveyed = survey(tree, order.target, order.secrets, controller_ids, order.inventories)
+    controller_ids = [controller.id for controller in request.controllers]
+    surveyed = survey(tree, request.target, request.secrets, controller_ids, request.inventories)
     issues = FindingCollector(frozenset(), list(surveyed.issues))
     claims.check_stopped(tree, issues)
-    check_brokers(tree, surveyed, order.inventories, order.lost, issues)
-    check_controller_ids(issues, controller_ids, {inventory.broker_id for inventory in order.inventories})
-    converter = _Converter(surveyed, order, issues)
+    check_brokers(tree, surveyed, request.inventories, request.lost, issues)
+    check_controller_ids(issues, controller_ids, {inventory.broker_id for inventory in request.inventories})
+    converter = _Converter(surveyed, request, issues)
     image, rejected = try_copy(converter.batches(), MetadataImage.EMPTY)
     issues.found += rejected
-    brokers = tuple(map(converter.broker_plan, order.inventories))
-    _check_tree(order, brokers, surveyed.reading.pending_deletions, issues)
+    brokers = tuple(map(converter.broker_plan, request.inventories))
+    _check_tree(request, brokers, surveyed.reading.pending_deletions, issues)
     notices = in_order(dict.fromkeys(issues.found))  # the manifest does not depend on the controllers' files
     of_controllers = controller_settings(
-        old_brokers(surveyed, order.inventories, order.files),
-        order.target,
-        order.controllers_of,
-        order.choices,
-        len(order.controllers),
+        old_brokers(surveyed, request.inventories, request.files),
+        request.target,
+        request.controllers_of,
+        request.choices,
+        len(request.controllers),
         issues,
         has_tokens=surveyed.has_tokens,
     )
-    if order.controllers_of is ControllersOf.QUORATE:
-        check_stores(of_controllers, order.choices, order.is_java_store, issues)
-    ordered = in_order(dict.fromkeys(map(_after_the_stop, issues.found)))
+    if request.controllers_of is ControllersOf.QUORATE:
+        check_stores(of_controllers, request.choices, request.is_java_store, issues)
+    ordered = in_order(dict.fromkeys(map(_downgrade_config_blocker, issues.found)))
     if any(issue.severity is Severity.BLOCKER for issue in ordered):
         return Conversion(issues=ordered)
     image = attrs.evolve(
@@ -143,14 +143,14 @@ def convert(tree: Tree, order: Order) -> Conversion:
     )
     manifest = Manifest(
         cluster_id=surveyed.reading.cluster_id or "",
-        target=order.target,
-        controllers_of=order.controllers_of,
-        controllers=order.controllers,
+        target=request.target,
+        controllers_of=request.controllers_of,
+        controllers=request.controllers,
         brokers=brokers,
         topics=converter.topics,
         features=dict(image.features.levels),
         controller_epoch=surveyed.reading.controller_epoch or 0,
-        oldest_release=oldest_release(order.inventories),
+        oldest_release=oldest_release(request.inventories),
         notices=tuple(Notice(code=issue.code, where=issue.path, words=issue.message) for issue in notices),
         file_configs=surveyed.file_configs or None,
     )
@@ -159,7 +159,7 @@ def convert(tree: Tree, order: Order) -> Conversion:
     )
 
 
-def _after_the_stop(issue: Finding) -> Finding:
+def _downgrade_config_blocker(issue: Finding) -> Finding:
     """Turns a blocker in the controllers' files into a warning, so that it does not prolong the outage.
 
     The metadata can be converted without those files.
@@ -169,7 +169,10 @@ def _after_the_stop(issue: Finding) -> Finding:
 
 
 def _check_tree(
-    order: Order, brokers: Sequence[BrokerPlan], deleted: Collection[str], issues: FindingCollector
+    request: ConversionRequest,
+    brokers: Sequence[BrokerPlan],
+    deleted: Collection[str],
+    issues: FindingCollector,
 ) -> None:
     """Adds a blocker if the replicas suggest another cluster's znodes. Before Kafka 2.4, disks have no cluster id."""
     directories = [directory for broker in brokers for directory in broker.directories]
@@ -178,14 +181,14 @@ def _check_tree(
     )
     without_cluster_id = [
         inventory
-        for inventory in order.inventories
+        for inventory in request.inventories
         if inventory.cluster_id is None and "zookeeper.connect" in inventory.settings
     ]
     chroots = {_chroot(inventory.settings["zookeeper.connect"]) for inventory in without_cluster_id}
     if strays and not any(directory.replicas for directory in directories):
         message = f"It knows none of the brokers' replicas ({strays:,}): all would be set aside"
-    elif strays and order.zookeeper and chroots - {_chroot(order.zookeeper)}:
-        used = min(chroots - {_chroot(order.zookeeper)})
+    elif strays and request.zookeeper and chroots - {_chroot(request.zookeeper)}:
+        used = min(chroots - {_chroot(request.zookeeper)})
         message = f"It lacks replicas ({strays:,}), and the brokers used the chroot /{used}"
     else:
         return
@@ -200,23 +203,23 @@ def _chroot(connect: str) -> str:
 class _Converter:
     """Combines ZooKeeper's metadata and the inventories into metadata records and manifest entries."""
 
-    def __init__(self, surveyed: Survey, order: Order, issues: FindingCollector) -> None:
+    def __init__(self, surveyed: Survey, request: ConversionRequest, issues: FindingCollector) -> None:
         self.topics: dict[str, TopicPlan] = {}
-        self._found = surveyed
-        self._order = order
+        self._survey = surveyed
+        self._order = request
         self._issues = issues
         self._stateless = set(surveyed.reading.defaulted)
-        self._inspected = {inventory.broker_id for inventory in order.inventories}
+        self._inspected = {inventory.broker_id for inventory in request.inventories}
         self._unclean = [
             inventory.broker_id
-            for inventory in order.inventories
+            for inventory in request.inventories
             if surveyed.old_config(inventory.broker_id, inventory.file).is_on(UNCLEAN_ELECTION)
         ]
-        self._knows_starts = all(inventory.config is not None for inventory in order.inventories)
-        self._sole: Counter[int] = Counter()
+        self._knows_starts = all(inventory.config is not None for inventory in request.inventories)
+        self._sole_isr_counts: Counter[int] = Counter()
         self._assigned: dict[tuple[str, int], tuple[int, ...]] = {}
         self._copies: defaultdict[tuple[str, int], dict[int, Copy]] = defaultdict(dict)
-        for inventory in order.inventories:
+        for inventory in request.inventories:
             for directory in inventory.directories:
                 self._add_copies(inventory.broker_id, directory)
 
@@ -228,14 +231,14 @@ class _Converter:
             if first.directory != directory.path:
                 message = f"The broker has this replica in {first.directory} too"
                 self._issues.block(
-                    Category.PARTITIONS, _place(broker, copy), "replica-twice", message, _MOVE_AWAY
+                    Category.PARTITIONS, _replica_location(broker, copy), "replica-twice", message, _MOVE_AWAY
                 )
 
     def batches(self) -> Iterator[Batch]:
         yield Batch(
             category=Category.CLUSTER, path=paths.FEATURE, records=format_records(FIRST_METADATA_VERSION)
         )
-        for batch in self._found.reading.batches:
+        for batch in self._survey.reading.batches:
             match batch.records[0]:
                 case TopicRecord() as topic:
                     yield attrs.evolve(batch, records=tuple(self._topic(topic, batch.records)))
@@ -249,7 +252,7 @@ class _Converter:
         yield from self._producer_ids()
 
     def _configs(self, kind: int, name: str) -> Iterator[ConfigRecord]:
-        for key, value in sorted(self._found.configs.get((kind, name), {}).items()):
+        for key, value in sorted(self._survey.configs.get((kind, name), {}).items()):
             yield ConfigRecord(resource_type=kind, resource_name=name, name=key, value=value)
 
     def _topic(self, topic: TopicRecord, records: Sequence[AnyDataRecord]) -> Iterator[AnyDataRecord]:
@@ -269,7 +272,7 @@ class _Converter:
             plans.append(PartitionPlan(choice.isr[0] if choice.isr else NONE, choice.end_offset))
             starts.append(max((copies[broker].start for broker in choice.isr if broker in copies), default=0))
             if len(choice.isr) == 1:
-                self._sole[choice.isr[0]] += 1
+                self._sole_isr_counts[choice.isr[0]] += 1
             epochs.append(
                 max([state.leader_epoch, *(other.replica.leader_epoch for other in copies.values())]) + 1
             )
@@ -281,7 +284,7 @@ class _Converter:
                 leader_epoch=epochs[-1],
                 partition_epoch=state.partition_epoch + 1,
             )
-        configs = self._found.configs.get((TOPIC, topic.name), {})
+        configs = self._survey.configs.get((TOPIC, topic.name), {})
         self.topics[topic.name] = TopicPlan(
             id=id,
             partitions=tuple(plans),
@@ -309,7 +312,9 @@ class _Converter:
                     remedy += (
                         ". If it is of an earlier topic, move it out of log.dirs: another broker has this one"
                     )
-                self._issues.block(Category.TOPICS, _place(broker, copy), "topic-id-differs", message, remedy)
+                self._issues.block(
+                    Category.TOPICS, _replica_location(broker, copy), "topic-id-differs", message, remedy
+                )
 
     def _choice(self, key: tuple[str, int], state: PartitionRecord, copies: Mapping[int, Copy]) -> Choice:
         if not self._inspected.issuperset(state.replicas):
@@ -317,7 +322,7 @@ class _Converter:
         only_one = self._order.controllers_of is ControllersOf.KAFKA
         try:
             choice = choose(state, copies, has_state=key not in self._stateless, only_one=only_one)
-        except Undecided as error:
+        except NoSafeLeader as error:
             self._issues.block(
                 Category.PARTITIONS, paths.state(*key), error.code, error.what, error.remedy or ""
             )
@@ -332,7 +337,11 @@ class _Converter:
                     "Copy the directory first if you need these messages: the old cluster would drop them too"
                 )
                 self._issues.warn(
-                    Category.PARTITIONS, _place(broker, copies[broker]), "truncated", message, remedy
+                    Category.PARTITIONS,
+                    _replica_location(broker, copies[broker]),
+                    "truncated",
+                    message,
+                    remedy,
                 )
             if end < choice.end_offset and (source := self._unclean_source(key[0])):
                 message = f"Broker {broker} is behind, and would lead if it started first: {source}"
@@ -349,14 +358,14 @@ class _Converter:
         """Returns which setting enables unclean election for a topic, if any. Any broker could be the old
         controller.
         """
-        topic_value = self._found.configs.get((TOPIC, topic), {}).get(UNCLEAN_ELECTION)
+        topic_value = self._survey.configs.get((TOPIC, topic), {}).get(UNCLEAN_ELECTION)
         if topic_value is not None:
             return f"the topic has {UNCLEAN_ELECTION}=true" if is_true(topic_value) else None
         return f"broker {self._unclean[0]} ran with {UNCLEAN_ELECTION}=true" if self._unclean else None
 
     def _producer_ids(self) -> Iterator[Batch]:
         """Yields a next producer id above all used ones. A reused id makes brokers drop messages (KAFKA-15552)."""
-        records = self._found.reading.records()
+        records = self._survey.reading.records()
         next_id = max(
             (record.next_producer_id for record in records if isinstance(record, ProducerIdsRecord)),
             default=0,
@@ -379,7 +388,7 @@ class _Converter:
             server_properties=inventory.server_properties,
             settings=inventory.settings,
             config=inventory.config,
-            sole_copies=self._sole[inventory.broker_id],
+            sole_copies=self._sole_isr_counts[inventory.broker_id],
             directories=tuple(
                 self._directory_plan(inventory.broker_id, directory) for directory in inventory.directories
             ),
@@ -396,9 +405,9 @@ class _Converter:
             message = (
                 f"It is not assigned there, and will be renamed to …-stray (end offset {replica.end_offset})"
             )
-            where = place(broker, f"{directory.path}/{replica.name}")
+            where = broker_location(broker, f"{directory.path}/{replica.name}")
             self._issues.warn(Category.PARTITIONS, where, "stray", message, "Delete it once you are sure")
-        new_id = derived_id(self._found.reading.cluster_id, broker, directory.path, directory.fingerprint)
+        new_id = derived_id(self._survey.reading.cluster_id, broker, directory.path, directory.fingerprint)
         return DirectoryPlan(
             path=directory.path,
             directory_id=directory.directory_id or uuid_to_text(new_id),
@@ -409,8 +418,8 @@ class _Converter:
         )
 
 
-def _place(broker: int, copy: Copy) -> str:
-    return place(broker, f"{copy.directory}/{copy.replica.name}")
+def _replica_location(broker: int, copy: Copy) -> str:
+    return broker_location(broker, f"{copy.directory}/{copy.replica.name}")
 
 
 def _with_settings(manifest: Manifest, image: MetadataImage) -> Manifest:

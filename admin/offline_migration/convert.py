@@ -38,7 +38,7 @@ EXPORT_FILE: Final = "export.properties"
 """The configuration with which the backup is restored before it is exported to Kafka controllers."""
 EXPORT_DIRECTORY: Final = "restored"
 
-WITHHELD: Final = ".incomplete"
+INCOMPLETE_SUFFIX: Final = ".incomplete"
 """The suffix of incomplete controller configurations. It keeps later steps from using them."""
 
 _PENDING: Final = ".pending"
@@ -58,12 +58,12 @@ class Converted:
     @property
     def suffix(self) -> str:
         """The suffix that marks the controllers' files as incomplete, or an empty string."""
-        return WITHHELD * any(issue.code in controller_config.INCOMPLETE for issue in self.issues)
+        return INCOMPLETE_SUFFIX * any(issue.code in controller_config.INCOMPLETE for issue in self.issues)
 
 
 def converted(
     tree: Tree,
-    order: conversion.Order,
+    request: conversion.ConversionRequest,
     directory: pathlib.Path,
     metadata_dir: str = controller_config.DIRECTORY,
 ) -> Converted:
@@ -73,13 +73,13 @@ def converted(
     Raises:
         Refused: another conversion has claimed the cluster, or has its files in the directory.
     """
-    output = conversion.convert(tree, order)
+    output = conversion.convert(tree, request)
     if output.manifest is None or output.image is None:
         return Converted(issues=output.issues)
-    manifest, backup = _repeated(tree, output.manifest, output.image, directory) or _with_backup(
+    manifest, backup = _previous_result(tree, output.manifest, output.image, directory) or _with_backup(
         output.manifest, output.image
     )
-    manifest = _earlier_form(directory / MANIFEST_FILE, manifest)
+    manifest = _legacy_manifest(directory / MANIFEST_FILE, manifest)
     if claim_in(tree) not in (None, Claim(content_digest(manifest))):
         raise Refused(
             "Another conversion has claimed the cluster.",
@@ -108,7 +108,7 @@ def write_controller_files(files: Mapping[str, bytes], directory: pathlib.Path) 
             continue
         _write_secret(directory / (name + _PENDING), content)
         os.replace(directory / (name + _PENDING), path)
-        (directory / (name + WITHHELD)).unlink(missing_ok=True)
+        (directory / (name + INCOMPLETE_SUFFIX)).unlink(missing_ok=True)
     RealFiles().sync_directory(directory)
     return edited
 
@@ -119,7 +119,7 @@ def _with_backup(manifest: Manifest, image: MetadataImage) -> tuple[Manifest, by
     return attrs.evolve(manifest, backup_sha256=digest), backup
 
 
-def _repeated(
+def _previous_result(
     tree: Tree, manifest: Manifest, image: MetadataImage, directory: pathlib.Path
 ) -> tuple[Manifest, bytes] | None:
     """Returns the earlier run's manifest and backup, if only ZooKeeper's producer ids have changed since its claim.
@@ -136,11 +136,11 @@ def _repeated(
     producer_ids = read_backup(directory / BACKUP_FILE).image.producer_ids
     manifest, backup = _with_backup(manifest, attrs.evolve(image, producer_ids=producer_ids))
     manifest = attrs.evolve(manifest, notices=read_manifest(directory / MANIFEST_FILE).notices)
-    manifest = _earlier_form(directory / MANIFEST_FILE, manifest)
+    manifest = _legacy_manifest(directory / MANIFEST_FILE, manifest)
     return (manifest, backup) if content_digest(manifest) == claim.conversion else None
 
 
-def _earlier_form(path: pathlib.Path, manifest: Manifest) -> Manifest:
+def _legacy_manifest(path: pathlib.Path, manifest: Manifest) -> Manifest:
     """Returns an earlier release's manifest of the same conversion, if the path has one, or else `manifest`.
 
     That manifest has other notices and no leader epochs, and the claim in ZooKeeper refers to it.

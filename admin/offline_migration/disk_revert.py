@@ -22,24 +22,24 @@ import attrs
 
 from quorate.admin.kafka_disks import coordinator_logs, log_dirs, segments
 from quorate.admin.kafka_disks.coordinator_logs import (
+    FIRST_TOLERANT_RELEASE,
     OFFSETS,
-    TOLERANT,
     TRANSACTIONS,
     Release,
     release_text,
 )
-from quorate.admin.kafka_disks.effective import CHOSEN
+from quorate.admin.kafka_disks.effective import OVERRIDE_PREFIX
 from quorate.admin.kafka_disks.host_blockers import REPAIR, host_blocker, raise_if_any
 from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
 from quorate.admin.kafka_disks.log_dirs import METADATA_LOG, Broker, LogDir, Progress
 from quorate.admin.kafka_disks.meta_properties import META
 from quorate.admin.kafka_disks.segments import TOPIC_ID_FILE, Unreadable
 from quorate.admin.offline_migration import host_files, server_properties
-from quorate.admin.offline_migration.broker_rules import oldest_possible
+from quorate.admin.offline_migration.broker_rules import oldest_possible_release
 from quorate.admin.offline_migration.claims import Claim
 from quorate.admin.offline_migration.inspection import started_unprepared
 from quorate.admin.offline_migration.way_back import compare_disks, report_reverted
-from quorate.admin.offline_migration.way_back_rules import OwnDisks, unfit
+from quorate.admin.offline_migration.way_back_rules import OwnDisks, incompatible_settings
 from quorate.metadata.findings import Finding
 from quorate.metadata.zookeeper.interface import ZooKeeper
 
@@ -50,7 +50,7 @@ _KNOWS_STRAYS: Release = (3, 7, 0)
 _T = TypeVar("_T")
 
 
-class Ask(Protocol):
+class ZooKeeperRunner(Protocol):
     """Runs a function in a session with the broker's ZooKeeper. Returns None if ZooKeeper is unavailable."""
 
     def __call__(self, work: Callable[[ZooKeeper], Awaitable[_T]], /) -> _T | None: ...
@@ -89,7 +89,7 @@ def parse_release(text: str) -> Release:
 
 
 def revert_broker(
-    config: pathlib.Path, release: Release | None, *, ask: Ask, dry_run: bool, progress: Progress
+    config: pathlib.Path, release: Release | None, *, ask: ZooKeeperRunner, dry_run: bool, progress: Progress
 ) -> Reversal:
     """Reverts a broker's disks, and reports that to ZooKeeper. `release` is the one that the broker will run.
 
@@ -149,14 +149,18 @@ def _decide(broker: Broker, requested_release: Release | None, progress: Progres
     path = log_dirs.kraft_config_path(broker.config)
     path = next((pathlib.Path(journal.kraft_config) for journal in journals.values()), path)
     has_config = bool(journals) and path.exists()
-    release = requested_release or oldest_possible(broker.settings, broker.cluster_id)
+    release = requested_release or oldest_possible_release(broker.settings, broker.cluster_id)
     blockers = list(_other_directories(broker, path)) if has_config else []
-    for message, change in () if requested_release is None else unfit(broker.settings, requested_release):
+    for message, change in (
+        () if requested_release is None else incompatible_settings(broker.settings, requested_release)
+    ):
         blockers.append(
             host_blocker(code="old-config", path=str(broker.config), message=message, remedy=change)
         )
     renames: dict[str, str] = {}
-    blockers += log_dirs.unexpected_directories(broker) if after_start else log_dirs.falsely_clean(broker)
+    blockers += (
+        log_dirs.unexpected_directories(broker) if after_start else log_dirs.false_clean_shutdowns(broker)
+    )
     # A directory id may be the only trace of a start before `prepare`. A second `revert` may name an older release.
     if after_start or any(
         log_dir.meta.directory_id or (requested_release and log_dir.reverted)
@@ -164,7 +168,7 @@ def _decide(broker: Broker, requested_release: Release | None, progress: Progres
     ):
         blockers += (
             _lost_records(broker, release, requested_release is not None, progress)
-            if release < TOLERANT
+            if release < FIRST_TOLERANT_RELEASE
             else ()
         )
     is_repeated = requested_release is None and not journals and broker.reverted_from is not None
@@ -187,7 +191,9 @@ def _decide(broker: Broker, requested_release: Release | None, progress: Progres
 
 def _has_own_values(path: pathlib.Path, after_start: bool) -> bool:
     content = path.read_bytes()
-    return not server_properties.is_unedited(content) or (after_start and f"\n{CHOSEN}".encode() in content)
+    return not server_properties.is_unedited(content) or (
+        after_start and f"\n{OVERRIDE_PREFIX}".encode() in content
+    )
 
 
 def _free_name(path: pathlib.Path) -> pathlib.Path:
@@ -217,11 +223,14 @@ def _lost_records(broker: Broker, release: Release, is_given: bool, progress: Pr
     with progress("Reading group offsets and transactions", len(replicas)) as advance:
         for index, (path, topic) in enumerate(replicas):
             try:
-                record = coordinator_logs.too_new(path, topic, release)
+                record = coordinator_logs.find_too_new_record(path, topic, release)
             except Unreadable as error:
                 message = f"{error.why}. So it is unknown whether {old} can read it"
                 yield host_blocker(
-                    code="unchecked-records", path=error.path, message=message, remedy=_upgrade(TOLERANT)
+                    code="unchecked-records",
+                    path=error.path,
+                    message=message,
+                    remedy=_upgrade(FIRST_TOLERANT_RELEASE),
                 )
                 continue
             if record is not None:
@@ -239,7 +248,7 @@ def _upgrade(needed: Release) -> str:
     return f"return to Kafka {release_text(needed)} or newer in ZooKeeper mode, and name it: --release 3.9.2"
 
 
-def _announced(directory: LogDir) -> dict[str, str]:
+def _expected_strays(directory: LogDir) -> dict[str, str]:
     """Returns the replicas that `convert` expected to become strays, keyed by their possibly truncated names."""
     journal = directory.journal or directory.reverted
     return {log_dirs.name_in_stray(name): name for name in journal.strays} if journal else {}
@@ -247,7 +256,7 @@ def _announced(directory: LogDir) -> dict[str, str]:
 
 def _unannounced_strays(broker: Broker) -> Iterator[str]:
     for log_dir in broker.directories:
-        announced = _announced(log_dir)
+        announced = _expected_strays(log_dir)
         yield from (
             f"{log_dir.path}/{name}" for name in log_dir.strays if log_dirs.replica_of(name) not in announced
         )
@@ -282,7 +291,7 @@ def _stray_renames(broker: Broker, blockers: list[Finding]) -> dict[str, str]:
     """Maps expected strays to their old replica names, if those are free. Other strays become blockers."""
     taken, renames = {name for log_dir in broker.directories for name in log_dir.replicas}, {}
     for log_dir in broker.directories:
-        announced = _announced(log_dir)
+        announced = _expected_strays(log_dir)
         for stray in log_dir.strays:
             truncated_name = log_dirs.replica_of(stray)
             name = announced.get(truncated_name, truncated_name)

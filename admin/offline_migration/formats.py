@@ -8,7 +8,7 @@ from typing import Annotated, Final, NamedTuple
 import attrs
 
 from quorate.admin.kafka_disks.checked_files import invalid_file, read_checked, write_checked
-from quorate.admin.kafka_disks.effective import Configs, OldConfig, ran_with
+from quorate.admin.kafka_disks.effective import Configs, OldConfig, effective_config
 from quorate.admin.kafka_disks.inventory import (
     FileName,
     Id,
@@ -183,7 +183,7 @@ class Manifest:
             name: {**self.broker_configs.get(name, {}), **moved.get(name, {})}
             for name in ("", str(broker.id))
         }
-        return ran_with(
+        return effective_config(
             broker.id, {**(broker.config or {}), **broker.settings} if file is None else file, stored
         )
 

@@ -34,7 +34,7 @@ def write_file(path: str, data: bytes, like: os.stat_result, *, durable: bool = 
     """Writes a file in place, with the owner and permissions of `like`."""
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600)
     try:
-        _adopt(fd, like)
+        _copy_ownership(fd, like)
         while data:
             data = data[os.write(fd, data) :]
         if durable:
@@ -163,7 +163,7 @@ def _lock(broker: int, directory: str) -> Iterator[None]:
         os.close(fd)
 
 
-def _adopt(fd: int, like: os.stat_result) -> None:
+def _copy_ownership(fd: int, like: os.stat_result) -> None:
     if os.geteuid() == 0:
         os.fchown(fd, like.st_uid, like.st_gid)
     else:

@@ -13,7 +13,7 @@ from quorate.admin.kafka_disks.inventory import (
     RELEVANT_SETTINGS,
     DirectoryInventory,
     Inventory,
-    secret_mark,
+    secret_hash,
 )
 from quorate.admin.kafka_disks.log_dirs import Broker, Progress
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
@@ -53,7 +53,7 @@ def inspect_broker(config: pathlib.Path, *, host: str, now_ms: int, progress: Pr
         taken_at_ms=now_ms,
         settings=relevant(settings),
         config=without_secrets(settings),
-        token_secret=secret_mark(secret) if secret else None,
+        token_secret=secret_hash(secret) if secret else None,
         directories=tuple(directories),
         after_start=broker.has_started,
         reverted_from=broker.reverted_from,

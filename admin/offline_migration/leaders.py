@@ -39,7 +39,7 @@ class Choice(NamedTuple):
     end_offset: int
 
 
-class Undecided(ExplainedError):
+class NoSafeLeader(ExplainedError):
     """No leader can be chosen, because every choice could lose acknowledged messages."""
 
     def __init__(self, code: str, what: str, remedy: str) -> None:
@@ -66,7 +66,7 @@ def choose(
         return Choice(state.replicas[:1] if only_one else state.replicas, 0)
     members = [id for id in state.isr if id in copies]
     if not members:
-        raise Undecided(
+        raise NoSafeLeader(
             "replica-missing",
             f"No broker of its ISR {list(state.isr)} has its directory, so it would be served empty",
             "Mount the disk or complete log.dirs, and inspect again. If the messages are permanently lost, create the "
@@ -76,17 +76,21 @@ def choose(
     chosen = copies[best]
     for id, other in copies.items():
         if other.position > chosen.position:
-            message = f"In its ISR {_held(best, chosen)}, but outside it {_held(id, other)}"
-            raise Undecided("state-outdated", message, f"Check that ZooKeeper has its newest data. {_DECIDE}")
+            message = (
+                f"In its ISR {_describe_log_end(best, chosen)}, but outside it {_describe_log_end(id, other)}"
+            )
+            raise NoSafeLeader(
+                "state-outdated", message, f"Check that ZooKeeper has its newest data. {_DECIDE}"
+            )
         if other.end > chosen.end and not (has_state and chosen.is_clean):
-            message = f"Either may have acknowledged messages: {_held(best, chosen)}, and {_held(id, other)}"
-            raise Undecided("replicas-disagree", message, _DECIDE)
+            message = f"Either may have acknowledged messages: {_describe_log_end(best, chosen)}, and {_describe_log_end(id, other)}"
+            raise NoSafeLeader("replicas-disagree", message, _DECIDE)
     equal = (
         () if only_one else (id for id in members if id != best and copies[id].position == chosen.position)
     )
     return Choice((best, *equal), chosen.end)
 
 
-def _held(id: int, copy: Copy) -> str:
+def _describe_log_end(id: int, copy: Copy) -> str:
     epoch, end = copy.position
     return f"broker {id} ends at offset {end} in epoch {epoch} ({copy.directory}/{copy.replica.name})"

@@ -20,7 +20,7 @@ from quorate.metadata.zookeeper.kafka_znodes.reading import Reading
 _CONTENTS: Final = {OFFSETS: "offsets of groups", TRANSACTIONS: "states of transactions"}
 
 
-def declare(id: int) -> str:
+def lost_broker_advice(id: int) -> str:
     return f"If its disks are permanently lost, add --lost-broker {id}, which lists what that costs"
 
 
@@ -65,13 +65,11 @@ def check_absent(reading: Reading, lost: Collection[int], issues: FindingCollect
         path = f"{paths.BROKER_IDS}/{id}"
         if needed[id]:
             message = f"Broker {id} does not run, and no running broker is in sync for {needed[id]:,} of its partitions"
-            remedy = (
-                f"Start it, or make sure before the stop that `inspect` can read its disks. {declare(id)}"
-            )
+            remedy = f"Start it, or make sure before the stop that `inspect` can read its disks. {lost_broker_advice(id)}"
             issues.block(Category.BROKERS, path, "missing-broker", message, remedy)
         else:
             message = f"Broker {id} has replicas and does not run: `convert` needs its inventory too"
-            issues.warn(Category.BROKERS, path, "missing-broker", message, declare(id))
+            issues.warn(Category.BROKERS, path, "missing-broker", message, lost_broker_advice(id))
 
 
 def without_lost(

@@ -13,7 +13,7 @@ from quorate.admin.client.results import check_response
 from quorate.admin.client.session import Session
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.effective import Configs
-from quorate.admin.offline_migration.config_checks import Running
+from quorate.admin.offline_migration.config_checks import RunningConfigs
 from quorate.admin.offline_migration.formats import Acl, Manifest
 from quorate.library.cluster.node_client import ACCEPTED_CONNECTION, RequestOptions
 from quorate.metadata.configs.codes import ConfigSource, ResourceType
@@ -64,8 +64,8 @@ class Settings:
     topic_configs: Mapping[str, Configs | ErrorCode]
     """The stored configs of each topic, or the error that prevented reading them."""
     broker_configs: Mapping[str, Configs | ErrorCode]
-    brokers: Mapping[int, Running]
-    topics: Mapping[str, tuple[int, Running]]
+    brokers: Mapping[int, RunningConfigs]
+    topics: Mapping[str, tuple[int, RunningConfigs]]
     """For each topic, the id of the broker that was asked and the effective configs that it reported."""
     acls: frozenset[Acl] | None
     """The ACLs, or None if the broker has no authorizer."""
@@ -78,7 +78,7 @@ class Controllers:
     """The controllers' observed configuration, by id. A controller that did not respond is left out."""
 
     has_authorizer: Mapping[int, bool]
-    configs: Mapping[int, Running]
+    configs: Mapping[int, RunningConfigs]
     active_has_authorizer: bool | None = None
     """Whether the active controller has an authorizer. A broker is asked only if a controller did not respond."""
     running: frozenset[int] = frozenset()
@@ -135,8 +135,8 @@ async def observe_placement(
 async def observe_settings(session: Session, manifest: Manifest, placement: Placement) -> Settings:
     """Reads configs, ACLs, users and quotas from the brokers. Raises `Refused` if the client is not authorized."""
     topics: dict[str, Configs | ErrorCode] = {}
-    of_topics: dict[str, tuple[int, Running]] = {}
-    of_brokers: dict[int, Running] = {}
+    of_topics: dict[str, tuple[int, RunningConfigs]] = {}
+    of_brokers: dict[int, RunningConfigs] = {}
     topics_by_broker: defaultdict[int, list[str]] = defaultdict(list)
     for name in sorted(manifest.topics.keys() & placement.topic_ids.keys()) if placement.brokers else ():
         topics_by_broker[placement.leaders.get((name, 0), min(placement.brokers))].append(name)
@@ -186,7 +186,7 @@ async def observe_controllers(
 ) -> Controllers:
     """Queries each controller's authorizer and configs, trying the connection options in `ways` in turn."""
     has_authorizer: dict[int, bool] = {}
-    configs: dict[int, Running] = {}
+    configs: dict[int, RunningConfigs] = {}
     running: set[int] = set()
     for options in ways:
         remaining = {
@@ -258,11 +258,11 @@ def _configs_request(kind: ResourceType, names: Sequence[str]) -> DescribeConfig
     )
 
 
-def _running(result: Any) -> Running:
+def _running(result: Any) -> RunningConfigs:
     """Returns the effective configs in a DescribeConfigs result. A rejected dynamic value appears only among the
     synonyms.
     """
-    return Running(
+    return RunningConfigs(
         {config.name: config.value for config in result.configs},
         frozenset(config.name for config in result.configs if config.config_source != ConfigSource.DEFAULT),
         frozenset(config.name for config in result.configs if config.is_sensitive),

@@ -19,7 +19,7 @@ from quorate.admin.directories.backup import read_backup
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks import log_dirs, segments
 from quorate.admin.kafka_disks.checked_files import content_digest
-from quorate.admin.kafka_disks.effective import HOLD, Configs, OldConfig, ran_with
+from quorate.admin.kafka_disks.effective import HOLD, Configs, OldConfig, effective_config
 from quorate.admin.kafka_disks.host_blockers import REPAIR, Blocked, host_blocker, raise_if_any
 from quorate.admin.kafka_disks.journal import ABSENT, JOURNAL, REVERTED, Journal, journal_bytes
 from quorate.admin.kafka_disks.log_dirs import Broker, LogDir, Progress
@@ -41,7 +41,7 @@ from quorate.metadata.zookeeper.kafka_znodes import paths
 Passwords = Callable[[int], Configs | None]
 """Returns a broker's dynamic configs, including those that the manifest hides, or None if they cannot be read."""
 
-_AGAIN = (
+_START_OVER = (
     "put back what the inventory saw. Or release this conversion with `revert --zookeeper`, and begin again with "
     "`inspect`; once a broker has started in KRaft mode, that needs a full rollback, with --backup"
 )
@@ -104,7 +104,7 @@ def passwords_in_backup(backup: pathlib.Path, manifest: Manifest, broker_id: int
         remedy = f"use the {BACKUP_FILE} that `convert` wrote beside this manifest"
         raise Refused("The backup is not the manifest's.", where=str(backup), remedy=remedy)
     stored = {name: read.image.configs.of(BROKER, name) for name in ("", str(broker_id))}
-    return ran_with(broker_id, {}, stored).dynamic
+    return effective_config(broker_id, {}, stored).dynamic
 
 
 async def passwords_in_zookeeper(
@@ -151,7 +151,7 @@ def _decide(
     """Runs all checks and plans the changes, without writing. Raises `Blocked` if a check fails."""
     plan, digest = manifest.broker(broker.id), content_digest(manifest)
     raise_if_any(broker.id, started_unprepared(broker))
-    raise_if_any(broker.id, _other_conversion(broker, manifest, plan, digest))
+    raise_if_any(broker.id, _manifest_mismatches(broker, manifest, plan, digest))
     assert plan is not None
     blockers = list(log_dirs.unexpected_directories(broker))
     path, plans = (
@@ -159,7 +159,7 @@ def _decide(
         {log_dir.path: log_dir for log_dir in plan.directories},
     )
     planned = (
-        _work(log_dir, plans[log_dir.path], manifest, digest, path, blockers, progress)
+        _plan_directory(log_dir, plans[log_dir.path], manifest, digest, path, blockers, progress)
         for log_dir in broker.directories
     )
     works = [work for work in planned if work is not None]
@@ -168,7 +168,7 @@ def _decide(
     new = server_properties.rewrite(str(broker.config), statements, old, broker.id, manifest, choices)
     existing = path.read_bytes() if path.exists() else None
     is_edited = existing is not None and not server_properties.is_unedited(existing)
-    blockers += [*new.blockers, *_config_in_the_way(broker, path, existing)]
+    blockers += [*new.blockers, *_config_path_blockers(broker, path, existing)]
     if is_edited and not blockers:
         blockers += _lacks_dynamic_values(path, new)
     raise_if_any(broker.id, blockers)
@@ -181,7 +181,7 @@ def _decide(
     )
 
 
-def _work(
+def _plan_directory(
     directory: LogDir,
     plan: DirectoryPlan,
     manifest: Manifest,
@@ -202,7 +202,7 @@ def _work(
     if not is_unchanged and not _is_complete(directory, fingerprint, manifest):
         message = f"the logs have changed since {'the inventory' if reverted is None else '`revert`'}"
         has_new_strays = reverted is None and not set(directory.strays) <= set(plan.earlier_strays)
-        remedy = REPAIR if has_new_strays else _AGAIN
+        remedy = REPAIR if has_new_strays else _START_OVER
         blockers.append(host_blocker(code="changed", path=directory.path, message=message, remedy=remedy))
         return None
     for name, start in raised_start_offsets(directory, manifest).items() if reverted is None else ():
@@ -238,7 +238,7 @@ def _work(
 
 def _is_complete(directory: LogDir, fingerprint: str, manifest: Manifest) -> bool:
     """Accepts a stale 0.2.0 fingerprint if all logs end where their leaders' did. Any start changes its file times."""
-    if not log_dirs.is_of_times(fingerprint) or not directory.clean_shutdown:
+    if not log_dirs.is_mtime_fingerprint(fingerprint) or not directory.clean_shutdown:
         return False
     for name in directory.replicas:
         topic, _, index = name.rpartition("-")
@@ -274,7 +274,9 @@ def _old_config(
             broker.id,
             [host_blocker(code="dynamic-password", path=str(broker.config), message=message, remedy=remedy)],
         )
-    return ran_with(broker.id, broker.settings, {"": {**old.dynamic, **{key: clear[key] for key in hidden}}})
+    return effective_config(
+        broker.id, broker.settings, {"": {**old.dynamic, **{key: clear[key] for key in hidden}}}
+    )
 
 
 def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Finding]:
@@ -289,7 +291,7 @@ def _lacks_dynamic_values(path: pathlib.Path, new: NewConfig) -> Iterator[Findin
         yield host_blocker(code="config-outdated", path=str(path), message=message, remedy=remedy)
 
 
-def _other_conversion(
+def _manifest_mismatches(
     broker: Broker, manifest: Manifest, plan: BrokerPlan | None, digest: str
 ) -> Iterator[Finding]:
     """Yields blockers if the manifest does not match this broker in its current state."""
@@ -308,7 +310,7 @@ def _other_conversion(
         )
     elif plan is None:
         yield host_blocker(
-            code="no-inventory", path=config, message="the manifest lacks this broker", remedy=_AGAIN
+            code="no-inventory", path=config, message="the manifest lacks this broker", remedy=_START_OVER
         )
     elif any(controller.id == broker.id for controller in manifest.controllers):
         message = "a controller has this broker's id"
@@ -318,10 +320,10 @@ def _other_conversion(
         message = (
             f"the inventory had the log directories {', '.join(log_dir.path for log_dir in plan.directories)}"
         )
-        yield host_blocker(code="changed", path=config, message=message, remedy=_AGAIN)
+        yield host_blocker(code="changed", path=config, message=message, remedy=_START_OVER)
     elif changed := _changed_settings(broker, plan):
         message = f"{', '.join(changed)} changed since the inventory"
-        yield host_blocker(code="changed", path=config, message=message, remedy=_AGAIN)
+        yield host_blocker(code="changed", path=config, message=message, remedy=_START_OVER)
     else:
         ids = {log_dir.path: log_dir.directory_id for log_dir in plan.directories}
         others = {log_dir.directory_id for other in manifest.brokers for log_dir in other.directories}
@@ -395,12 +397,14 @@ def _topic_id_files(
             "the manifest lacks this replica" if name in present else "the manifest's replica is missing"
         )
         blockers.append(
-            host_blocker(code="replicas", path=f"{directory.path}/{name}", message=message, remedy=_AGAIN)
+            host_blocker(
+                code="replicas", path=f"{directory.path}/{name}", message=message, remedy=_START_OVER
+            )
         )
     return contents, missing
 
 
-def _config_in_the_way(broker: Broker, path: pathlib.Path, existing: bytes | None) -> Iterator[Finding]:
+def _config_path_blockers(broker: Broker, path: pathlib.Path, existing: bytes | None) -> Iterator[Finding]:
     if existing is not None and not all(log_dir.journal for log_dir in broker.directories):
         message = (
             "the file exists, and a broker that is started with it too early serves its partitions empty"

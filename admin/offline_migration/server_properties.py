@@ -14,12 +14,12 @@ from typing import Final
 import attrs
 
 from quorate.admin.kafka_disks.effective import (
-    CHOSEN,
     HOLD,
     HOLD_MS,
     LISTENER_KEYS,
+    OVERRIDE_PREFIX,
     OldConfig,
-    is_too_far,
+    is_illegal_thread_change,
     known,
     without_secrets,
 )
@@ -34,7 +34,7 @@ from quorate.metadata.findings import Category, Finding, Severity
 FIXED_KEYS: Final = ("broker.id", "log.dir", "log.dirs", "metadata.log.dir", "node.id", "process.roles")
 """The keys that the operator cannot override, because the prepared directories depend on them."""
 
-_OF_IDENTITY: Final = (
+_IDENTITY_KEYS: Final = (
     "broker.id",
     "node.id",
     "controller.quorum.voters",
@@ -143,7 +143,7 @@ def rewrite(
     _convert(draft)
     _check_live_change(draft, manifest)
     for key in choices.settings:
-        draft.set(CHOSEN + key, "true", f"tells `verify` that {key} differs on purpose")
+        draft.set(OVERRIDE_PREFIX + key, "true", f"tells `verify` that {key} differs on purpose")
     from_dynamic = {key: draft.values[key] for key in old.dynamic if key in draft.values}
     secrets = tuple(key for key, value in without_secrets(from_dynamic).items() if value is None)
     hold = list(_hold(draft))
@@ -159,7 +159,7 @@ def rewrite(
     )
 
 
-def carried(old: OldConfig, target: Target, choices: Choices | None = None) -> dict[str, str | None]:
+def migrated_values(old: OldConfig, target: Target, choices: Choices | None = None) -> dict[str, str | None]:
     """Returns the new file's values, without the node identity and the `HOLD` overrides. Hidden values stay None."""
     shown = {key: _HIDDEN if value is None else value for key, value in old.values.items()}
     draft = _draft("", attrs.evolve(old, values=shown), target, choices or Choices())
@@ -167,7 +167,7 @@ def carried(old: OldConfig, target: Target, choices: Choices | None = None) -> d
     return {
         key: None if value == _HIDDEN else value
         for key, value in draft.values.items()
-        if key not in _OF_IDENTITY
+        if key not in _IDENTITY_KEYS
     }
 
 
@@ -180,7 +180,7 @@ def forecast(path: str, old: OldConfig, target: Target) -> Iterator[Finding]:
     warnings.
     """
     draft = _draft(path, old, target, Choices())
-    for key in _OF_IDENTITY:
+    for key in _IDENTITY_KEYS:
         draft.values.pop(key, None)
     _convert(draft)
     for blocker in draft.blockers:
@@ -409,7 +409,7 @@ def _check_live_change(draft: _Draft, manifest: Manifest) -> None:
         dynamic = draft.old.get(key, value).strip()
         if key not in stored or dynamic == value:
             continue
-        too_far = is_too_far(key, value, dynamic)
+        too_far = is_illegal_thread_change(key, value, dynamic)
         if too_far or (too_far is None and key != base_name(key)):
             message = f"the dynamic {key} differs too much from --set: the broker would reject all its dynamic configs"
             draft.block(

@@ -12,13 +12,13 @@ from quorate.admin.kafka_disks.effective import (
     UNCLEAN_ELECTION,
     Configs,
     OldConfig,
-    is_too_far,
+    effective_config,
+    is_illegal_thread_change,
     is_true,
-    ran_with,
 )
 from quorate.admin.kafka_disks.inventory import Inventory, Replica
 from quorate.admin.offline_migration import claims
-from quorate.admin.offline_migration.config_rules import converted_configs, is_for_the_file
+from quorate.admin.offline_migration.config_rules import becomes_static, converted_configs
 from quorate.admin.offline_migration.formats import Target
 from quorate.metadata.findings import Category, Finding, Severity
 from quorate.metadata.ids import FIRST_FREE_UUID, uuid_from_text, uuid_to_text
@@ -76,7 +76,7 @@ class Survey:
             name: {**self.configs.get((BROKER, name), {}), **self.file_configs.get(name, {})}
             for name in ("", str(broker_id))
         }
-        return ran_with(broker_id, file, stored)
+        return effective_config(broker_id, file, stored)
 
 
 def survey(
@@ -103,7 +103,7 @@ def survey(
         name: moved
         for (kind, name), settings in stored.items()
         if kind == BROKER
-        and (moved := {key: text for key, text in settings.items() if is_for_the_file(name, key)})
+        and (moved := {key: text for key, text in settings.items() if becomes_static(name, key)})
     }
     configs = {key: converted_configs(*key, settings, target, issues) for key, settings in stored.items()}
     brokers = {*reading.brokers, *reading.assigned}
@@ -231,7 +231,9 @@ def _check_threads(
     for id in sorted(brokers):
         for key, own in configs.get((BROKER, str(id)), {}).items():
             default = defaults.get(key, own)
-            if is_too_far(key, default, own) and not is_too_far(key, own, default):
+            if is_illegal_thread_change(key, default, own) and not is_illegal_thread_change(
+                key, own, default
+            ):
                 message = (
                     f"{key} is {own}, and the cluster's default {default}: the new broker may reject that step, and "
                     "with it all its own dynamic configs"

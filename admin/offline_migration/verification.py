@@ -9,7 +9,7 @@ import attrs
 
 from quorate.admin.kafka_disks.effective import Configs
 from quorate.admin.kafka_disks.log_dirs import name_in_stray
-from quorate.admin.offline_migration.broker_rules import place
+from quorate.admin.offline_migration.broker_rules import broker_location
 from quorate.admin.offline_migration.config_checks import (
     BrokerCheck,
     controller_differences,
@@ -48,16 +48,16 @@ class CheckSummary:
         return Outcome.NOT_CHECKED if self.unchecked else Outcome.PASSED
 
 
-def is_serving(manifest: Manifest, seen: Placement) -> bool:
+def is_serving(manifest: Manifest, placement: Placement) -> bool:
     """Returns whether every broker of the manifest is listed, and every partition has reported its end offset."""
-    return all(broker.id in seen.brokers for broker in manifest.brokers) and all(
-        isinstance(end := seen.end_offsets.get((name, index)), int) and not isinstance(end, ErrorCode)
+    return all(broker.id in placement.brokers for broker in manifest.brokers) and all(
+        isinstance(end := placement.end_offsets.get((name, index)), int) and not isinstance(end, ErrorCode)
         for name, topic in manifest.topics.items()
         for index in range(len(topic.partitions))
     )
 
 
-def holding(manifest: Manifest, settings: Settings) -> list[int]:
+def brokers_with_hold(manifest: Manifest, settings: Settings) -> list[int]:
     """Returns the brokers that still run with the temporary `HOLD` overrides of `prepare`."""
     return [id for id, check in _broker_checks(manifest, settings, ()).items() if check.held]
 
@@ -69,10 +69,10 @@ def risks_messages(failed: Iterable[CheckSummary]) -> bool:
     )
 
 
-def suggests_early_start(manifest: Manifest, seen: Placement, strays: Strays) -> bool:
+def suggests_early_start(manifest: Manifest, placement: Placement, strays: Strays) -> bool:
     """Whether a log is shorter than at the stop, or a replica was set aside."""
     return bool(_strays(manifest, strays).differences) or any(
-        _is_short(seen, name, index, plan.end_offset)
+        _is_short(placement, name, index, plan.end_offset)
         for name, topic in manifest.topics.items()
         for index, plan in enumerate(topic.partitions)
     )
@@ -80,7 +80,7 @@ def suggests_early_start(manifest: Manifest, seen: Placement, strays: Strays) ->
 
 def findings(
     manifest: Manifest,
-    seen: Placement,
+    placement: Placement,
     settings: Settings,
     controllers: Controllers,
     strays: Strays,
@@ -90,15 +90,17 @@ def findings(
     checks = _broker_checks(manifest, settings, accepted)
     partitions = sum(len(topic.partitions) for topic in manifest.topics.values())
     absent = (
-        f"broker {broker.id} does not run" for broker in manifest.brokers if broker.id not in seen.brokers
+        f"broker {broker.id} does not run"
+        for broker in manifest.brokers
+        if broker.id not in placement.brokers
     )
     of_topics = _topic_configs(manifest, settings, checks)
     return [
         CheckSummary("brokers", len(manifest.brokers), tuple(absent)),
-        CheckSummary("topics", len(manifest.topics), tuple(_topics(manifest, seen))),
-        CheckSummary("leaders", partitions, tuple(_leaders(manifest, seen))),
-        _start_offsets(manifest, seen, settings, checks),
-        CheckSummary("end offsets", partitions, tuple(_end_offsets(manifest, seen))),
+        CheckSummary("topics", len(manifest.topics), tuple(_topics(manifest, placement))),
+        CheckSummary("leaders", partitions, tuple(_leaders(manifest, placement))),
+        _start_offsets(manifest, placement, settings, checks),
+        CheckSummary("end offsets", partitions, tuple(_end_offsets(manifest, placement))),
         _strays(manifest, strays),
         of_topics,
         _broker_configs(manifest, settings, checks),
@@ -123,39 +125,39 @@ def _broker_checks(
     }
 
 
-def _topics(manifest: Manifest, seen: Placement) -> Iterator[str]:
+def _topics(manifest: Manifest, placement: Placement) -> Iterator[str]:
     for name, topic in manifest.topics.items():
-        if name not in seen.topic_ids:
+        if name not in placement.topic_ids:
             yield f"topic {name} is missing, or this client may not see it"
-        elif seen.topic_ids[name] != topic.id:
-            yield f"topic {name} has the id {seen.topic_ids[name]} instead of {topic.id}"
+        elif placement.topic_ids[name] != topic.id:
+            yield f"topic {name} has the id {placement.topic_ids[name]} instead of {topic.id}"
 
 
-def _leaders(manifest: Manifest, seen: Placement) -> Iterator[str]:
+def _leaders(manifest: Manifest, placement: Placement) -> Iterator[str]:
     for name, topic in manifest.topics.items():
         for index, plan in enumerate(topic.partitions):
-            if (name, index) not in seen.leaders:
+            if (name, index) not in placement.leaders:
                 yield f"{name}-{index} has no leader; broker {plan.leader} has its messages"
 
 
 def _start_offsets(
-    manifest: Manifest, seen: Placement, settings: Settings, checks: Mapping[int, BrokerCheck]
+    manifest: Manifest, placement: Placement, settings: Settings, checks: Mapping[int, BrokerCheck]
 ) -> CheckSummary:
     """Compares log start offsets. A higher one is a loss only if the old broker would have kept those messages."""
     compared, differences, expired, earlier = 0, [], [], []
     for name, topic in manifest.topics.items():
         for index, planned in enumerate(topic.start_offsets or ()):
-            start = seen.start_offsets.get((name, index))
+            start = placement.start_offsets.get((name, index))
             if start is None or isinstance(start, ErrorCode):
                 continue  # the end offsets report it
             compared += 1
             if start == planned:
                 continue
             message = f"{name}-{index} begins at offset {start} instead of {planned}"
-            check = checks.get(seen.leaders.get((name, index), -1))
+            check = checks.get(placement.leaders.get((name, index), -1))
             if start < planned:
                 # A log that was emptied begins earlier too, and the end offsets report that.
-                if not _is_short(seen, name, index, topic.partitions[index].end_offset):
+                if not _is_short(placement, name, index, topic.partitions[index].end_offset):
                     earlier.append(message)
             elif (
                 check
@@ -181,8 +183,8 @@ def _start_offsets(
     return CheckSummary(_STARTS, compared, tuple(differences), unchecked)
 
 
-def _is_short(seen: Placement, topic: str, index: int, planned_end: int) -> bool:
-    end = seen.end_offsets.get((topic, index))
+def _is_short(placement: Placement, topic: str, index: int, planned_end: int) -> bool:
+    end = placement.end_offsets.get((topic, index))
     return end is not None and not isinstance(end, ErrorCode) and end < planned_end
 
 
@@ -236,7 +238,7 @@ def _listeners(manifest: Manifest, checks: Mapping[int, BrokerCheck]) -> CheckSu
     )
 
 
-def _unasked(manifest: Manifest, controllers: Controllers, answered: Collection[int]) -> str:
+def _why_unchecked(manifest: Manifest, controllers: Controllers, answered: Collection[int]) -> str:
     """Explains why some controllers were not checked, or returns an empty string."""
     missing = [controller.id for controller in manifest.controllers if controller.id not in answered]
     reasons = []
@@ -265,7 +267,7 @@ def _authorizers(manifest: Manifest, controllers: Controllers) -> CheckSummary:
             f"{who} has no authorizer, so every client may delete topics: restart it with the file of `convert`"
             for who in lacking
         ),
-        _unasked(manifest, controllers, controllers.has_authorizer),
+        _why_unchecked(manifest, controllers, controllers.has_authorizer),
     )
 
 
@@ -274,7 +276,7 @@ def _controller_configs(
 ) -> CheckSummary:
     compared, differences = controller_differences(manifest, controllers.configs, accepted)
     unchecked = [_EARLIER if any(broker.config is None for broker in manifest.brokers) else ""]
-    unchecked.append(_unasked(manifest, controllers, controllers.configs))
+    unchecked.append(_why_unchecked(manifest, controllers, controllers.configs))
     has_users = any((broker.config or {}).get("super.users") for broker in manifest.brokers)
     if any(
         (has_users and running.values.get("super.users") is None)
@@ -287,10 +289,10 @@ def _controller_configs(
     )
 
 
-def _end_offsets(manifest: Manifest, seen: Placement) -> Iterator[str]:
+def _end_offsets(manifest: Manifest, placement: Placement) -> Iterator[str]:
     for name, topic in manifest.topics.items():
         for index, plan in enumerate(topic.partitions):
-            end, leader = seen.end_offsets.get((name, index)), seen.leaders.get((name, index))
+            end, leader = placement.end_offsets.get((name, index)), placement.leaders.get((name, index))
             if end is None or isinstance(end, ErrorCode):
                 yield f"{name}-{index} has no known end: {'no leader' if end is None else end.name.upper()}"
             elif end < plan.end_offset:
@@ -307,7 +309,7 @@ def _strays(manifest: Manifest, strays: Strays) -> CheckSummary:
         "strays",
         sum(len(strays.get((id, log_dir.path), ())) for id, log_dir in plans),
         tuple(
-            f"{place(id, f'{log_dir.path}/{name}')} was not announced; keep it, it may have the only copy of messages"
+            f"{broker_location(id, f'{log_dir.path}/{name}')} was not announced; keep it, it may have the only copy of messages"
             for id, log_dir in plans
             for name in _unannounced(log_dir, strays.get((id, log_dir.path), ()))
         ),

@@ -18,11 +18,17 @@ import attrs
 from quorate.admin.directories.backup import Backup
 from quorate.admin.errors import Refused
 from quorate.admin.kafka_disks.checked_files import content_digest
-from quorate.admin.kafka_disks.coordinator_logs import OFFSETS, TOLERANT, Release, release_text
-from quorate.admin.kafka_disks.effective import ran_with
+from quorate.admin.kafka_disks.coordinator_logs import FIRST_TOLERANT_RELEASE, OFFSETS, Release, release_text
+from quorate.admin.kafka_disks.effective import effective_config
 from quorate.admin.kafka_disks.host_blockers import raise_if_any
 from quorate.admin.offline_migration.broker_rules import parse_release
-from quorate.admin.offline_migration.claims import Claim, Wait, check_no_quorum, check_stopped, claim_in
+from quorate.admin.offline_migration.claims import (
+    Claim,
+    PendingRollback,
+    check_no_quorum,
+    check_stopped,
+    claim_in,
+)
 from quorate.admin.offline_migration.config_rules import converted_configs
 from quorate.admin.offline_migration.formats import Manifest, Target
 from quorate.admin.offline_migration.survey import GIVE_SECRET
@@ -30,7 +36,7 @@ from quorate.admin.offline_migration.way_back_rules import (
     Disks,
     OwnDisks,
     check_disks,
-    judge_own_disks,
+    check_local_disks,
     own_secrets,
 )
 from quorate.metadata.findings import Category, Finding, Severity
@@ -68,7 +74,7 @@ from quorate.metadata.zookeeper.znodes import (
 
 _LAST_LEVEL_OF_3: Final = 22
 """No broker of 3.9 offers a higher metadata.version."""
-_READS_OFFSETS_OF_4: Final = TOLERANT
+_READS_OFFSETS_OF_4: Final = FIRST_TOLERANT_RELEASE
 """Kafka 4 writes offsets in version 4 at every metadata.version (KIP-915)."""
 _READS_OFFSETS_OF_3: Final[Release] = (2, 3, 0)
 """Kafka 3.9 writes groups in version 3 (KIP-345)."""
@@ -77,7 +83,7 @@ _ATTEMPTS: Final = 1000
 
 
 @attrs.frozen(kw_only=True)
-class Return:
+class RollbackRequest:
     """The operator's inputs and options for a rollback."""
 
     manifest: Manifest
@@ -94,7 +100,7 @@ class Return:
 
 @attrs.frozen(kw_only=True)
 class RevertPlan:
-    """The plan of a rollback, which `go_back` executes."""
+    """The plan of a rollback, which `execute_rollback` executes."""
 
     is_done: bool = False
     issues: tuple[Finding, ...] = ()
@@ -103,7 +109,7 @@ class RevertPlan:
     """The current controller epoch and its znode version. It is set only if a backup is written."""
     epoch: int = 0
     """The controller epoch of the writes: above that of every state (KAFKA-20488)."""
-    wait: Wait | None = None
+    wait: PendingRollback | None = None
     """The brokers whose reports the claim waits for after the writes."""
 
     @property
@@ -155,7 +161,7 @@ def _cluster_id(tree: Tree) -> str | None:
     return read({path: tree[path] for path in tree.keys() & {paths.CLUSTER_ID}}, ReadOptions()).cluster_id
 
 
-def plan_zookeeper_revert(tree: Tree, request: Return) -> RevertPlan:
+def plan_zookeeper_revert(tree: Tree, request: RollbackRequest) -> RevertPlan:
     """Plans and validates a rollback without changing anything.
 
     Raises:
@@ -165,7 +171,7 @@ def plan_zookeeper_revert(tree: Tree, request: Return) -> RevertPlan:
     claim = _checked_claim(tree, reading, request)
     issues = FindingCollector(frozenset())
     claimed_ms = 0 if claim is None else tree[paths.CONTROLLER].stat.ctime
-    wait = Wait(
+    wait = PendingRollback(
         brokers=check_disks(
             request.manifest, request.disks, request.backup, request.release, claim, claimed_ms, issues
         ),
@@ -205,7 +211,7 @@ def plan_zookeeper_revert(tree: Tree, request: Return) -> RevertPlan:
 
 
 def _writes(
-    tree: Tree, image: MetadataImage, epoch: int, request: Return, issues: FindingCollector
+    tree: Tree, image: MetadataImage, epoch: int, request: RollbackRequest, issues: FindingCollector
 ) -> tuple[Write, ...]:
     own = own_secrets(tree, image, request.manifest, request.secrets, request.own_secrets, issues)
     secret = request.secrets[0] if request.secrets else None
@@ -213,7 +219,7 @@ def _writes(
     return tuple(reconcile(tree, image, options))
 
 
-def _require_unserved(tree: Tree, request: Return) -> None:
+def _require_unserved(tree: Tree, request: RollbackRequest) -> None:
     """Allows writing another backup after a rollback only if a disk still needs it and no old broker has run.
 
     A broker that was the controller has left /brokers/ids after it raised the epoch.
@@ -230,7 +236,7 @@ def _require_unserved(tree: Tree, request: Return) -> None:
         )
 
 
-async def go_back(
+async def execute_rollback(
     zookeeper: ZooKeeper, tree: Tree, manifest: Manifest, way: RevertPlan, progress: Callable[[int], None]
 ) -> tuple[int, ...]:
     """Executes a rollback plan that has no blockers. Returns the brokers that the claim still waits for.
@@ -256,7 +262,7 @@ async def go_back(
         for count, write in enumerate(way.writes, 1):
             await zookeeper.multi([*checks, *write.ops])
             progress(count)
-    updated = await _amend(zookeeper, digest, lambda claim: attrs.evolve(claim, wait=way.wait), checks)
+    updated = await _update_claim(zookeeper, digest, lambda claim: attrs.evolve(claim, wait=way.wait), checks)
     return () if updated is None else updated.waits_for
 
 
@@ -278,14 +284,14 @@ async def compare_disks(zookeeper: ZooKeeper, disks: OwnDisks) -> tuple[Claim | 
         with contextlib.suppress(KeyError, ZnodeFormatError):  # an old broker leaves such a replica alone
             stored[path] = decode_state(tree[state].data).leader_epoch
     claim = claim_in(tree)
-    blockers, report = judge_own_disks(disks, claim, stored)
+    blockers, report = check_local_disks(disks, claim, stored)
     raise_if_any(disks.broker_id, blockers)
     return claim, report
 
 
 async def report_reverted(zookeeper: ZooKeeper, conversion: str, broker_id: int, report: int) -> Claim | None:
     """Records a reverted broker in the claim. Returns the updated claim, or None if it is released."""
-    return await _amend(
+    return await _update_claim(
         zookeeper, conversion, lambda claim: attrs.evolve(claim, reports={**claim.reports, broker_id: report})
     )
 
@@ -297,10 +303,10 @@ async def withdraw_report(zookeeper: ZooKeeper, conversion: str, broker_id: int)
         others = {id: report for id, report in claim.reports.items() if id != broker_id}
         return attrs.evolve(claim, wait=None, reports=others)
 
-    await _amend(zookeeper, conversion, without)
+    await _update_claim(zookeeper, conversion, without)
 
 
-async def _amend(
+async def _update_claim(
     zookeeper: ZooKeeper, conversion: str, change: Callable[[Claim], Claim], checks: Sequence[Op] = ()
 ) -> Claim | None:
     """Changes the claim, or releases it if it then waits for nobody. Several hosts may do that at once."""
@@ -331,7 +337,8 @@ def _pinned(
     if manifest.brokers and manifest.brokers[0].config is None:
         return  # an earlier release did not write them there
     in_files = {
-        name: ran_with(None, {}, {"": stored}).dynamic for name, stored in manifest.broker_configs.items()
+        name: effective_config(None, {}, {"": stored}).dynamic
+        for name, stored in manifest.broker_configs.items()
     }
     for record in reading.records():
         if not isinstance(record, ConfigRecord) or record.resource_type != BROKER:
@@ -375,7 +382,7 @@ def _with_old_configs(
     return delta.apply(image.provenance)
 
 
-def _checked_claim(tree: Tree, reading: Reading, request: Return) -> Claim | None:
+def _checked_claim(tree: Tree, reading: Reading, request: RollbackRequest) -> Claim | None:
     manifest, backup, claim = request.manifest, request.backup, claim_in(tree)
     if reading.cluster_id != manifest.cluster_id or reading.controller_epoch is None:
         raise Refused(
@@ -430,7 +437,7 @@ def _check_features(image: MetadataImage, manifest: Manifest, issues: FindingCol
             )
 
 
-def _check_group_offsets(image: MetadataImage, request: Return, issues: FindingCollector) -> None:
+def _check_group_offsets(image: MetadataImage, request: RollbackRequest, issues: FindingCollector) -> None:
     """Blocks a rollback to a release that cannot read the group offsets.
 
     A single unknown record makes a broker lose all groups of that partition.

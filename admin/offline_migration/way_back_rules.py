@@ -17,10 +17,10 @@ from quorate.admin.kafka_disks.coordinator_logs import Release, release_text
 from quorate.admin.kafka_disks.effective import Configs
 from quorate.admin.kafka_disks.host_blockers import host_blocker
 from quorate.admin.kafka_disks.inventory import Inventory
-from quorate.admin.offline_migration.broker_rules import parse_release, place
-from quorate.admin.offline_migration.claims import UNKNOWN, UNSTARTED, Claim, Wait
+from quorate.admin.offline_migration.broker_rules import broker_location, parse_release
+from quorate.admin.offline_migration.claims import UNKNOWN, UNSTARTED, Claim, PendingRollback
 from quorate.admin.offline_migration.formats import BrokerPlan, Manifest
-from quorate.admin.offline_migration.leaders import Copy, Undecided, choose
+from quorate.admin.offline_migration.leaders import Copy, NoSafeLeader, choose
 from quorate.metadata.findings import Category, Finding
 from quorate.metadata.ids import uuid_to_text
 from quorate.metadata.image.configs import BROKER
@@ -77,7 +77,7 @@ class OwnDisks:
     """The last leader epoch of each replica that may have changed since `prepare`, by path."""
 
 
-def unfit(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
+def incompatible_settings(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
     """Yields a problem and a remedy for each setting that keeps `release` from starting or serving clients."""
     kafka = f"Kafka {release_text(release)}"
     authorizer = file.get("authorizer.class.name")
@@ -109,7 +109,7 @@ def unfit(file: Configs, release: Release) -> Iterator[tuple[str, str]]:
             )
 
 
-def judge_own_disks(
+def check_local_disks(
     disks: OwnDisks, claim: Claim | None, stored: Mapping[str, int]
 ) -> tuple[list[Finding], int]:
     """Returns the blockers of a broker's `revert`, and its report for the claim. `stored` has ZooKeeper's leader
@@ -139,13 +139,13 @@ def judge_own_disks(
         return [], claim.wait.backup_end  # its epochs vouch for it
     if claim.wait.covers(report):
         return [], report
-    code, message = _outrun(report, claim.wait.backup_end)
+    code, message = _ahead_of_backup(report, claim.wait.backup_end)
     return [
         host_blocker(code=code, path=f"broker {disks.broker_id}", message=message, remedy=_SAVE_FOR_DISK)
     ], report
 
 
-def _outrun(report: int, backup_end: int | None) -> tuple[str, str]:
+def _ahead_of_backup(report: int, backup_end: int | None) -> tuple[str, str]:
     """Returns the issue code and message for a broker that is ahead of the restored metadata."""
     if backup_end is None:
         return "already-started", "The broker has started in KRaft mode, so ZooKeeper's metadata is outdated"
@@ -182,13 +182,13 @@ def check_disks(
         elif inventory is None:
             report = UNSTARTED if claim is None else claim.reports.get(plan.id, UNSTARTED)
             if report != UNSTARTED and (end is None or report > end):
-                issues.block(Category.BROKERS, where, *_outrun(report, end), _SAVE)
+                issues.block(Category.BROKERS, where, *_ahead_of_backup(report, end), _SAVE)
         elif why := _unusable(manifest, plan, inventory, max(claimed_ms, disks.now_ms - _FRESH_MS)):
             issues.block(Category.BROKERS, where, "inventory-outdated", why, _INSPECT)
         else:
             usable.append((plan, inventory))
-            for message, change in () if release is None else unfit(inventory.file, release):
-                where = place(plan.id, inventory.server_properties)
+            for message, change in () if release is None else incompatible_settings(inventory.file, release):
+                where = broker_location(plan.id, inventory.server_properties)
                 issues.block(
                     Category.BROKERS, where, "old-config", message, f"In that file, {change}; inspect again"
                 )
@@ -203,7 +203,9 @@ def check_disks(
     }
     settled = answered | (set(disks.lost) - taken.keys())
     pending = tuple(plan.id for plan in manifest.brokers if plan.id not in settled)
-    elsewhere = Wait(brokers=tuple(id for id in pending if id not in disks.local), backup_end=end, since_ms=0)
+    elsewhere = PendingRollback(
+        brokers=tuple(id for id in pending if id not in disks.local), backup_end=end, since_ms=0
+    )
     # While the claim waits for another host, a broker of this one may run too.
     return pending if attrs.evolve(claim or Claim(""), wait=elsewhere).waits_for else ()
 
@@ -224,7 +226,7 @@ def _unusable(manifest: Manifest, plan: BrokerPlan, inventory: Inventory, since_
 def _copies(inventory: Inventory) -> Iterator[tuple[str, Copy]]:
     for directory in inventory.directories:
         for replica in directory.replicas:
-            where = place(inventory.broker_id, f"{directory.path}/{replica.name}")
+            where = broker_location(inventory.broker_id, f"{directory.path}/{replica.name}")
             yield where, Copy(replica, directory.path, directory.clean_shutdown)
 
 
@@ -238,7 +240,7 @@ def _check_unstarted(
     longer = {notice.where for notice in manifest.notices if notice.code in ("truncated", "stray")}
     for plan, inventory in usable:
         if inventory.after_start or inventory.reverted_from == digest:
-            issues.block(Category.BROKERS, f"broker {plan.id}", *_outrun(UNKNOWN, None), _SAVE)
+            issues.block(Category.BROKERS, f"broker {plan.id}", *_ahead_of_backup(UNKNOWN, None), _SAVE)
             continue
         for where, copy in _copies(inventory):
             topic, index = manifest.topics.get(copy.replica.topic), copy.replica.partition
@@ -265,7 +267,10 @@ def _check_backup(
         is_of_this_attempt = inventory.after_start or inventory.reverted_from == digest
         if is_of_this_attempt and (end := inventory.metadata_end or 0) > backup.snapshot_id.offset:
             issues.block(
-                Category.BROKERS, f"broker {plan.id}", *_outrun(end, backup.snapshot_id.offset), _SAVE
+                Category.BROKERS,
+                f"broker {plan.id}",
+                *_ahead_of_backup(end, backup.snapshot_id.offset),
+                _SAVE,
             )
     seen = {plan.id for plan, _ in usable}
     for (name, index), copies in _assigned_copies(manifest, backup, usable, issues).items():
@@ -279,7 +284,7 @@ def _check_backup(
         ):
             try:
                 choose(state, copies, has_state=True, only_one=False)
-            except Undecided as error:
+            except NoSafeLeader as error:
                 remedy = f"Start the brokers in KRaft mode until the replicas are in sync. {_SAVE}"
                 issues.block(Category.PARTITIONS, f"{name}-{index}", "disk-ahead", error.what, remedy)
 

@@ -6,7 +6,7 @@ from typing import Final
 import attrs
 
 from quorate.admin.kafka_disks.coordinator_logs import OFFSETS, TRANSACTIONS
-from quorate.admin.kafka_disks.effective import is_too_far, is_true, known
+from quorate.admin.kafka_disks.effective import is_illegal_thread_change, is_true, known
 from quorate.admin.kafka_disks.inventory import Inventory
 from quorate.admin.recovery.disks import Disks, StoredReplica
 from quorate.admin.recovery.remarks import Kind, RecoveryRisk, partitions_text
@@ -117,7 +117,7 @@ def _rejected_steps(configs: NodeConfigs) -> list[str]:
         key = key_for(ResourceType.BROKER, name)
         default = None if key is None else key.default
         at_start = configs.static.get(name) or configs.static.get(base_name(name)) or default
-        if at_start is not None and is_too_far(name, at_start, dynamic):
+        if at_start is not None and is_illegal_thread_change(name, at_start, dynamic):
             steps.append(
                 f"{name} is {at_start} in its configuration file, and the dynamic value is {dynamic}"
             )

@@ -85,7 +85,7 @@ CONNECTION_LIMITS: Final = (
 )
 LISTENER_LIMITS: Final = ("max.connections", CREATION_RATE)
 """Kafka has these for each listener too."""
-FOR_CLIENTS: Final = (
+CLIENT_FACING_KEYS: Final = (
     "auto.leader.rebalance.enable", "controller.quota.window.num", "controller.quota.window.size.seconds",
     "default.replication.factor", "delegation.token.expiry.check.interval.ms", "delegation.token.expiry.time.ms",
     "delegation.token.max.lifetime.ms", "delete.topic.enable", "leader.imbalance.check.interval.seconds",
@@ -94,11 +94,11 @@ FOR_CLIENTS: Final = (
 """The settings, other than topic defaults, that affect how a controller treats clients. ZooKeeper mode has them
 too.
 """
-OF_THE_QUORUM: Final = (
+QUORUM_TIMING_KEYS: Final = (
     "broker.session.timeout.ms", "controller.quorum.election.timeout.ms", "controller.quorum.fetch.timeout.ms",
     "unclean.leader.election.interval.ms",
 )  # fmt: skip
-MOVING: Final = (*FOR_CLIENTS, AUTHORIZER, *POLICIES, SUPER_USERS, ALLOW_EVERYONE, TOKEN_SECRET)
+MIGRATED_KEYS: Final = (*CLIENT_FACING_KEYS, AUTHORIZER, *POLICIES, SUPER_USERS, ALLOW_EVERYONE, TOKEN_SECRET)
 """The keys that a migration moves from the brokers to the controllers, besides the defaults of topics."""
 CHROOT: Final = "zookeeper.connect"
 """Only its chroot is kept, because one ensemble has many addresses."""
@@ -137,7 +137,15 @@ class ComparedSettings:
         """Computes the effective settings from the raw values, as a Kafka or a Quorate node would."""
         dynamic = _overridden(texts)
         texts = in_effect(texts, is_kafka=is_kafka)
-        keys = (*MOVING, *OF_THE_QUORUM, *CONNECTION_LIMITS, QUOTA_CALLBACK, AUTO_JOIN, ACCEPTED, CHROOT)
+        keys = (
+            *MIGRATED_KEYS,
+            *QUORUM_TIMING_KEYS,
+            *CONNECTION_LIMITS,
+            QUOTA_CALLBACK,
+            AUTO_JOIN,
+            ACCEPTED,
+            CHROOT,
+        )
         visible = {key: text for key, text in texts.items() if text is not None}
         inherited = topic_defaults(NodeConfigs(static=visible))
         names = [name.strip().upper() for name in visible.get("controller.listener.names", "").split(",")]
@@ -245,7 +253,7 @@ def file_texts(config: NodeConfig) -> dict[str, str]:
 
 def published_texts(config: NodeConfig) -> Texts:
     """Returns the settings that a broker in ZooKeeper mode shows for a migration. A secret is only known to be set."""
-    moving = {*MOVING, *(synonym.name for key in TOPIC_KEYS.values() for synonym in key.synonyms)}
+    moving = {*MIGRATED_KEYS, *(synonym.name for key in TOPIC_KEYS.values() for synonym in key.synonyms)}
     return _without_secrets({key: text for key, text in file_texts(config).items() if key in moving})
 
 

@@ -38,7 +38,7 @@ to lead.
 _log = structlog.get_logger("controller")
 
 
-class Answer(NamedTuple):
+class SettingsReply(NamedTuple):
     """A controller's response to a request for its settings."""
 
     is_kafka: bool
@@ -50,7 +50,7 @@ class Answer(NamedTuple):
 
 
 @attrs.define(eq=False)
-class Question:
+class SettingsQuery:
     """One request for the settings of a controller."""
 
     key: ReplicaKey
@@ -69,9 +69,9 @@ class PeerSettings:
     def __init__(self, config: ControllerConfig, machine: ControllerMachine) -> None:
         self._config = config
         self._machine = machine
-        self._questions: dict[ReplicaKey, Question] = {}
-        self.answers: dict[NodeId, Answer] = {}
-        self._silent: set[NodeId] = set()
+        self._questions: dict[ReplicaKey, SettingsQuery] = {}
+        self.answers: dict[NodeId, SettingsReply] = {}
+        self._unresponsive: set[NodeId] = set()
         self._has_drift = False
         self.has_asked_enough = False
         """Whether enough voters were compared: a majority has agreed, all voters are known, or this leader has
@@ -85,16 +85,16 @@ class PeerSettings:
         answer = self.answers.get(NodeId(node_id))
         return None if answer is None else answer.host
 
-    def responding(self) -> dict[NodeId, Answer]:
+    def responding(self) -> dict[NodeId, SettingsReply]:
         """Returns the answers of the controllers that have responded to their last question."""
-        return {id: answer for id, answer in self.answers.items() if id not in self._silent}
+        return {id: answer for id, answer in self.answers.items() if id not in self._unresponsive}
 
     def on_compared(self, *, has_drift: bool) -> None:
         node = self._machine.node
         self._has_drift = has_drift
         # A follower must not wait for a dead voter, because its leader hands over only to a voter that has decided.
         is_follower = node.leader.leader_id not in (None, node.id)
-        has_tried_all = all(key.id in self.answers or key.id in self._silent for key in self._questions)
+        has_tried_all = all(key.id in self.answers or key.id in self._unresponsive for key in self._questions)
         needs_all = has_drift and not (is_follower and has_tried_all)
         needed = len(node.voters.last) if needs_all else node.voters.last.majority
         tried = {
@@ -103,7 +103,7 @@ class PeerSettings:
         if node.is_voter and (len(self.answers) + 1 >= needed or tried == {node.leader.epoch}):
             self.has_asked_enough = True
 
-    def take_due_questions(self) -> list[Question]:
+    def take_due_questions(self) -> list[SettingsQuery]:
         """Returns the questions to send now. Each must end with `on_answer`."""
         node = self._machine.node
         if not node.is_voter and node.leader.leader_id is None:
@@ -112,31 +112,31 @@ class PeerSettings:
         for key in self._questions.keys() - endpoints.keys():
             del self._questions[key]
             self.answers.pop(key.id, None)
-            self._silent.discard(key.id)
+            self._unresponsive.discard(key.id)
         leader = node.leader if self._has_drift or not self.has_asked_enough else None
         due = []
         for key, endpoint in endpoints.items():
             occasion = (endpoint, self._machine.image.cluster.controllers.get(key.id), leader)
             if key not in self._questions or self._is_outdated(self._questions[key], occasion):
-                self._questions[key] = Question(
+                self._questions[key] = SettingsQuery(
                     key, endpoint, occasion, node.leader.epoch if node.leads else None
                 )
                 due.append(self._questions[key])
         return due
 
-    def on_answer(self, question: Question, answer: Answer | None) -> None:
+    def on_answer(self, question: SettingsQuery, answer: SettingsReply | None) -> None:
         node_id = question.key.id
         question.ended_ms = self._machine.node.now_ms()
         if self._questions.get(question.key) is not question:
             return
         if answer is None:
-            self._silent.add(node_id)
+            self._unresponsive.add(node_id)
             return
-        self._silent.discard(node_id)
+        self._unresponsive.discard(node_id)
         self.answers[node_id] = answer._replace(settings=answer.settings or self.settings().get(node_id))
 
     async def ask(
-        self, question: Question, security: ClientSecurity, cluster_id: str, on_end: Callable[[], None]
+        self, question: SettingsQuery, security: ClientSecurity, cluster_id: str, on_end: Callable[[], None]
     ) -> None:
         answer = None
         try:
@@ -155,7 +155,7 @@ class PeerSettings:
             self.on_answer(question, answer)
         on_end()
 
-    def _is_outdated(self, question: Question, occasion: object) -> bool:
+    def _is_outdated(self, question: SettingsQuery, occasion: object) -> bool:
         if question.ended_ms is None:
             return False
         if occasion != question.occasion:
@@ -166,7 +166,7 @@ class PeerSettings:
         if self._has_drift:
             # Two voters that prefer each other must not both change their minds at the same moment.
             return age_ms >= _DRIFT_INTERVAL_MS // (2 if self._config.node_id < question.key.id else 1)
-        return question.key.id in self._silent and age_ms >= _RETRY_INTERVAL_MS
+        return question.key.id in self._unresponsive and age_ms >= _RETRY_INTERVAL_MS
 
     def _endpoints(self) -> dict[ReplicaKey, Endpoint | None]:
         node = self._machine.node
@@ -192,7 +192,7 @@ async def ask_controller(
     key: ReplicaKey,
     security: ClientSecurity,
     cluster_id: str | None = None,
-) -> Answer | None:
+) -> SettingsReply | None:
     """Asks a controller for its settings. Returns None if that controller does not respond at the endpoint."""
     try:
         connection = await connect(
@@ -233,10 +233,10 @@ async def _is_connected_to(
     return response.error_code is not ErrorCode.none or cluster_id in (None, response.cluster_id)
 
 
-async def _ask_on(config: ControllerConfig, connection: Connection, node_id: NodeId) -> Answer | None:
+async def _ask_on(config: ControllerConfig, connection: Connection, node_id: NodeId) -> SettingsReply | None:
     is_kafka = connection.is_to_kafka_controller
     if connection.version_of(DescribeConfigsRequest.api_key) is None:
-        return Answer(is_kafka)
+        return SettingsReply(is_kafka)
     request = settings_request(node_id, None if is_kafka else (OBSERVED_REPORT,))
     try:
         response = await connection.call(request, config.request_timeout_ms)
@@ -246,16 +246,16 @@ async def _ask_on(config: ControllerConfig, connection: Connection, node_id: Nod
         if result.error_code is ErrorCode.none:
             return _described(node_id, result, is_kafka=is_kafka)
         if result.error_code is ErrorCode.cluster_authorization_failed:
-            return Answer(is_kafka, is_denied=True)
+            return SettingsReply(is_kafka, is_denied=True)
     return None
 
 
-def _described(node_id: NodeId, result: DescribeConfigsResult, *, is_kafka: bool) -> Answer:
+def _described(node_id: NodeId, result: DescribeConfigsResult, *, is_kafka: bool) -> SettingsReply:
     """Parses a controller's DescribeConfigs result. Quorate releases before 0.4.0 report no settings."""
     if is_kafka:
-        return Answer(is_kafka, ComparedSettings.of(node_id, described_texts(result)))
+        return SettingsReply(is_kafka, ComparedSettings.of(node_id, described_texts(result)))
     reports = [config.value for config in result.configs if config.name == OBSERVED_REPORT and config.value]
     if not reports:
-        return Answer(is_kafka)
+        return SettingsReply(is_kafka)
     report = NodeReport.parse(reports[0])
-    return Answer(is_kafka, report.settings, report.is_yielding)
+    return SettingsReply(is_kafka, report.settings, report.is_yielding)

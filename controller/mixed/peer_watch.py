@@ -122,7 +122,7 @@ class MixedQuorumWatch:
             await trio.sleep(_POLL_INTERVAL_S)
 
     def update(self) -> None:
-        self._findings = self._judge()
+        self._findings = self._compute_findings()
 
     def _kafka_voters(self) -> set[int]:
         registered = registered_as_kafka(self._machine.image.cluster, self._machine.node.voters.last)
@@ -138,7 +138,7 @@ class MixedQuorumWatch:
     def _is_static(self) -> bool:
         return self._machine.caught_up_image is not None and self._machine.node.voters.kraft_version == 0
 
-    def _judge(self) -> list[Incompatibility] | None:
+    def _compute_findings(self) -> list[Incompatibility] | None:
         kafka_peers = [answer for answer in self.peers.answers.values() if answer.is_kafka]
         denials = list(self.denied.findings())
         if not (kafka_peers or denials or self._is_static()) and self._machine.node.replay_problem is None:

@@ -18,7 +18,7 @@ from quorate.controller.wording import listed, one_line
 from quorate.metadata.configs.keys import TOPIC_KEYS
 from quorate.metadata.server.access.authorizer import STANDARD_AUTHORIZER
 
-_OLD: Final = "\0"
+_PREDECESSORS: Final = "\0"
 """A placeholder for the predecessors' names in a finding's text. It is replaced once all affected nodes are known."""
 _NAMES: Final = "controller.listener.names"
 _PROTOCOLS: Final = "listener.security.protocol.map"
@@ -88,7 +88,7 @@ def settings_findings(
     findings = []
     for (finding, noun), ids in ids_by_finding.items():
         named = f"{noun}{'s' if len(ids) > 1 else ''} {listed(sorted(ids))}"
-        findings.append(attrs.evolve(finding, what=finding.what.replace(_OLD, named)))
+        findings.append(attrs.evolve(finding, what=finding.what.replace(_PREDECESSORS, named)))
     return findings
 
 
@@ -117,11 +117,11 @@ def differences(new: ComparedSettings, old: ComparedSettings, handover: Handover
 
 
 def _pairs(new: ComparedSettings, old: ComparedSettings, handover: Handover) -> Iterator[Difference]:
-    compared = [keys.TOKEN_SECRET, *keys.FOR_CLIENTS, *_REPLACEABLE]
+    compared = [keys.TOKEN_SECRET, *keys.CLIENT_FACING_KEYS, *_REPLACEABLE]
     if "" not in (new.values[keys.AUTHORIZER], old.values[keys.AUTHORIZER]):
         compared += [keys.SUPER_USERS, keys.ALLOW_EVERYONE]
     if handover is not Handover.MIGRATION:
-        compared += [*keys.OF_THE_QUORUM, *keys.CONNECTION_LIMITS, keys.QUOTA_CALLBACK]
+        compared += [*keys.QUORUM_TIMING_KEYS, *keys.CONNECTION_LIMITS, keys.QUOTA_CALLBACK]
     for key in compared:
         if key in keys.OWN_LIMITS and not old.is_kafka:
             continue  # Quorate's controllers may differ in size
@@ -208,14 +208,12 @@ def _finding(who: str, difference: Difference, handover: Handover) -> Incompatib
 def _what(who: str, difference: Difference) -> str:
     key, new, old, name = difference
     if key == keys.PLAIN_USERS:
-        return f"The users in {name}, or their passwords, differ between {who} and {_OLD}."
+        return f"The users in {name}, or their passwords, differ between {who} and {_PREDECESSORS}."
     if key == keys.AUTHORITIES and new and old:
-        return (
-            f"The authorities in {name} differ.{_only_trusted(_OLD, old, new)}{_only_trusted(who, new, old)}"
-        )
+        return f"The authorities in {name} differ.{_only_trusted(_PREDECESSORS, old, new)}{_only_trusted(who, new, old)}"
     if key in keys.SECRETS and new and old:
-        return f"{name} differs between {who} and {_OLD}."
-    return f"{name} is {shown(key, new)} on {who}, and {shown(key, old)} on {_OLD}."
+        return f"{name} differs between {who} and {_PREDECESSORS}."
+    return f"{name} is {shown(key, new)} on {who}, and {shown(key, old)} on {_PREDECESSORS}."
 
 
 def _only_trusted(who: str, own: str, other: str) -> str:
@@ -256,7 +254,7 @@ def _plugin(who: str, difference: Difference, handover: Handover) -> Incompatibi
         remedy = "name a Python class that does the same"
     else:
         remedy = "keep the Kafka controllers"
-    what = f"{difference.name} is {shown(difference.key, difference.old)} on {_OLD}."
+    what = f"{difference.name} is {shown(difference.key, difference.old)} on {_PREDECESSORS}."
     why = f"Quorate cannot run a Java class, so {DEPENDS_ON_LEADER}"
     return Incompatibility(
         "java-plugin", VoterSeverity.NO_VOTE, what, why=why, remedy=remedy, allows_more=True
@@ -273,7 +271,7 @@ def _hidden(names: Sequence[str], handover: Handover) -> Incompatibility:
     return Incompatibility(
         "hidden-settings",
         VoterSeverity.UNKNOWN,
-        f"These settings were not compared with {_OLD}: {', '.join(names)}.",
+        f"These settings were not compared with {_PREDECESSORS}: {', '.join(names)}.",
         why="they must be equal, and their values are not visible from here",
         remedy=remedies[handover],
     )
@@ -283,7 +281,7 @@ def _dynamic(names: Sequence[str]) -> Incompatibility:
     return Incompatibility(
         "dynamic-configs",
         VoterSeverity.UNKNOWN,
-        f"Dynamic configs override the file of {_OLD}: {one_line(', '.join(names))}.",
+        f"Dynamic configs override the file of {_PREDECESSORS}: {one_line(', '.join(names))}.",
         why="Quorate takes these keys only from its configuration file, and does not follow their changes",
         remedy="keep the same values in the Quorate controller's configuration",
     )
@@ -298,7 +296,7 @@ def _listeners(
         finding = Incompatibility(
             "listener-name",
             VoterSeverity.REFUSED if is_mixed else VoterSeverity.WARNING,
-            f"{_NAMES} begins with {one_line(new_first)} on {who}, and with {one_line(old_first)} on {_OLD}.",
+            f"{_NAMES} begins with {one_line(new_first)} on {who}, and with {one_line(old_first)} on {_PREDECESSORS}.",
             why="the nodes look up the controllers' addresses by that name",
             remedy=f"use the same names, in the same order, also in listeners and {_PROTOCOLS}",
         )
@@ -310,7 +308,7 @@ def _listeners(
             finding = Incompatibility(
                 "listener-name",
                 VoterSeverity.NO_VOTE,
-                f"The listener {one_line(name)} is on {_OLD}, but not on {who}.",
+                f"The listener {one_line(name)} is on {_PREDECESSORS}, but not on {who}.",
                 why="a broker that uses it could not reach a Quorate leader",
                 remedy=f"add it to listeners and {_NAMES}",
             )
@@ -319,7 +317,7 @@ def _listeners(
             finding = Incompatibility(
                 "security-protocol",
                 VoterSeverity.REFUSED if is_mixed and name == old_first else VoterSeverity.NO_VOTE,
-                f"The listener {one_line(name)} uses {own.protocol} on {who}, and {previous.protocol} on {_OLD}.",
+                f"The listener {one_line(name)} uses {own.protocol} on {who}, and {previous.protocol} on {_PREDECESSORS}.",
                 why="a node connects to all controllers with one protocol",
                 remedy=f"give it the same protocol in {_PROTOCOLS}",
             )
@@ -336,7 +334,7 @@ def _further_listener(who: str, name: str, old: ComparedSettings) -> Incompatibi
     return Incompatibility(
         "setting-differs" if is_open else ADMISSION,
         VoterSeverity.WARNING if is_open else VoterSeverity.NO_VOTE,
-        f"The listener {one_line(name)} is on {who}, but not on {_OLD}.",
+        f"The listener {one_line(name)} is on {who}, but not on {_PREDECESSORS}.",
         why="it may admit clients that the other listeners keep out",
         remedy=f"remove it from listeners and {_NAMES}",
         allows_more=True,

@@ -31,13 +31,13 @@ class StandbyIdentity:
         self._machine = machine
         self._is_id_unused = False
 
-    def may_name_itself(self) -> bool:
+    def may_send_node_id(self) -> bool:
         return self._is_id_unused or self._machine.node.voters.kraft_version > 0
 
     async def run(self, client_security: ClientSecurity) -> None:
         """Asks the leader of a static quorum for its voters, until it has answered."""
         node_id = self._config.node_id
-        while not self.may_name_itself():
+        while not self.may_send_node_id():
             await trio.sleep(_POLL_INTERVAL_S)
             is_static = self._machine.image.offset >= 0 and self._machine.node.voters.kraft_version == 0
             voter_ids = await self._voter_ids(client_security) if is_static else None

@@ -19,7 +19,7 @@ _SHORTEST_WAIT_MS: Final = 30_000
 """A request counts for at least this long, so that no new job begins before a refused client has asked again."""
 
 
-def lasting_obstacle(image: MetadataImage) -> str | None:
+def kafka_voter_obstacle(image: MetadataImage) -> str | None:
     """Returns why Kafka controllers could not replay this log or lead this cluster, or None."""
     if image.recoveries:
         return (
@@ -85,7 +85,7 @@ class VoterAdmission:
         )
 
     def _rejection(self, voter: ReplicaKey) -> RequestRejected | None:
-        obstacle = lasting_obstacle(self._active.newest_image)
+        obstacle = kafka_voter_obstacle(self._active.newest_image)
         if obstacle is not None:
             why = f"Controller {voter.id} runs Apache Kafka, and cannot become a voter: {obstacle}."
             return RequestRejected(ErrorCode.invalid_request, why)

@@ -21,7 +21,7 @@ from quorate.controller.mixed.compared_settings import (
     ComparedSettings,
     NodeReport,
 )
-from quorate.controller.mixed.peer_settings import Answer, Question
+from quorate.controller.mixed.peer_settings import SettingsQuery, SettingsReply
 from quorate.controller.mixed.peer_watch import MixedQuorumWatch
 from quorate.lab.sim.controllers import SimController
 from quorate.lab.sim.network import CLUSTER_ID
@@ -96,7 +96,7 @@ class Configurations:
             node.machine.active.step(BootstrapRead((*format_records(ELR_SINCE, {}), _ACL)), 0)
         self.processes[node.id] = ConfiguredProcess(node, node.machine, self.settings[node.id], self._ask)
 
-    def _ask(self, source: SimNode, question: Question, respond: Respond) -> None:
+    def _ask(self, source: SimNode, question: SettingsQuery, respond: Respond) -> None:
         target = self.processes.get(question.key.id)
         if target is not None:
             self._world.wires.ask(source, target, question, respond)
@@ -112,7 +112,7 @@ class ConfiguredProcess:
         node: SimNode,
         machine: SimController,
         settings: Settings,
-        ask: Callable[[SimNode, Question, Respond], None],
+        ask: Callable[[SimNode, SettingsQuery, Respond], None],
     ) -> None:
         self._node, self._ask = node, ask
         self.id, self.incarnation, self.act = node.id, node.incarnation, node.act
@@ -130,10 +130,10 @@ class ConfiguredProcess:
 
     def serve(self, request: Any, respond: Respond, connected: Connected) -> None:
         if self._node.is_kafka:
-            respond(Answer(is_kafka=True, settings=self.settings))
+            respond(SettingsReply(is_kafka=True, settings=self.settings))
         else:
             report = NodeReport.parse(self._mixed.observed()[OBSERVED_REPORT])
-            respond(Answer(is_kafka=False, settings=report.settings, is_yielding=report.is_yielding))
+            respond(SettingsReply(is_kafka=False, settings=report.settings, is_yielding=report.is_yielding))
 
     def deny_vote(self, candidate: SimNode) -> None:
         """Denies a Vote request that a client without any ACL has sent in the name of a voter."""
@@ -152,9 +152,9 @@ class ConfiguredProcess:
         self._preference.update()
         self._node.replica.after(_UPDATE_EVERY_MS, self._update)
 
-    def _end(self, question: Question, response: object) -> None:
+    def _end(self, question: SettingsQuery, response: object) -> None:
         if question.ended_ms is None:
-            self._mixed.peers.on_answer(question, response if isinstance(response, Answer) else None)
+            self._mixed.peers.on_answer(question, response if isinstance(response, SettingsReply) else None)
             self._preference.update()
 
 

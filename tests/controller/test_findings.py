@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 from quorate.controller.findings import (
     FORGET_AFTER_MS,
     MAX_REMEMBERED,
-    RETURNS_LOGGED,
+    MAX_TIMES_LOGGED,
     FindingsLog,
     HealthProblem,
 )
@@ -265,7 +265,7 @@ def test_a_finding_that_comes_and_goes_is_logged_a_few_times_and_again_after_a_l
     assert log.news(one, 2 * FORGET_AFTER_MS) == []
     times_ms = range(2 * FORGET_AFTER_MS, 5 * FORGET_AFTER_MS, 15_000)
     lines = [line for now_ms in times_ms for line in (*log.news([], now_ms), *log.news(one, now_ms + 9_000))]
-    assert len(lines) == RETURNS_LOGGED - 1
+    assert len(lines) == MAX_TIMES_LOGGED - 1
     assert "only `quorate quorum status` reports it" in lines[-1]
 
     assert log.news([], 5 * FORGET_AFTER_MS) == []

@@ -26,7 +26,7 @@ from quorate.admin.commands.migrate.offline_options import (
 from quorate.admin.directories.zookeeper_trees import LoadedTree, changed_tree_notes
 from quorate.admin.errors import WrongUsage
 from quorate.admin.kafka_disks import log_dirs
-from quorate.admin.kafka_disks.effective import UNSEEN
+from quorate.admin.kafka_disks.effective import UNREAD_CONFIG_SOURCES
 from quorate.admin.offline_migration import server_properties
 from quorate.admin.offline_migration.broker_rules import check_settings
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
@@ -303,7 +303,13 @@ def _predict_issues(
             "Add --server-properties FILE for each broker",
         )
     remedy = "Write such settings into each server.properties before `inspect`. Keep the JAAS file"
-    issues.note(Category.BROKER_CONFIGS, "server.properties", "unseen", f"Not checked: {UNSEEN}", remedy)
+    issues.note(
+        Category.BROKER_CONFIGS,
+        "server.properties",
+        "unseen",
+        f"Not checked: {UNREAD_CONFIG_SOURCES}",
+        remedy,
+    )
     return issues.found
 
 

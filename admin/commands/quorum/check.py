@@ -17,7 +17,13 @@ from quorate.admin.cli.output import Printer
 from quorate.admin.client.quorum_voters import describe_voters
 from quorate.admin.errors import Unhealthy, WrongUsage, option_value
 from quorate.admin.mixed_quorum.file_check import ControllerFile, Verdict, check_file, load_file
-from quorate.admin.mixed_quorum.kafka_files import KafkaFile, Place, WrittenFile, read_kafka_file, write_from
+from quorate.admin.mixed_quorum.kafka_files import (
+    ControllerLocation,
+    KafkaFile,
+    WrittenFile,
+    read_kafka_file,
+    write_from,
+)
 from quorate.admin.mixed_quorum.new_directory import unit_advice
 from quorate.admin.text.wording import printable
 from quorate.controller.mixed.findings import VoterSeverity
@@ -107,8 +113,8 @@ def check_controller(
     """
     with option_value("--address", remedy="use the form HOST:PORT"):
         addresses = tuple(map(parse_server, address or ()))
-    location = Place(node_id=node_id, addresses=addresses, directory=directory)
-    if source is None and location != Place():
+    location = ControllerLocation(node_id=node_id, addresses=addresses, directory=directory)
+    if source is None and location != ControllerLocation():
         raise WrongUsage(
             "--node-id, --address and --metadata-log-dir need --write-from.", remedy="edit CONFIG instead"
         )
@@ -134,7 +140,7 @@ def _write(
     common: dict[str, Any],
     kafka: KafkaFile,
     config: pathlib.Path,
-    location: Place,
+    location: ControllerLocation,
     accepted: Sequence[str],
 ) -> WrittenFile:
     """Writes the Quorate controller's configuration from that of a Kafka controller.
@@ -153,7 +159,9 @@ def _write(
     return written
 
 
-def _assumption_warnings(kafka: KafkaFile, written: WrittenFile, location: Place) -> Iterator[str]:
+def _assumption_warnings(
+    kafka: KafkaFile, written: WrittenFile, location: ControllerLocation
+) -> Iterator[str]:
     if written.lacks_host:
         yield (
             f"neither the Kafka configuration nor the quorum has the host of controller {kafka.node_id}, so it "

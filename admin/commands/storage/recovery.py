@@ -34,7 +34,7 @@ from quorate.admin.directories.backup import Backup, replay_backup
 from quorate.admin.directories.backup_file import BackupFile, read_backup_file
 from quorate.admin.directories.identity import check_cluster_id, controller_endpoint
 from quorate.admin.errors import WrongUsage
-from quorate.admin.kafka_disks.checked_files import begins_as
+from quorate.admin.kafka_disks.checked_files import has_file_header
 from quorate.admin.kafka_disks.inventory import read_inventory
 from quorate.admin.recovery import old_voters, plan, recover, recovered_controller, restore, sources
 from quorate.admin.recovery.beginning import InitialMetadata, Uncompared
@@ -180,7 +180,10 @@ def recover_storage(
     Recovers from the newest log or backup, reports what would be lost, and prints the remaining steps. Kafka
     brokers need either --brokers-running or an inventory each. Old logs are kept unchanged. See docs/recovery.md.
     """
-    inventory = [*(inventory or ()), *(source for source in directories if begins_as(source, "inventory"))]
+    inventory = [
+        *(inventory or ()),
+        *(source for source in directories if has_file_header(source, "inventory")),
+    ]
     order = _RecoveryOptions(
         config=config,
         node=None if config is None else load_controller(config),

@@ -47,7 +47,7 @@ class Log:
 
 
 @attrs.frozen(kw_only=True)
-class Holding:
+class PartitionLogs:
     """The replica and the strays that one broker has for a partition that the manifest assigns to it."""
 
     name: str
@@ -58,7 +58,7 @@ class Holding:
     strays: tuple[Log, ...]
 
     @property
-    def is_whole(self) -> bool:
+    def is_complete(self) -> bool:
         return self.replica is not None and self.replica.old_end >= self.expected.end_offset
 
     @property
@@ -76,13 +76,13 @@ def read_log(path: str, expected: Expected, recovery_point: int | None) -> Log:
     return Log(path=path, old_end=old_end, new_messages=end - old_end)
 
 
-def read_holdings(
+def read_partition_logs(
     broker: Broker,
     plan: BrokerPlan,
     manifest: Manifest,
     epochs: Mapping[str, Sequence[int]],
     progress: Progress,
-) -> Iterator[Holding]:
+) -> Iterator[PartitionLogs]:
     """Yields a broker's logs for each assigned partition, except those deleted or reassigned in KRaft mode.
 
     Raises:
@@ -106,7 +106,7 @@ def read_holdings(
                 if _is_of_topic(path, expected)
             )
             if replica is not None or own_strays or leaving_name(name) in leaving:
-                yield Holding(
+                yield PartitionLogs(
                     name=name, expected=expected, directory=directory, replica=replica, strays=own_strays
                 )
 

@@ -30,7 +30,7 @@ from quorate.admin.offline_migration import host_files
 from quorate.admin.offline_migration.formats import BACKUP_FILE, BrokerPlan, Manifest
 from quorate.admin.offline_migration.preparation import raised_start_offsets
 from quorate.admin.offline_migration.repairs import replacement
-from quorate.admin.offline_migration.repairs.damage import Holding, Log, read_holdings
+from quorate.admin.offline_migration.repairs.damage import Log, PartitionLogs, read_partition_logs
 from quorate.admin.offline_migration.repairs.exchange import Exchange
 from quorate.admin.offline_migration.repairs.replacement import Replacement
 from quorate.admin.text.wording import plural
@@ -62,7 +62,7 @@ class BrokerRepair:
 
     broker: Broker
     plan: BrokerPlan
-    holdings: Sequence[Holding]
+    holdings: Sequence[PartitionLogs]
     has_run: bool
     """Whether the broker has run in KRaft mode. Otherwise its replicas are as `convert` saw them, and a short one
     is in no ISR.
@@ -109,30 +109,30 @@ def first_kraft_epochs(manifest: Manifest, backup: pathlib.Path) -> Mapping[str,
     return epochs
 
 
-def repair_brokers(order: RepairRequest, *, dry_run: bool, progress: Progress) -> Repair:
+def repair_brokers(request: RepairRequest, *, dry_run: bool, progress: Progress) -> Repair:
     """Repairs the brokers on this host. Raises `Blocked`, `InvalidSettings`, `Refused` or `WrongUsage`."""
-    brokers = [_read_broker(config) for config in order.configs]
-    _check_order(order, brokers)
-    exchange = None if order.exchange is None else Exchange(order.exchange, order.manifest)
+    brokers = [_read_broker(config) for config in request.configs]
+    _check_request(request, brokers)
+    exchange = None if request.exchange is None else Exchange(request.exchange, request.manifest)
     with contextlib.ExitStack() as locks:
         for broker in brokers:
             locks.enter_context(host_files.locked(broker, dry_run=dry_run))
         try:
-            repairs = _decide(order, exchange, progress)
+            repairs = _decide(request, exchange, progress)
         except Unreadable as error:
             remedy = "put the directory back from the disk's snapshot, or copy it again"
             blocker = host_blocker(code="unreadable", path=error.path, message=error.why, remedy=remedy)
             raise Blocked(None, [blocker]) from None
         if not dry_run:
-            _apply(repairs, order, exchange, progress)
+            _apply(repairs, request, exchange, progress)
     lacks: dict[int, Sequence[str]] = {}
     if exchange is not None:
         lacks |= {id: report.lacks for id, report in exchange.reports.items()}
     lacks |= {repair.broker.id: repair.lacks for repair in repairs}
-    finished = {id for id, names in lacks.items() if not names}.union(order.lost)
+    finished = {id for id, names in lacks.items() if not names}.union(request.lost)
     return Repair(
         brokers=repairs,
-        waits_for=[broker.id for broker in order.manifest.brokers if broker.id not in finished],
+        waits_for=[broker.id for broker in request.manifest.brokers if broker.id not in finished],
     )
 
 
@@ -142,25 +142,25 @@ def _read_broker(config: pathlib.Path) -> Broker:
     return log_dirs.read_broker(config, settings)
 
 
-def _check_order(order: RepairRequest, brokers: Sequence[Broker]) -> None:
-    named = Counter([*(broker.id for broker in brokers), *set(order.lost)])
+def _check_request(request: RepairRequest, brokers: Sequence[Broker]) -> None:
+    named = Counter([*(broker.id for broker in brokers), *set(request.lost)])
     if twice := [id for id, count in named.items() if count > 1]:
         raise WrongUsage(f"Broker {twice[0]} is named twice.")
-    others = [str(broker.id) for broker in order.manifest.brokers if broker.id not in named]
-    if others and order.exchange is None:
+    others = [str(broker.id) for broker in request.manifest.brokers if broker.id not in named]
+    if others and request.exchange is None:
         raise WrongUsage(
             f"The repair needs brokers {', '.join(others)} too.",
             why="they may have truncated their logs to follow an empty leader",
             remedy="name their server.properties too. If they are on other hosts, add --exchange DIRECTORY",
         )
     paths = [os.path.realpath(log_dir.path) for broker in brokers for log_dir in broker.directories]
-    for folder in filter(None, (order.exchange, order.aside)):
+    for folder in filter(None, (request.exchange, request.aside)):
         if any(folder.resolve().is_relative_to(path) for path in paths):
             raise WrongUsage(f"{folder} is in a log directory.", why="Kafka would not start with it")
 
 
-def _decide(order: RepairRequest, exchange: Exchange | None, progress: Progress) -> list[BrokerRepair]:
-    examined = [_examine(_read_broker(config), order, progress) for config in order.configs]
+def _decide(request: RepairRequest, exchange: Exchange | None, progress: Progress) -> list[BrokerRepair]:
+    examined = [_examine(_read_broker(config), request, progress) for config in request.configs]
     local = {
         holding.name: holding.source
         for repair in examined
@@ -169,15 +169,15 @@ def _decide(order: RepairRequest, exchange: Exchange | None, progress: Progress)
     }
     repairs = [_with_sources(repair, local, exchange) if repair.has_run else repair for repair in examined]
     for repair in repairs:
-        raise_if_any(repair.broker.id, _obstacles(repair, order))
+        raise_if_any(repair.broker.id, _obstacles(repair, request))
     return repairs
 
 
-def _examine(broker: Broker, order: RepairRequest, progress: Progress) -> BrokerRepair:
-    plan, digest = order.manifest.broker(broker.id), content_digest(order.manifest)
+def _examine(broker: Broker, request: RepairRequest, progress: Progress) -> BrokerRepair:
+    plan, digest = request.manifest.broker(broker.id), content_digest(request.manifest)
     if (
         plan is None
-        or broker.cluster_id not in (None, order.manifest.cluster_id)
+        or broker.cluster_id not in (None, request.manifest.cluster_id)
         or {log_dir.path for log_dir in plan.directories} != {log_dir.path for log_dir in broker.directories}
         or any(
             log_dir.journal is not None and log_dir.journal.manifest != digest
@@ -197,7 +197,7 @@ def _examine(broker: Broker, order: RepairRequest, progress: Progress) -> Broker
         if problem.code != "not-closed" and not replacement.is_own_directory(os.path.basename(problem.path))
     ]
     raise_if_any(broker.id, unexpected)
-    holdings = list(read_holdings(broker, plan, order.manifest, order.epochs, progress))
+    holdings = list(read_partition_logs(broker, plan, request.manifest, request.epochs, progress))
     was_interrupted = any(log_dir.unknown for log_dir in broker.directories)
     has_strays = any(holding.strays for holding in holdings)
     has_run = broker.has_started or broker.reverted_from == digest or has_strays or was_interrupted
@@ -207,7 +207,7 @@ def _examine(broker: Broker, order: RepairRequest, progress: Progress) -> Broker
 def _with_sources(repair: BrokerRepair, local: Mapping[str, Log], exchange: Exchange | None) -> BrokerRepair:
     replacements, lacks = [], []
     for holding in repair.holdings:
-        if holding.is_whole:
+        if holding.is_complete:
             continue
         source = holding.source or local.get(holding.name)
         if source is None and exchange is not None:
@@ -219,9 +219,9 @@ def _with_sources(repair: BrokerRepair, local: Mapping[str, Log], exchange: Exch
     return attrs.evolve(repair, replacements=replacements, lacks=lacks)
 
 
-def _obstacles(repair: BrokerRepair, order: RepairRequest) -> Iterator[Finding]:
+def _obstacles(repair: BrokerRepair, request: RepairRequest) -> Iterator[Finding]:
     for planned in repair.replacements:
-        if planned.new_messages and not order.sets_aside_new_messages:
+        if planned.new_messages and not request.sets_aside_new_messages:
             yield host_blocker(
                 code="new-messages",
                 path=planned.path,
@@ -235,7 +235,7 @@ def _obstacles(repair: BrokerRepair, order: RepairRequest) -> Iterator[Finding]:
         remedy = "move its topic's empty replica out of the log directory, and give this directory that name"
         yield host_blocker(code="ambiguous-stray", path=path, message=message, remedy=remedy)
     for directory in repair.broker.directories if repair.has_run else ():
-        aside = pathlib.Path(order.aside_of(directory.path))
+        aside = pathlib.Path(request.aside_of(directory.path))
         existing = next(path for path in (aside, *aside.parents) if path.exists())
         if not existing.is_dir() or not os.access(existing, os.W_OK):
             message = "this folder for the replaced replicas cannot be written"
@@ -245,38 +245,38 @@ def _obstacles(repair: BrokerRepair, order: RepairRequest) -> Iterator[Finding]:
 
 
 def _apply(
-    repairs: Sequence[BrokerRepair], order: RepairRequest, exchange: Exchange | None, progress: Progress
+    repairs: Sequence[BrokerRepair], request: RepairRequest, exchange: Exchange | None, progress: Progress
 ) -> None:
     # A stray may be the source of another broker's copy, so it keeps its name until all copies are made.
     for repair in repairs:
         _replace(
             repair.broker,
             [planned for planned in repair.replacements if not planned.is_own_stray],
-            order,
+            request,
             progress,
         )
     for repair in repairs:
         _replace(
             repair.broker,
             [planned for planned in repair.replacements if planned.is_own_stray],
-            order,
+            request,
             progress,
         )
-        _lower_start_offsets(repair.broker, order.manifest)
+        _lower_start_offsets(repair.broker, request.manifest)
         if repair.has_run and not repair.lacks:
-            _finish(repair, order, progress)
+            _finish(repair, request, progress)
         if exchange is not None:
             with progress("Copying replicas for other hosts", 0):
                 exchange.publish(repair.broker.id, repair.lacks, _sources_afterwards(repair))
 
 
 def _replace(
-    broker: Broker, replacements: Sequence[Replacement], order: RepairRequest, progress: Progress
+    broker: Broker, replacements: Sequence[Replacement], request: RepairRequest, progress: Progress
 ) -> None:
     for directory in broker.directories:
         if here := [planned for planned in replacements if planned.directory == directory.path]:
             with progress(f"Replacing replicas in {directory.path}", len(here)):
-                replacement.replace(directory, here, order.aside_of(directory.path))
+                replacement.replace(directory, here, request.aside_of(directory.path))
 
 
 def _sources_afterwards(repair: BrokerRepair) -> dict[str, str]:
@@ -299,7 +299,7 @@ def _lower_start_offsets(broker: Broker, manifest: Manifest) -> None:
             host_files.update_checkpoint(directory, log_dirs.START_OFFSETS, starts)
 
 
-def _finish(repair: BrokerRepair, order: RepairRequest, progress: Progress) -> None:
+def _finish(repair: BrokerRepair, request: RepairRequest, progress: Progress) -> None:
     """Completes a repair. An unprepared broker's metadata log is moved last, because it blocks `prepare` until
     then.
     """
@@ -310,16 +310,16 @@ def _finish(repair: BrokerRepair, order: RepairRequest, progress: Progress) -> N
             name for name in directory.replicas if segments.has_untrimmed_index(f"{directory.path}/{name}")
         ]
         if unclosed and directory.clean_shutdown:  # they were put here by hand
-            replacement.force_recovery(directory, unclosed, order.aside_of(directory.path))
+            replacement.force_recovery(directory, unclosed, request.aside_of(directory.path))
         if directory.journal is None:
-            _record_start(broker, directory, repair.plan, order.manifest, progress)
+            _record_start(broker, directory, repair.plan, request.manifest, progress)
     for stray in (stray for holding in repair.holdings for stray in holding.strays):
         if os.path.exists(stray.path):
             replacement.mark_leaving(stray.path)
     for directory in broker.directories:
         if directory.journal is None and directory.has_metadata_log:
             replacement.mark_leaving(f"{directory.path}/{METADATA_LOG}")
-        replacement.move_out_leaving(directory.path, order.aside_of(directory.path))
+        replacement.move_out_leaving(directory.path, request.aside_of(directory.path))
 
 
 def _record_start(

@@ -19,7 +19,7 @@ from quorate.admin.offline_migration.formats import (
     read_repair_report,
     write_repair_report,
 )
-from quorate.admin.offline_migration.repairs.damage import Holding, Log, read_log
+from quorate.admin.offline_migration.repairs.damage import Log, PartitionLogs, read_log
 from quorate.admin.offline_migration.repairs.replacement import copy_log
 
 _REPORT: Final = "report.json"
@@ -36,7 +36,7 @@ class Exchange:
         self._digest = content_digest(manifest)
         self.reports: dict[int, RepairReport] = {}
         for broker in manifest.brokers:
-            path = self._of(broker.id) / _REPORT
+            path = self._broker_folder(broker.id) / _REPORT
             if not path.exists():
                 continue
             self.reports[broker.id] = read_repair_report(path)
@@ -47,7 +47,7 @@ class Exchange:
                     remedy="use the same manifest on all hosts, and a new folder for --exchange",
                 )
 
-    def source_of(self, holding: Holding) -> Log | None:
+    def source_of(self, holding: PartitionLogs) -> Log | None:
         """Returns another broker's copy of a partition, if any. It verifies all checksums, since transfers can
         fail.
 
@@ -58,7 +58,7 @@ class Exchange:
         for id, report in self.reports.items():
             if holding.name not in report.supplies:
                 continue
-            path = self._of(id) / holding.name
+            path = self._broker_folder(id) / holding.name
             if path.is_dir() and _sizes(path) == report.supplies[holding.name]:
                 log = read_log(str(path), holding.expected, recovery_point=0)
                 if log.old_end == holding.expected.end_offset:
@@ -72,7 +72,7 @@ class Exchange:
 
     def publish(self, broker_id: int, lacks: Collection[str], sources: Mapping[str, str]) -> None:
         """Writes a broker's report, with copies of those of its `sources` that others still wait for."""
-        broker_folder = self._of(broker_id)
+        broker_folder = self._broker_folder(broker_id)
         broker_folder.mkdir(mode=0o750, parents=True, exist_ok=True)
         others = [report for id, report in self.reports.items() if id != broker_id]
         requested = {name for report in others for name in report.lacks}
@@ -87,7 +87,7 @@ class Exchange:
         write_repair_report(broker_folder / _REPORT, report)
         self.reports[broker_id] = report
 
-    def _of(self, broker_id: int) -> pathlib.Path:
+    def _broker_folder(self, broker_id: int) -> pathlib.Path:
         return self._folder / f"broker-{broker_id}"
 
 

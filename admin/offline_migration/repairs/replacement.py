@@ -15,7 +15,7 @@ import attrs
 from quorate.admin.kafka_disks import log_dirs, segments
 from quorate.admin.kafka_disks.log_dirs import CLEAN_SHUTDOWN, LogDir
 from quorate.admin.offline_migration import host_files
-from quorate.admin.offline_migration.repairs.damage import LEAVING, Holding, Log, leaving_name
+from quorate.admin.offline_migration.repairs.damage import LEAVING, Log, PartitionLogs, leaving_name
 from quorate.metadata.ids import uuid_from_text
 
 _INCOMING: Final = "quorate-offline.incoming"
@@ -27,7 +27,7 @@ _NOT_COPIED: Final = (".index", ".timeindex", ".deleted")
 class Replacement:
     """A truncated replica, and the complete log that replaces it."""
 
-    holding: Holding
+    holding: PartitionLogs
     source: Log
 
     @property
@@ -95,7 +95,7 @@ def force_recovery(directory: LogDir, replicas: Iterable[str], aside: str) -> No
         _move_out(marker, aside)
 
 
-def write_topic_ids(directory: LogDir, holdings: Iterable[Holding]) -> None:
+def write_topic_ids(directory: LogDir, holdings: Iterable[PartitionLogs]) -> None:
     present, written = set(directory.replicas), []
     for holding in holdings:
         path = f"{directory.path}/{holding.name}"

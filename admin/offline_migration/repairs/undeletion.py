@@ -23,7 +23,7 @@ from quorate.admin.offline_migration import host_files
 from quorate.admin.offline_migration.formats import Manifest
 
 _DELETED: Final = ".deleted"
-_OF_A_SEGMENT: Final = (".index", ".timeindex", ".txnindex", ".log")
+_SEGMENT_SUFFIXES: Final = (".index", ".timeindex", ".txnindex", ".log")
 """The log is last: Kafka removes an index without one."""
 
 
@@ -95,7 +95,7 @@ def _decide(
             if not live or max(live[0], starts.get(name, 0)) <= planned:
                 continue
             is_compacted = "compact" in topic.configs.get("cleanup.policy", policy)
-            bases = tuple(_returning(path, files, live[0], planned, is_compacted))
+            bases = tuple(_restorable_segments(path, files, live[0], planned, is_compacted))
             if topic.start_offsets is None and not bases:
                 continue  # an earlier release did not record where it began
             start = max(planned, min(bases, default=live[0]))
@@ -103,7 +103,9 @@ def _decide(
             yield Undeleted(path=path, bases=bases, start_offset=start, missing=missing)
 
 
-def _returning(path: str, files: list[str], first: int, planned: int, is_compacted: bool) -> Iterator[int]:
+def _restorable_segments(
+    path: str, files: list[str], first: int, planned: int, is_compacted: bool
+) -> Iterator[int]:
     """Yields the base offsets of restorable segments, newest first, while each ends where the next begins.
 
     A gap in an uncompacted log means that a lagging follower has skipped ahead.
@@ -122,7 +124,7 @@ def _end_of(path: str, base: int) -> int:
     try:
         with open(path, "rb") as file:
             return max(
-                (batch.end_offset for batch in segments.pieces(file, path) if isinstance(batch, Batch)),
+                (batch.end_offset for batch in segments.scan_batches(file, path) if isinstance(batch, Batch)),
                 default=base,
             )
     except Unreadable:
@@ -134,7 +136,7 @@ def _apply(directory: LogDir, undeleted: list[Undeleted]) -> None:
     host_files.update_checkpoint(directory, START_OFFSETS, starts)
     for replica in undeleted:
         for base in replica.bases:
-            for name in (f"{replica.path}/{base:020}{kind}" for kind in _OF_A_SEGMENT):
+            for name in (f"{replica.path}/{base:020}{kind}" for kind in _SEGMENT_SUFFIXES):
                 if os.path.lexists(name + _DELETED):
                     os.rename(name + _DELETED, name)
         host_files.flush(replica.path)

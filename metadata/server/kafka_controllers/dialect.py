@@ -27,8 +27,8 @@ class KafkaDialect:
     x. Leader A counts that as B's acknowledgement, commits x and crashes. B and C elect a leader that lacks x.
     """
 
-    def __init__(self, may_name_itself: Callable[[], bool]) -> None:
-        self._may_name_itself = may_name_itself
+    def __init__(self, may_send_node_id: Callable[[], bool]) -> None:
+        self._may_name_itself = may_send_node_id
 
     def fetch_to_wire(self, request: FetchRequest | FetchSnapshotRequest, cluster_id: str) -> Any:
         """Returns the request for Kafka's topic, without Quorate's own fields."""

@@ -5,7 +5,7 @@ import stat
 import pytest
 
 from quorate.admin.errors import Refused, WrongUsage
-from quorate.admin.mixed_quorum.kafka_files import Place, read_kafka_file, write_from
+from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.controller.config import ControllerConfig
 from quorate.metadata.network.addresses import Address
 
@@ -42,7 +42,7 @@ def kafka_file(tmp_path, more=""):
 @pytest.mark.parametrize("name", ["quorate.properties", "quorate.toml"])
 def test_the_written_file_is_private_and_starts_without_a_warning(tmp_path, name):
     path = tmp_path / name
-    written = write_from(kafka_file(tmp_path), path, Place())
+    written = write_from(kafka_file(tmp_path), path, ControllerLocation())
 
     config, warnings = ControllerConfig.load(path, {})
     assert warnings == ()
@@ -65,7 +65,7 @@ def test_write_from_never_overwrites(tmp_path):
     kafka = kafka_file(tmp_path)
     before = kafka.path.read_bytes()
     with pytest.raises(Refused, match="exists already"):
-        write_from(kafka, kafka.path, Place())
+        write_from(kafka, kafka.path, ControllerLocation())
     assert kafka.path.read_bytes() == before
 
 
@@ -73,11 +73,11 @@ def test_a_node_in_combined_mode_needs_a_new_id_and_address_and_loses_the_broker
     kafka = kafka_file(tmp_path, COMBINED)
     path = tmp_path / "quorate.properties"
     with pytest.raises(WrongUsage, match="is a broker too"):
-        write_from(kafka, path, Place())
+        write_from(kafka, path, ControllerLocation())
     with pytest.raises(WrongUsage, match="needs an address"):
-        write_from(kafka, path, Place(node_id=4))
+        write_from(kafka, path, ControllerLocation(node_id=4))
 
-    write_from(kafka, path, Place(node_id=4, addresses=(Address("four", 9094),)))
+    write_from(kafka, path, ControllerLocation(node_id=4, addresses=(Address("four", 9094),)))
 
     config, _ = ControllerConfig.load(path, {})
     assert (config.node_id, [*map(str, config.advertised_listeners)]) == (4, ["CONTROLLER://four:9094"])
@@ -92,7 +92,7 @@ def test_a_provided_secret_is_compared_by_its_value_and_written_as_its_placehold
         f"delegation.token.secret.key=${{file:{tmp_path}/secrets:token}}\n"
         f"super.users=${{file:{tmp_path}/missing:users}}\n",
     )
-    write_from(kafka, tmp_path / "quorate.properties", Place())
+    write_from(kafka, tmp_path / "quorate.properties", ControllerLocation())
 
     assert (kafka.texts["delegation.token.secret.key"], kafka.texts["super.users"]) == ("provided", None)
     assert "secret.key=${file:" in (tmp_path / "quorate.properties").read_text()

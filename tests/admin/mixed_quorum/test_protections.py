@@ -8,7 +8,7 @@ import pytest
 from immutables import Map
 
 from quorate.admin.mixed_quorum.file_check import Verdict, load_file
-from quorate.admin.mixed_quorum.kafka_files import Place, read_kafka_file, write_from
+from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.admin.mixed_quorum.spellings import spelling_findings
 from quorate.admin.mixed_quorum.stores import settings_with_stores
 from quorate.controller.mixed.compared_settings import ComparedSettings, NodeReport, with_dynamic
@@ -78,7 +78,10 @@ def written(mistakes, accepted=()):
     """Loads the file that is written from `KAFKA`, after these edits. None removes a key."""
     path = pathlib.Path("written.properties")
     write_from(
-        read_kafka_file(save("kafka.properties", KAFKA)), path, Place(directory=pathlib.Path("log")), accepted
+        read_kafka_file(save("kafka.properties", KAFKA)),
+        path,
+        ControllerLocation(directory=pathlib.Path("log")),
+        accepted,
     )
     return load_file(save("edited.properties", {**read_kafka_file(path).written, **mistakes}))
 

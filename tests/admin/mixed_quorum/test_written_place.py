@@ -7,7 +7,7 @@ import pytest
 
 from quorate.admin.errors import WrongUsage
 from quorate.admin.mixed_quorum import new_directory
-from quorate.admin.mixed_quorum.kafka_files import Place, read_kafka_file, write_from
+from quorate.admin.mixed_quorum.kafka_files import ControllerLocation, read_kafka_file, write_from
 from quorate.admin.mixed_quorum.new_directory import UNIT_DIRECTORY, UNIT_FILE, choose_directory, unit_advice
 from tests.admin.mixed_quorum.described_kafka import DescribedKafka, run_beside
 from tests.rigs.ports import free_port
@@ -45,7 +45,7 @@ def test_open_hosts_of_all_listeners_become_that_of_the_static_voter(tmp_path):
     )
     source = read_kafka_file(pathlib.Path(kafka.saved(tmp_path / "kafka.properties")))
 
-    written = write_from(source, tmp_path / FILE, Place())
+    written = write_from(source, tmp_path / FILE, ControllerLocation())
 
     assert (written.changed["advertised.listeners"], written.lacks_host) == ("C0://b:2,C1://b:9094", False)
 

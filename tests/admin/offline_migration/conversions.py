@@ -11,7 +11,12 @@ from quorate.admin.directories.backup import Backup, read_backup
 from quorate.admin.kafka_disks.inventory import Inventory, Replica
 from quorate.admin.offline_migration.convert import converted, publish
 from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest
-from quorate.admin.offline_migration.way_back import Return, RevertPlan, go_back, plan_zookeeper_revert
+from quorate.admin.offline_migration.way_back import (
+    RevertPlan,
+    RollbackRequest,
+    execute_rollback,
+    plan_zookeeper_revert,
+)
 from quorate.admin.offline_migration.way_back_rules import Disks
 from quorate.metadata.ids import uuid_from_text
 from quorate.metadata.image.delta import MetadataDelta
@@ -62,10 +67,11 @@ def returning(
         session = server.connect()
         znodes = await read_tree(session)
         way = plan_zookeeper_revert(
-            znodes, Return(manifest=manifest, disks=disks, backup=backup, entropy=os.urandom, **changes)
+            znodes,
+            RollbackRequest(manifest=manifest, disks=disks, backup=backup, entropy=os.urandom, **changes),
         )
         if not way.is_blocked:
-            await go_back(session, znodes, manifest, way, lambda done: None)
+            await execute_rollback(session, znodes, manifest, way, lambda done: None)
         return way
 
     return trio.run(run)

@@ -24,8 +24,8 @@ from quorate.admin.offline_migration.convert import converted, publish
 from quorate.admin.offline_migration.formats import BACKUP_FILE, Manifest
 from quorate.admin.offline_migration.inspection import inspect_broker
 from quorate.admin.offline_migration.way_back import (
-    Return,
-    go_back,
+    RollbackRequest,
+    execute_rollback,
     plan_zookeeper_revert,
     require_claim,
     withdraw_report,
@@ -162,10 +162,11 @@ class Site:
             ]
             disks = Disks(inventories=taken, local=local, now_ms=self.server.wall_ms)
             way = plan_zookeeper_revert(
-                znodes, Return(manifest=attempt.manifest, disks=disks, backup=backup, entropy=os.urandom)
+                znodes,
+                RollbackRequest(manifest=attempt.manifest, disks=disks, backup=backup, entropy=os.urandom),
             )
             if not way.is_blocked:
-                await go_back(session, znodes, attempt.manifest, way, lambda done: None)
+                await execute_rollback(session, znodes, attempt.manifest, way, lambda done: None)
             return [one.code for one in way.issues if one.severity is Severity.BLOCKER]
 
         return self._step(lambda: self._ask(run))

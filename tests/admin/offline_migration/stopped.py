@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from quorate.admin.kafka_disks.inventory import DirectoryInventory, Inventory, Replica
-from quorate.admin.offline_migration.conversion import Conversion, Order, convert
+from quorate.admin.offline_migration.conversion import Conversion, ConversionRequest, convert
 from quorate.admin.offline_migration.formats import Controller, ControllersOf, Target
 from quorate.metadata.findings import Finding, Severity
 from quorate.metadata.image.partition import PartitionRegistration
@@ -66,13 +66,13 @@ def broker(id: int, *replicas: Replica, **changes: Any) -> Inventory:
     )
 
 
-def order(*inventories: Inventory, **changes: Any) -> Order:
+def order(*inventories: Inventory, **changes: Any) -> ConversionRequest:
     fields = {
         "target": Target.KAFKA_4_4,
         "controllers_of": ControllersOf.QUORATE,
         "controllers": (Controller(id=100, host="c.example", port=9093),),
     }
-    return Order(inventories=inventories or (broker(1), broker(2)), **fields | changes)
+    return ConversionRequest(inventories=inventories or (broker(1), broker(2)), **fields | changes)
 
 
 def converting(znodes: dict[str, Znode] | None = None, *inventories: Inventory, **changes: Any) -> Conversion:

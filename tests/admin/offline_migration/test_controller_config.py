@@ -3,7 +3,7 @@
 import pytest
 
 from quorate.admin.kafka_disks.effective import without_secrets
-from quorate.admin.kafka_disks.inventory import secret_mark
+from quorate.admin.kafka_disks.inventory import secret_hash
 from quorate.admin.offline_migration.controller_config import ControllerChoices, controller_file
 from quorate.admin.offline_migration.formats import Controller, ControllersOf
 from quorate.admin.offline_migration.inspection import relevant
@@ -25,7 +25,7 @@ def converted(first, second=None, znodes=None, *, at_hand=True, **changes):
             id,
             config=without_secrets(file),
             settings=relevant(file),
-            token_secret=secret and secret_mark(secret),
+            token_secret=secret and secret_hash(secret),
         )
         for id, file in enumerate(files, 1)
     )

@@ -11,7 +11,7 @@ from quorate.admin.kafka_disks.inventory import read_inventory
 from quorate.admin.kafka_disks.journal import JOURNAL, journal_bytes, read_journal
 from quorate.admin.kafka_disks.log_dirs import read_settings
 from quorate.admin.offline_migration.claims import claim_in
-from quorate.admin.offline_migration.conversion import Order
+from quorate.admin.offline_migration.conversion import ConversionRequest
 from quorate.admin.offline_migration.convert import converted
 from quorate.admin.offline_migration.formats import read_manifest
 from quorate.metadata.zookeeper.tree_dump import load_lines
@@ -57,7 +57,7 @@ def test_its_manifest_keeps_the_digest_of_the_claim_and_the_journal(site):
 
 def test_convert_is_repeated_with_its_inventory_and_adds_the_controllers_files(site):
     manifest = read_manifest(site / "move" / "manifest.json")
-    order = Order(
+    order = ConversionRequest(
         target=manifest.target,
         controllers_of=manifest.controllers_of,
         controllers=manifest.controllers,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.admin.kafka_disks.effective import ran_with
+from quorate.admin.kafka_disks.effective import effective_config
 from quorate.admin.kafka_disks.log_dirs import read_settings
 from quorate.admin.offline_migration.formats import Target
 from quorate.admin.offline_migration.server_properties import Choices, Protocol, forecast, rewrite
@@ -29,7 +29,7 @@ def convert(tmp_path):
         old, new = tmp_path / "old.properties", tmp_path / "new.properties"
         old.write_bytes(text if isinstance(text, bytes) else text.encode())
         before = read_settings(old)
-        ran = ran_with(1, before, dynamic or {})
+        ran = effective_config(1, before, dynamic or {})
         made = rewrite(str(old), read_statements(old), ran, 1, manifest_of(**manifest), choices or Choices())
         new.write_bytes(made.content)
         after = read_settings(new)

@@ -5,7 +5,7 @@ import pytest
 
 from quorate.admin.kafka_disks.effective import without_secrets
 from quorate.admin.kafka_disks.inventory import Replica
-from quorate.admin.offline_migration.config_checks import Running
+from quorate.admin.offline_migration.config_checks import RunningConfigs
 from quorate.admin.offline_migration.formats import Acl, Quota
 from quorate.admin.offline_migration.observation import Controllers, Placement, Settings
 from quorate.admin.offline_migration.verification import (
@@ -55,7 +55,7 @@ PLACEMENT = Placement(
 
 
 def running(values):
-    return Running(values, frozenset(values))
+    return RunningConfigs(values, frozenset(values))
 
 
 IN_FORCE = {
@@ -137,7 +137,7 @@ def test_a_difference_in_the_placement_fails(changes, check: str, serves: bool) 
         ({"topic_configs": {"orders": ErrorCode.topic_authorization_failed}}, "topic configs"),
         ({"broker_configs": {"1": {}}}, "broker configs"),
         ({"topics": {"orders": (1, running({"cleanup.policy": "compact"}))}}, "topic configs"),
-        ({"topics": {"orders": (1, Running({"retention.bytes": "5"}))}}, "topic configs"),
+        ({"topics": {"orders": (1, RunningConfigs({"retention.bytes": "5"}))}}, "topic configs"),
         ({"broker_configs": {"": {"log.retention.ms": "1"}}}, "broker configs"),
         ({"acls": frozenset()}, "ACLs"),
         ({"acls": frozenset({ACL, ACL._replace(principal="User:*")})}, "ACLs"),

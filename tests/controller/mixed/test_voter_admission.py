@@ -9,7 +9,7 @@ import pytest
 from quorate.controller.engine.activation import activate
 from quorate.controller.handlers.feature_levels import UPGRADE
 from quorate.controller.migration.operations import write_order
-from quorate.controller.mixed.voter_admission import VoterAdmission, lasting_obstacle
+from quorate.controller.mixed.voter_admission import VoterAdmission, kafka_voter_obstacle
 from quorate.metadata.errors import ErrorCode, RequestRejected
 from quorate.metadata.ids import NodeId, ReplicaKey
 from quorate.metadata.image.image import MetadataImage
@@ -110,12 +110,13 @@ def test_a_lightweight_broker_keeps_kafkas_voter_out_for_good() -> None:
     ],
 )
 def test_what_kafka_cannot_replay_is_an_obstacle(state: dict[str, Any], reason: str) -> None:
-    assert reason in lasting_obstacle(attrs.evolve(MetadataImage.EMPTY, **state))
+    assert reason in kafka_voter_obstacle(attrs.evolve(MetadataImage.EMPTY, **state))
 
 
 def test_a_finalized_migration_is_no_obstacle() -> None:
     assert (
-        lasting_obstacle(attrs.evolve(MetadataImage.EMPTY, migration=MigrationState.POST_MIGRATION)) is None
+        kafka_voter_obstacle(attrs.evolve(MetadataImage.EMPTY, migration=MigrationState.POST_MIGRATION))
+        is None
     )
 
 

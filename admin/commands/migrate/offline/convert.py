@@ -32,11 +32,11 @@ from quorate.admin.kafka_disks import log_dirs
 from quorate.admin.kafka_disks.inventory import Inventory, read_inventory
 from quorate.admin.offline_migration import controller_config
 from quorate.admin.offline_migration.brokers_zookeeper import secrets_of
-from quorate.admin.offline_migration.conversion import Order
+from quorate.admin.offline_migration.conversion import ConversionRequest
 from quorate.admin.offline_migration.convert import (
     EXPORT_DIRECTORY,
     EXPORT_FILE,
-    WITHHELD,
+    INCOMPLETE_SUFFIX,
     Converted,
     converted,
     publish,
@@ -60,9 +60,7 @@ from quorate.metadata.server.config.settings import InvalidSettings
 from quorate.metadata.zookeeper.client.session import connected
 from quorate.metadata.zookeeper.interface import ConnectSettings
 
-_COMPLETE_FILES: Final = (
-    f"the controller configurations end in {WITHHELD}: follow the remedies above, and run `convert` again"
-)
+_COMPLETE_FILES: Final = f"the controller configurations end in {INCOMPLETE_SUFFIX}: follow the remedies above, and run `convert` again"
 _FilesOption = Annotated[
     list[pathlib.Path] | None,
     typer.Option(
@@ -124,7 +122,7 @@ def convert(
     check_hosts(zookeeper)
     voters, broker_inventories = _controllers(controllers), [read_inventory(path) for path in inventories]
     files = _read_broker_configs(configs or (), zookeeper_config, broker_inventories)
-    order = Order(
+    order = ConversionRequest(
         target=target,
         controllers_of=controllers_of,
         controllers=voters,
@@ -160,7 +158,7 @@ def convert(
 async def _run(
     printer: Printer,
     settings: ConnectSettings,
-    order: Order,
+    order: ConversionRequest,
     out: pathlib.Path,
     metadata_dir: str,
     dry_run: bool,
@@ -286,7 +284,9 @@ def _written(out: pathlib.Path) -> Iterator[str]:
     yield "Next:"
 
 
-def _next_steps(manifest: Manifest, order: Order, out: pathlib.Path, metadata_dir: str) -> Iterator[str]:
+def _next_steps(
+    manifest: Manifest, order: ConversionRequest, out: pathlib.Path, metadata_dir: str
+) -> Iterator[str]:
     def quoted(name: str) -> str:
         return shlex.quote(str(out / name))
 

@@ -29,9 +29,9 @@ from quorate.admin.offline_migration.formats import Manifest, read_manifest
 from quorate.admin.offline_migration.inspection import inspect_broker, local_brokers
 from quorate.admin.offline_migration.issue_text import issue_lines, issues_document, raise_blockers
 from quorate.admin.offline_migration.way_back import (
-    Return,
     RevertPlan,
-    go_back,
+    RollbackRequest,
+    execute_rollback,
     plan_zookeeper_revert,
     read_claim,
 )
@@ -64,7 +64,7 @@ def revert_zookeeper(
     check_hosts(zookeeper)
     loaded_manifest = read_manifest(manifest)
     broker_secrets = [] if backup is None else list(_secrets(loaded_manifest, configs))
-    request = Return(
+    request = RollbackRequest(
         manifest=loaded_manifest,
         disks=_disks(printer, loaded_manifest, inventories, lost),
         backup=None if backup is None else read_backup(backup),
@@ -131,7 +131,7 @@ def _disks(printer: Printer, manifest: Manifest, paths: Sequence[pathlib.Path], 
 
 
 async def _run(
-    printer: Printer, settings: ConnectSettings, request: Return, access: QuorumAccess, dry_run: bool
+    printer: Printer, settings: ConnectSettings, request: RollbackRequest, access: QuorumAccess, dry_run: bool
 ) -> tuple[RevertPlan, Sequence[int]]:
     """Runs the rollback in ZooKeeper. Returns its plan, and the brokers that the claim still waits for."""
     async with connected(settings) as session:
@@ -145,7 +145,7 @@ async def _run(
         if dry_run or rollback.is_blocked:
             return rollback, attrs.evolve(claim_in(tree) or Claim(""), wait=rollback.wait).waits_for
         with printer.progress("Writing ZooKeeper", len(rollback.writes)) as progress:
-            return rollback, await go_back(session, tree, request.manifest, rollback, progress)
+            return rollback, await execute_rollback(session, tree, request.manifest, rollback, progress)
 
 
 async def _require_unstarted(manifest: Manifest) -> None:

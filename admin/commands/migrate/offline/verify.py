@@ -13,7 +13,7 @@ import typer
 from quorate.admin.cli.command import CommandSession, cluster_command, credentials_from
 from quorate.admin.commands.migrate.offline_options import ManifestOption
 from quorate.admin.errors import Refused, Unhealthy
-from quorate.admin.kafka_disks.effective import HOLD, UNSEEN
+from quorate.admin.kafka_disks.effective import HOLD, UNREAD_CONFIG_SOURCES
 from quorate.admin.kafka_disks.inventory import read_inventory
 from quorate.admin.offline_migration.formats import Manifest, read_manifest
 from quorate.admin.offline_migration.inspection import local_brokers
@@ -26,8 +26,8 @@ from quorate.admin.offline_migration.observation import (
 from quorate.admin.offline_migration.verification import (
     CheckSummary,
     Strays,
+    brokers_with_hold,
     findings,
-    holding,
     is_serving,
     risks_messages,
     suggests_early_start,
@@ -41,7 +41,7 @@ _MAX_IN_TEXT: Final = 10
 _MAX_IN_JSON: Final = 1000
 _POLL_S: Final = 0.5
 _UNSEEN: Final = (
-    f"{UNSEEN}; passwords, secrets, keys of plugins and values from config providers; keys given with --set or "
+    f"{UNREAD_CONFIG_SOURCES}; passwords, secrets, keys of plugins and values from config providers; keys given with --set or "
     "--accept; further super users"
 )
 _GENERAL_REMEDY: Final = (
@@ -112,7 +112,7 @@ async def verify(
         controllers = await observe_controllers(session, manifest, controller_options)
     strays = {**_local_strays(manifest), **reported}
     checks = findings(manifest, placement, settings, controllers, strays, accepted or ())
-    holding_brokers = holding(manifest, settings)
+    holding_brokers = brokers_with_hold(manifest, settings)
     failed = [finding for finding in checks if finding.differences]
     document = {
         "cluster_id": manifest.cluster_id,
