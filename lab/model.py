@@ -98,13 +98,13 @@ class Model(abc.ABC):
         """
         first = len(self.lines)
 
-        def told() -> Outcome:
+        def first_narration_line() -> Outcome:
             sentences = (
                 f"{line.node} {line.text}".strip(" .") + "." for line in self.lines[first : first + 1]
             )
             return Outcome("".join(sentences))
 
-        return told
+        return first_narration_line
 
     def say(self, node: str, text: str, tone: Tone = "plain") -> None:
         """Adds a line to the narration."""

@@ -17,7 +17,7 @@ from quorate.library.pending import Pending
 from quorate.library.unlisted_tasks import start_unlisted
 
 _CANCEL_AGAIN_S: Final = 1.0
-_OUR_CANCELLATION: Final = "the lock is lost"
+_LOCK_LOST_MESSAGE: Final = "the lock is lost"
 
 T = TypeVar("T")
 
@@ -38,7 +38,7 @@ def current_caller() -> Caller:
     return Caller(threading.current_thread(), None if task is None else id(task))
 
 
-class Ending(Protocol):
+class Lease(Protocol):
     """A thread-safe lease that ends at a deadline, which may be extended, or earlier."""
 
     def remaining_s(self) -> float:
@@ -53,7 +53,7 @@ class Ending(Protocol):
 async def until_done(outcome: Pending[Any]) -> None:
     """Waits for `outcome` without blocking the caller's event loop."""
     is_done = trio.Event() if _asyncio_task() is None else asyncio.Event()
-    call_soon = _caller_of_this_loop()
+    call_soon = _threadsafe_scheduler()
     outcome.when_done(lambda: call_soon(is_done.set))
     await is_done.wait()
 
@@ -67,7 +67,7 @@ async def until_done_shielded(outcome: Pending[Any], within_s: float) -> None:
     loop = asyncio.get_running_loop()
     waiting = loop.create_future()  # the end of `asyncio.run` would cancel a task
     timer = loop.call_later(within_s, waiting.cancel)
-    outcome.when_done(partial(_caller_of_this_loop(), waiting.cancel))
+    outcome.when_done(partial(_threadsafe_scheduler(), waiting.cancel))
     try:
         await _outlast_cancellations(waiting)
     finally:
@@ -122,14 +122,14 @@ async def _outlast_cancellations(future: "asyncio.Future[Any]") -> None:
         raise cancellation
 
 
-def cancelled_at(ending: Ending) -> contextlib.AbstractContextManager[None]:
-    """Cancels the block when `ending` ends. The code after the block then runs, as after `trio.move_on_at`.
+def cancelled_at(lease: Lease) -> contextlib.AbstractContextManager[None]:
+    """Cancels the block when `lease` ends. The code after the block then runs, as after `trio.move_on_at`.
 
     The caller's own loop watches the deadline too. After a pause of the process, a message from another thread would
     come too late: the block would first take one more step.
     """
     task = _asyncio_task()
-    return _cancelling_trio(ending) if task is None else _cancelling_asyncio(task, ending)
+    return _cancelling_trio(lease) if task is None else _cancelling_asyncio(task, lease)
 
 
 def _asyncio_task() -> "asyncio.Task[Any] | None":
@@ -139,7 +139,7 @@ def _asyncio_task() -> "asyncio.Task[Any] | None":
         return None
 
 
-def _caller_of_this_loop() -> Callable[[Callable[[], object]], None]:
+def _threadsafe_scheduler() -> Callable[[Callable[[], object]], None]:
     """Returns a thread-safe function that schedules a callback on the running event loop."""
     schedule: Callable[[Callable[[], object]], object]
     if _asyncio_task() is None:
@@ -155,32 +155,32 @@ def _caller_of_this_loop() -> Callable[[Callable[[], object]], None]:
 
 
 class _TrioWatch(trio.abc.Instrument):
-    """Cancels a scope when an `Ending` ends, by checking before each batch of trio tasks.
+    """Cancels a scope when an `Lease` ends, by checking before each batch of trio tasks.
 
     A cancel scope's own deadline would be outdated whenever the caller has blocked its loop, and would cancel a
     holder whose checks all succeeded.
     """
 
-    def __init__(self, ending: Ending, scope: trio.CancelScope) -> None:
-        self._ending = ending
+    def __init__(self, lease: Lease, scope: trio.CancelScope) -> None:
+        self._lease = lease
         self._scope = scope
 
     def after_io_wait(self, timeout: float) -> None:
-        if not self._ending.remaining_s():
+        if not self._lease.remaining_s():
             self._scope.cancel()
 
     async def wake_at_end(self, waking: trio.CancelScope) -> None:
         """Wakes the loop at the deadline, because an idle loop does not call `after_io_wait`."""
         with waking:
-            while remaining_s := self._ending.remaining_s():  # noqa: ASYNC110  no other thread may tell
+            while remaining_s := self._lease.remaining_s():  # noqa: ASYNC110  no other thread may tell
                 await trio.sleep(remaining_s)
 
 
 @contextlib.contextmanager
-def _cancelling_trio(ending: Ending) -> Iterator[None]:
+def _cancelling_trio(lease: Lease) -> Iterator[None]:
     with trio.CancelScope() as scope:
-        ending.on_end(partial(_caller_of_this_loop(), scope.cancel))
-        watch = _TrioWatch(ending, scope)
+        lease.on_end(partial(_threadsafe_scheduler(), scope.cancel))
+        watch = _TrioWatch(lease, scope)
         trio.lowlevel.add_instrument(watch)
         waking = trio.CancelScope()
         trio.lowlevel.spawn_system_task(watch.wake_at_end, waking)
@@ -198,9 +198,9 @@ class _AsyncioWatch:
     `TaskGroup` replaces that cancellation by the error of a child, which the block may catch.
     """
 
-    def __init__(self, task: "asyncio.Task[Any]", ending: Ending) -> None:
+    def __init__(self, task: "asyncio.Task[Any]", lease: Lease) -> None:
         self._task = task
-        self._ending = ending
+        self._lease = lease
         self._timer: asyncio.TimerHandle | None = None
         """The timer of the next check, or None while the watch is stopped."""
         self._cancellations = 0
@@ -209,7 +209,7 @@ class _AsyncioWatch:
         """The number of other pending cancellations when this watch first cancelled the task."""
 
     def start(self) -> None:
-        self._look_in(self._ending.remaining_s())
+        self._check_after(self._lease.remaining_s())
 
     def stop(self) -> None:
         """Stops watching, and withdraws this watch's cancellation requests."""
@@ -222,19 +222,19 @@ class _AsyncioWatch:
     def on_end(self) -> None:
         if self._timer is not None and not self._cancellations:
             self._timer.cancel()
-            self._look()
+            self._check()
 
-    def _look_in(self, delay_s: float) -> None:
-        self._timer = self._task.get_loop().call_later(delay_s, self._look)
+    def _check_after(self, delay_s: float) -> None:
+        self._timer = self._task.get_loop().call_later(delay_s, self._check)
 
-    def _look(self) -> None:
-        remaining_s = self._ending.remaining_s()
+    def _check(self) -> None:
+        remaining_s = self._lease.remaining_s()
         if not remaining_s:
             if not self._cancellations:
                 self._foreign_at_end = self._task.cancelling()
             self._cancellations += 1
-            self._task.cancel(_OUR_CANCELLATION)
-        self._look_in(remaining_s or _CANCEL_AGAIN_S)
+            self._task.cancel(_LOCK_LOST_MESSAGE)
+        self._check_after(remaining_s or _CANCEL_AGAIN_S)
 
     def has_caused(self, error: asyncio.CancelledError) -> bool:
         """Whether this watch is the only cause of the cancellation."""
@@ -249,17 +249,17 @@ class _AsyncioWatch:
 def _has_foreign_cancellation(error: BaseException | None) -> bool:
     """Whether the error is a cancellation from elsewhere, or has interrupted the cleanup after one."""
     while error is not None:
-        if isinstance(error, asyncio.CancelledError) and error.args != (_OUR_CANCELLATION,):
+        if isinstance(error, asyncio.CancelledError) and error.args != (_LOCK_LOST_MESSAGE,):
             return True
         error = error.__context__
     return False
 
 
 @contextlib.contextmanager
-def _cancelling_asyncio(task: "asyncio.Task[Any]", ending: Ending) -> Iterator[None]:
-    watch = _AsyncioWatch(task, ending)
+def _cancelling_asyncio(task: "asyncio.Task[Any]", lease: Lease) -> Iterator[None]:
+    watch = _AsyncioWatch(task, lease)
     watch.start()
-    ending.on_end(partial(_caller_of_this_loop(), watch.on_end))
+    lease.on_end(partial(_threadsafe_scheduler(), watch.on_end))
     try:
         yield
     except asyncio.CancelledError as error:

@@ -77,7 +77,7 @@ class LoopThread(Generic[Connection]):
         self._on_close = on_close
         self._at_exit = at_exit
         self._exit_wait: Callable[[], None] | None = None
-        self._closed_by = 0.0
+        self._close_deadline = 0.0
         """The deadline of all waits for the disconnection. The first wait sets it."""
         self.connection: Connection | None = None
         """The open connection. Other threads may read its plain attributes."""
@@ -159,9 +159,9 @@ class LoopThread(Generic[Connection]):
     def _closing_s(self) -> float:
         if not self.can_run or not self._is_stopping:
             return 0
-        if not self._closed_by:
-            self._closed_by = system.elapsed_s() + self._lingers_s + _DISCONNECT_S
-        return max(0, self._closed_by - system.elapsed_s())
+        if not self._close_deadline:
+            self._close_deadline = system.elapsed_s() + self._lingers_s + _DISCONNECT_S
+        return max(0, self._close_deadline - system.elapsed_s())
 
     def cancel_soon(self, scope: trio.CancelScope) -> None:
         """Cancels a scope of the loop's thread. It may be called anywhere, even by the garbage collector."""

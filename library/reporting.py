@@ -14,7 +14,7 @@ Advance = Callable[[int], None]
 """Receives how much of a long step is done, in the unit of its total."""
 
 
-def ignore(_told: object) -> None:
+def ignore(_message: object) -> None:
     """A `Warn` or `Announce` callback that discards its argument."""
 
 

@@ -20,7 +20,7 @@ CANDIDATES: Final = "/quorate/candidates"
 """The parent znode of the election queue. Kafka brokers have no queue, and race for `/controller`."""
 _NAMING: Final = Naming("-n-", re.compile(f"-n-{NUMBER}"))
 """Brokers of earlier releases share the queue, and know only these names."""
-_LASTING: Final = (ErrorCode.NO_AUTH, ErrorCode.INVALID_ACL, ErrorCode.AUTH_FAILED)
+_PERMANENT_ERRORS: Final = (ErrorCode.NO_AUTH, ErrorCode.INVALID_ACL, ErrorCode.AUTH_FAILED)
 _PAUSE_S: Final = 0.1
 _LEAVE_S: Final = 1.0
 
@@ -49,18 +49,18 @@ class Candidacy:
         try:
             while True:
                 try:
-                    await self._stand()
+                    await self._lead_if_first()
                 except ZooKeeperError as error:
-                    if error.code in _LASTING:
+                    if error.code in _PERMANENT_ERRORS:
                         raise
                     with trio.move_on_after(_PAUSE_S):  # no change of the session's state need follow
                         await self._contender.alarm.rung.wait()
         finally:
-            self._become(None)
+            self._set_leading(None)
             with trio.move_on_after(_LEAVE_S, shield=True), contextlib.suppress(ZooKeeperError):
                 await self._contender.leave()  # otherwise its znode ends with the session
 
-    async def _stand(self) -> None:
+    async def _lead_if_first(self) -> None:
         """Reports the leadership if this broker is first in the queue, and returns when that may have changed."""
         position = await self._contender.look()
         if position is not None:
@@ -69,11 +69,11 @@ class Candidacy:
             ):  # an operator may depose a leader by deleting its znode
                 return
             if not self._contender.alarm.rung.is_set():
-                self._contender.alarm.on_ring = lambda: self._become(None)
-                self._become(position)
+                self._contender.alarm.on_ring = lambda: self._set_leading(None)
+                self._set_leading(position)
         await self._contender.alarm.rung.wait()
 
-    def _become(self, leading: Place | None) -> None:
+    def _set_leading(self, leading: Place | None) -> None:
         if leading != self.leading:
             self.leading = leading
             self._on_change(leading)

@@ -39,7 +39,7 @@ FIRST_EPOCH: Final = 0
 
 
 @attrs.frozen(kw_only=True)
-class Taken:
+class ControllerTaken:
     """The result of a failed claim: another controller is active."""
 
     why: str
@@ -47,7 +47,7 @@ class Taken:
 
 async def claim_controller(
     zookeeper: ZooKeeper, broker_id: int, wall_ms: int, watch: Watcher
-) -> Fence | Taken:
+) -> Fence | ControllerTaken:
     """Makes one attempt to become the controller. If another session owns `/controller`, `watch` is called when it
     changes.
 
@@ -59,7 +59,7 @@ async def claim_controller(
     holder = await _holder(zookeeper, watch)
     if holder is not None:
         if holder.stat.ephemeral_owner != zookeeper.session_id:
-            return Taken(why=_describe(holder))
+            return ControllerTaken(why=_describe(holder))
         ops.append(Delete(CONTROLLER, holder.stat.version))
     znode = ControllerZnode(broker_id=broker_id, timestamp_ms=wall_ms)
     ops.append(Create(CONTROLLER, encode_controller(znode), ephemeral=True))
@@ -67,7 +67,7 @@ async def claim_controller(
         return await previous.take_over(zookeeper, previous.epoch + 1, ops)
     except MultiFailed as error:
         if error.code in (ErrorCode.NODE_EXISTS, ErrorCode.BAD_VERSION, ErrorCode.NO_NODE):
-            return Taken(why=f"another controller was elected first ({error})")
+            return ControllerTaken(why=f"another controller was elected first ({error})")
         raise
 
 

@@ -50,7 +50,7 @@ from quorate.metadata.zookeeper.lock_queue import Place
 from quorate.metadata.zookeeper.znodes import ErrorCode as ZooKeeperCode
 from quorate.metadata.zookeeper.znodes import MultiFailed, Op, SessionState, ZooKeeperError
 from quorate.zookeeper_mode.candidacy import Candidacy
-from quorate.zookeeper_mode.claim import Taken, claim_controller, resign
+from quorate.zookeeper_mode.claim import ControllerTaken, claim_controller, resign
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
 from quorate.zookeeper_mode.controller_server import ZooKeeperControllerServer
 from quorate.zookeeper_mode.core import Turn, ZooKeeperCore
@@ -75,7 +75,7 @@ _log = structlog.get_logger("controller")
 
 
 @attrs.frozen
-class _End:
+class _StopReason:
     """Why serving ended."""
 
     why: str
@@ -84,7 +84,7 @@ class _End:
 
 
 @attrs.define
-class _Active:
+class _ActiveState:
     """State of the active controller since it last loaded the metadata."""
 
     claim: Fence
@@ -92,12 +92,12 @@ class _Active:
     known: KnownZnodes
     options: WriteOptions
     scope: trio.CancelScope
-    wanted: trio.Event = attrs.Factory(trio.Event)
+    turn_due: trio.Event = attrs.Factory(trio.Event)
     """Set when a turn is due."""
     read_waiting: trio.Event = attrs.Factory(trio.Event)
     """Set when a read waits."""
     reads: deque[Call] = attrs.Factory(deque)
-    ended: _End | None = None
+    ended: _StopReason | None = None
 
     @property
     def is_over(self) -> bool:
@@ -106,7 +106,7 @@ class _Active:
     def end(self, why: str, *, resigned: bool) -> None:
         """Stops serving. If it is called more than once, the first reason is kept."""
         if self.ended is None:
-            self.ended = _End(why, resigned)
+            self.ended = _StopReason(why, resigned)
         self.scope.cancel()
 
 
@@ -135,11 +135,11 @@ class ZooKeeperController:
         self._unclean = UncleanElectionLog()
         self.loads = 0
         """Times the metadata was loaded: once per claim, and after writes by other clients."""
-        self._active: _Active | None = None
+        self._active: _ActiveState | None = None
         self._candidacy_scope = trio.CancelScope()
         self._leading: Place | None = None
         self._leading_changed = trio.Event()
-        self._taken_why = ""
+        self._last_taken_reason = ""
         self._leading_scope = trio.CancelScope()
         self._done = trio.Event()
         self._done.set()
@@ -269,14 +269,14 @@ class ZooKeeperController:
         claim = await claim_controller(
             self._zookeeper, self._config.node_id, wall_ms(), lambda _: changed.set()
         )
-        if isinstance(claim, Taken):
-            if claim.why != self._taken_why:
-                self._taken_why = claim.why
+        if isinstance(claim, ControllerTaken):
+            if claim.why != self._last_taken_reason:
+                self._last_taken_reason = claim.why
                 _log.info("this broker is the first candidate, but /controller is taken", why=claim.why)
             with trio.move_on_after(POLL_S):
                 await changed.wait()
             return True
-        self._taken_why = ""
+        self._last_taken_reason = ""
         try:
             return await self._lead(claim)
         finally:
@@ -374,11 +374,11 @@ class ZooKeeperController:
 
     # ---- serving -----------------------------------------------------------------------------------------
 
-    async def _serve(self, claim: Fence, core: ZooKeeperCore, loaded: Loaded) -> _End:
+    async def _serve(self, claim: Fence, core: ZooKeeperCore, loaded: Loaded) -> _StopReason:
         scope = trio.CancelScope()
-        active = _Active(claim, core, loaded.known, self._write_options(claim, loaded.kept), scope)
+        active = _ActiveState(claim, core, loaded.known, self._write_options(claim, loaded.kept), scope)
         if self._zookeeper.state is not SessionState.CONNECTED:
-            return _End("the ZooKeeper session was lost", resigned=True)
+            return _StopReason("the ZooKeeper session was lost", resigned=True)
         watcher = TreeWatcher(
             self._zookeeper,
             image=lambda: core.image,
@@ -399,11 +399,11 @@ class ZooKeeperController:
             self._active = None
             for call in active.reads:
                 call.reject(ErrorCode.not_controller)
-        return active.ended or _End("serving ended", resigned=True)
+        return active.ended or _StopReason("serving ended", resigned=True)
 
-    def _set_live_brokers(self, active: _Active, live: Mapping[Any, Any]) -> None:
+    def _set_live_brokers(self, active: _ActiveState, live: Mapping[Any, Any]) -> None:
         active.core.set_live_brokers(live)
-        active.wanted.set()
+        active.turn_due.set()
 
     def _submit(self, pending: PendingRequest) -> None:
         active = self._serving
@@ -411,17 +411,17 @@ class ZooKeeperController:
             outgoing = pending.reject_for(Situation.NOT_ACTIVE)
         else:
             rejected = active.core.submit(pending)
-            active.wanted.set()
+            active.turn_due.set()
             if rejected is None:
                 return
             outgoing = rejected
         outgoing.token.respond(outgoing.response)
 
-    async def _take_turns(self, active: _Active, watcher: TreeWatcher) -> None:
+    async def _take_turns(self, active: _ActiveState, watcher: TreeWatcher) -> None:
         """Runs one turn at a time until serving ends; checks for writes by other clients between turns."""
         core = active.core
         while True:
-            active.wanted = trio.Event()
+            active.turn_due = trio.Event()
             try:
                 await watcher.check()
             except ZooKeeperError as error:
@@ -435,9 +435,9 @@ class ZooKeeperController:
                 continue
             wait_s = max(0, core.next_deadline_ms(now_ms()) - now_ms() + 0.5) / 1000
             with trio.move_on_after(min(wait_s, watcher.due_in_s())):
-                await watcher.wait_for_event_or(active.wanted)
+                await watcher.wait_for_event_or(active.turn_due)
 
-    async def _take_long_turn(self, active: _Active, watcher: TreeWatcher) -> bool:
+    async def _take_long_turn(self, active: _ActiveState, watcher: TreeWatcher) -> bool:
         """Runs the next request in a worker thread if it is a long one; returns whether it was."""
         long_turn = None if active.is_over else active.core.long_turn(now_ms(), wall_ms())
         if long_turn is None:
@@ -448,7 +448,7 @@ class ZooKeeperController:
         return True
 
     async def _write(
-        self, active: _Active, turn: Turn, plan: Callable[[], _Plan], watcher: TreeWatcher
+        self, active: _ActiveState, turn: Turn, plan: Callable[[], _Plan], watcher: TreeWatcher
     ) -> None:
         """Writes a turn and sends its responses, or ends serving."""
         _log_turn(turn)
@@ -467,7 +467,7 @@ class ZooKeeperController:
         has_written = callers_handled = False
         try:
             for ops in planned:
-                watcher.wrote(await self._zookeeper.multi(ops))
+                watcher.record_own_writes(await self._zookeeper.multi(ops))
                 has_written = True
             if has_written or await claim.holds(self._zookeeper):
                 active.core.written(turn)
@@ -481,7 +481,7 @@ class ZooKeeperController:
                 _reject_all(turn, Situation.NOT_ACTIVE)
             callers_handled = True
         except MultiFailed as error:
-            callers_handled = self._not_written(active, turn, error, nothing_done=not has_written)
+            callers_handled = self._on_multi_failed(active, turn, error, nothing_done=not has_written)
         except ZooKeeperError as error:
             active.end(f"a write's outcome is unknown ({error})", resigned=True)
         finally:
@@ -489,7 +489,9 @@ class ZooKeeperController:
                 # Also when cancelled during a write: callers must not conclude that nothing was written.
                 _reject_all(turn, Situation.OUTCOME_UNKNOWN if planned else Situation.NOT_ACTIVE)
 
-    def _not_written(self, active: _Active, turn: Turn, error: MultiFailed, *, nothing_done: bool) -> bool:
+    def _on_multi_failed(
+        self, active: _ActiveState, turn: Turn, error: MultiFailed, *, nothing_done: bool
+    ) -> bool:
         """Handles a failed multi. Returns whether every request of the turn has got a response or will be retried."""
         if error.index == 0:
             active.end(_DEPOSED, resigned=True)
@@ -502,13 +504,13 @@ class ZooKeeperController:
         self._retry_alone(active, turn, _rejection_for(error))
         return True
 
-    def _retry_alone(self, active: _Active, turn: Turn, why: RequestRejected) -> None:
+    def _retry_alone(self, active: _ActiveState, turn: Turn, why: RequestRejected) -> None:
         """Handles a turn of which nothing was written: retries each request in its own turn, or fails the only one."""
         if len(turn.waiting) == 1 and len(turn.steps) <= 1:
             outgoing = turn.waiting[0].reject(why)
             outgoing.token.respond(outgoing.response)
         else:
-            active.core.take_back(turn.waiting)
+            active.core.retry_singly(turn.waiting)
 
     def _write_options(self, claim: Fence, kept: Kept) -> WriteOptions:
         return WriteOptions(
@@ -518,7 +520,7 @@ class ZooKeeperController:
             kept=kept,
         )
 
-    async def _serve_reads(self, active: _Active) -> None:
+    async def _serve_reads(self, active: _ActiveState) -> None:
         """Serves reads until cancelled. One check of the controller epoch covers all reads that wait when it
         begins.
         """
@@ -561,7 +563,7 @@ def _reject_all(turn: Turn, situation: Situation) -> None:
         outgoing.token.respond(outgoing.response)
 
 
-def _plan(active: _Active, turn: Turn) -> _Plan:
+def _plan(active: _ActiveState, turn: Turn) -> _Plan:
     """Returns the multis that write a turn. Raises `Unwritable` if ZooKeeper cannot store it."""
     check_new_topics(turn.steps, active.known)
     return [
@@ -569,7 +571,7 @@ def _plan(active: _Active, turn: Turn) -> _Plan:
     ]
 
 
-def _run_and_plan(active: _Active, long_turn: Callable[[], Turn]) -> tuple[Turn, Callable[[], _Plan]]:
+def _run_and_plan(active: _ActiveState, long_turn: Callable[[], Turn]) -> tuple[Turn, Callable[[], _Plan]]:
     """Runs a long turn and plans its writes. Returns the turn, and a function that returns the plan or raises."""
     turn = long_turn()
     plan: Future[_Plan] = Future()

@@ -43,7 +43,7 @@ class ControllerFinder:
         self._listener = listener
         self._on_controller = on_controller
         self._quorum = quorum
-        self._known: LeaderAndEpoch | None = None
+        self._last_reported: LeaderAndEpoch | None = None
         self._wake = trio.Event()
 
     async def run(self) -> None:
@@ -91,7 +91,7 @@ class ControllerFinder:
         try:
             controller = decode_controller(znode.data)
             if controller.kraft_epoch != NO_KRAFT_EPOCH:
-                return self._of_quorum(znode)
+                return self._quorum_controller(znode)
             broker_id = controller.broker_id
             node = await self._zookeeper.get(f"{paths.BROKER_IDS}/{broker_id}")
             broker = decode_broker(node.data)
@@ -112,7 +112,7 @@ class ControllerFinder:
         )
         return LeaderAndEpoch(epoch)
 
-    def _of_quorum(self, znode: Znode) -> LeaderAndEpoch:
+    def _quorum_controller(self, znode: Znode) -> LeaderAndEpoch:
         if self._quorum is None:
             _log.warning(
                 "the controller belongs to a quorum, and this broker has no quorum configured: set "
@@ -123,6 +123,6 @@ class ControllerFinder:
         return self._quorum.active
 
     def _report(self, leader: LeaderAndEpoch) -> None:
-        if leader != self._known:
-            self._known = leader
+        if leader != self._last_reported:
+            self._last_reported = leader
             self._on_controller(leader)

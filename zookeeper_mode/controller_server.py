@@ -25,7 +25,7 @@ from quorate.metadata.server.queries.image_reads import ImageReads, ReadContext
 from quorate.metadata.server.queries.read_scheduler import ReadScheduler
 from quorate.metadata.server.queries.viewpoint import AtBroker
 from quorate.zookeeper_mode.controller_config import ZooKeeperControllerConfig
-from quorate.zookeeper_mode.core import CHANGES
+from quorate.zookeeper_mode.core import WRITE_REQUESTS
 
 MAX_AUTO_CREATIONS: Final = 100
 """The most concurrent topic auto-creations. Further ones are skipped, and the client retries."""
@@ -71,11 +71,11 @@ class ZooKeeperControllerServer:
             ),
             scheduler,
         )
-        kinds = (*CHANGES, *self._reads.kinds)
+        kinds = (*WRITE_REQUESTS, *self._reads.kinds)
         self.serves: Final = frozenset(kind.api_key for kind in kinds)  # type: ignore[attr-defined]
 
     def is_change(self, call: Call) -> bool:
-        return type(call.request) in CHANGES
+        return type(call.request) in WRITE_REQUESTS
 
     def pending(self, call: Call) -> PendingRequest:
         """Wraps a write request for the core, which sends its response to `call`."""

@@ -69,7 +69,7 @@ NOT_IN_ZOOKEEPER: Final = (
 """Requests that only a KRaft controller handles. Here ZooKeeper keeps registrations and sessions, and
 inter.broker.protocol.version replaces metadata.version. Brokers hold no messages, so there are no producers."""
 
-CHANGES: Final = frozenset(
+WRITE_REQUESTS: Final = frozenset(
     kind
     for kind in HANDLERS
     if kind not in NOT_IN_ZOOKEEPER and APIS[kind.api_key].forwardable  # type: ignore[attr-defined]
@@ -179,12 +179,12 @@ class ZooKeeperCore(Operations[_Unwritten]):
         self.limits = ZnodeLimits(config.password_encoder_secret, config.jute_maxbuffer)
         self._validate = partial(reject_unwritable, limits=self.limits, when="In ZooKeeper mode")
         self._live: Mapping[NodeId, RegisterBrokerRecord] | None = None
-        self._alone = RequestQueue()
+        self._single_retries = RequestQueue()
         self._turn: Turn | None = None
 
     @property
     def queue_length(self) -> int:
-        return len(self.queue) + len(self._alone)
+        return len(self.queue) + len(self._single_retries)
 
     # ---- events ------------------------------------------------------------------------------------------
 
@@ -200,15 +200,15 @@ class ZooKeeperCore(Operations[_Unwritten]):
         """Sets the registrations of the brokers that have a znode now. A later turn applies them."""
         self._live = live
 
-    def take_back(self, waiting: Sequence[PendingRequest]) -> None:
+    def retry_singly(self, waiting: Sequence[PendingRequest]) -> None:
         """Retries requests after a turn of which nothing was written. Each gets its own turn, so that the one that
         cannot be written does not fail the others."""
         for pending in waiting:
-            self._alone.append(pending)
+            self._single_retries.append(pending)
 
     def next_deadline_ms(self, now_ms: int) -> int:
         """When the next turn is due: now if requests wait."""
-        if self.queue or self._alone or self._live is not None:
+        if self.queue or self._single_retries or self._live is not None:
             return now_ms
         return self.tasks.next_deadline_ms(now_ms)
 
@@ -220,9 +220,9 @@ class ZooKeeperCore(Operations[_Unwritten]):
         check(self._turn is None, "a turn is already in progress")
         outcome = Outcome(now_ms, wall_ms)
         waiting: list[PendingRequest] = []
-        if self._alone:
-            if self.cost(self._alone.first) <= LONG_REQUEST_COST:
-                waiting.append(self._run(self._alone.popleft(), outcome))
+        if self._single_retries:
+            if self.cost(self._single_retries.first) <= LONG_REQUEST_COST:
+                waiting.append(self._run(self._single_retries.popleft(), outcome))
         else:
             self.run_tasks(self._broker_tasks(), outcome)
             self.run_tasks(self.tasks.due(self.uncommitted.image, now_ms), outcome)
@@ -239,7 +239,7 @@ class ZooKeeperCore(Operations[_Unwritten]):
         The function may run in another thread while requests are submitted.
         """
         check(self._turn is None, "a turn is already in progress")
-        queue = self._alone or self.queue
+        queue = self._single_retries or self.queue
         if not queue or self.cost(queue.first) <= LONG_REQUEST_COST:
             return None
         pending, outcome = queue.popleft(), Outcome(now_ms, wall_ms)
@@ -268,12 +268,12 @@ class ZooKeeperCore(Operations[_Unwritten]):
 
     def leave(self) -> tuple[OutboundResponse, ...]:
         """Rejects all queued requests with NOT_CONTROLLER when the controller resigns, and returns the responses."""
-        waiting = (*self._alone.take_all(), *self.queue.take_all())
+        waiting = (*self._single_retries.take_all(), *self.queue.take_all())
         return tuple(pending.reject_for(Situation.NOT_ACTIVE) for pending in waiting)
 
     def hand_over(self, successor: "ZooKeeperCore") -> None:
         """Moves the queued requests to the new core after a reload in the same controller epoch."""
-        successor.take_back(self._alone.take_all())
+        successor.retry_singly(self._single_retries.take_all())
         for pending in self.queue.take_all():
             successor.queue.append(pending)
 

@@ -213,13 +213,15 @@ def _topic_ids(tree: dict[str, Znode], rng: random.Random) -> Iterator[tuple[tup
 class _InitialStates:
     """Creates the initial state of partitions that have none."""
 
-    def __init__(self, tree: Tree, which: set[tuple[str, int]], live: frozenset[NodeId], epoch: int) -> None:
+    def __init__(
+        self, tree: Tree, without_state: set[tuple[str, int]], live: frozenset[NodeId], epoch: int
+    ) -> None:
         self.repairs: list[tuple[Op, ...]] = []
         self._tree = tree
-        self._which = which
+        self._without_state = without_state
         self._live = live
         self._epoch = epoch
-        self._made: set[str] = set()
+        self._created_parents: set[str] = set()
 
     def with_states(self, records: Iterator[AnyDataRecord]) -> Iterator[AnyDataRecord]:
         names: dict[UUID, str] = {}
@@ -228,7 +230,7 @@ class _InitialStates:
                 names[record.topic_id] = record.name
             elif isinstance(record, PartitionRecord):
                 name = names[record.topic_id]
-                if (name, record.partition_id) in self._which:
+                if (name, record.partition_id) in self._without_state:
                     yield self._with_state(name, record)
                     continue
             yield record
@@ -252,6 +254,6 @@ class _InitialStates:
 
     def _missing(self, parents: Sequence[str]) -> Iterator[Op]:
         for path in parents:
-            if path not in self._tree and path not in self._made:
-                self._made.add(path)
+            if path not in self._tree and path not in self._created_parents:
+                self._created_parents.add(path)
                 yield Create(path)

@@ -105,26 +105,26 @@ class HybridMembership:
     ) -> None:
         self._links = ControllerLinks(opener(f"broker-{config.node_id}-heartbeat", security))
         identity = _identity(config, cluster_id, directory_id, bound, rng)
-        self.life = LifecycleManager(
+        self.lifecycle = LifecycleManager(
             identity,
             attrs.evolve(lifecycle_settings(config), initial_registration_timeout_ms=_NO_TIMEOUT_MS),
             self._links,
             rng,
             follows_log=False,
         )
-        quorum.on_change(self.life.leader_changed)
+        quorum.on_change(self.lifecycle.leader_changed)
 
     async def run(self) -> None:
         """Registers and sends heartbeats until cancelled."""
         async with trio.open_nursery() as nursery:
             await nursery.start(self._links.run)
-            nursery.start_soon(self.life.run)
+            nursery.start_soon(self.lifecycle.run)
 
     async def leave(self) -> None:
         """Requests a controlled shutdown, and waits a limited time for the quorum to complete it."""
-        self.life.shut_down()
+        self.lifecycle.shut_down()
         with trio.move_on_after(_LEAVE_S):
-            await self.life.ended.wait()
+            await self.lifecycle.ended.wait()
 
 
 def _identity(

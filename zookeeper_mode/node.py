@@ -74,7 +74,7 @@ def zookeeper_node(
         ),
     )
     if broker is None or controller is None:
-        raise InvalidSettings(_each_once(problems))
+        raise InvalidSettings(_first_per_key(problems))
     warnings = dict.fromkeys((*broker[1], *controller[1]))
     return ZooKeeperNode(broker[0], controller[0]), tuple(warnings)
 
@@ -87,7 +87,7 @@ def _read(problems: list[SettingProblem], load: Callable[[], Loaded]) -> Loaded 
         return None
 
 
-def _each_once(problems: Iterable[SettingProblem]) -> list[SettingProblem]:
+def _first_per_key(problems: Iterable[SettingProblem]) -> list[SettingProblem]:
     """Keeps one problem per key, because the broker and the controller both validate the shared keys."""
     first: dict[str, SettingProblem] = {}
     for problem in problems:

@@ -120,7 +120,7 @@ class Registration:
         self._sessions: set[int] = set()
         """All sessions of this process."""
         self._wake = trio.Event()
-        self._leaves = False
+        self._is_leaving = False
 
     def add_own_session(self, session_id: int) -> None:
         """Adds a session of this process: its znode may be replaced."""
@@ -136,7 +136,7 @@ class Registration:
         await keep_running("registering in ZooKeeper", self._stay_registered)
 
     async def _stay_registered(self) -> None:
-        while not self._leaves:
+        while not self._is_leaving:
             self._wake = trio.Event()
             if self._zookeeper.state is SessionState.CONNECTED:
                 try:
@@ -149,7 +149,7 @@ class Registration:
 
     async def leave(self) -> None:
         """Deletes the znode, so that the controller is notified at once."""
-        self._leaves = True
+        self._is_leaving = True
         try:
             node = await self._zookeeper.get(self._path)
             if node.stat.ephemeral_owner == self._zookeeper.session_id:

@@ -1,7 +1,7 @@
 """SCRAM credentials and delegation tokens of a broker in ZooKeeper mode, kept up to date (shell).
 
 The broker authenticates clients itself, since authentication must not wait for the controller. As in Kafka, it reads
-all credentials and tokens at startup and after each change notification. Notifications within `GATHER_S`
+all credentials and tokens at startup and after each change notification. Notifications within `DEBOUNCE_S`
 cause one read.
 """
 
@@ -24,7 +24,7 @@ from quorate.metadata.zookeeper.znodes import SessionState, Tree, Znode, ZooKeep
 from quorate.zookeeper_mode.broker_config import ZooKeeperBrokerConfig
 from quorate.zookeeper_mode.child_watch import event_setter, watch_children
 
-GATHER_S: Final = 0.05
+DEBOUNCE_S: Final = 0.05
 RETRY_S: Final = 0.5
 _NOTIFICATIONS: Final = (paths.CONFIG_CHANGES, paths.TOKEN_CHANGES)
 _USERS: Final = (paths.USERS, paths.TOKENS)
@@ -74,7 +74,7 @@ class UserFollower:
                     started = True
                     task_status.started()
             await wake.wait()
-            await trio.sleep(GATHER_S)
+            await trio.sleep(DEBOUNCE_S)
 
     async def _read(self) -> Tree:
         tree: dict[str, Znode] = {}

@@ -57,7 +57,7 @@ class TreeWatcher:
         self._changed: set[str] = {paths.TOPICS, paths.DELETE_TOPICS, *NOTIFICATIONS}
         self._not_before_s: dict[str, float] = {}
         self._notified = trio.Event()
-        self._left_out = children[paths.TOPICS] - {topic.name for topic in image().topics}
+        self._skipped_topics = children[paths.TOPICS] - {topic.name for topic in image().topics}
         now_s = trio.current_time()
         self._notifications = {f"{path}/{name}": now_s for path in NOTIFICATIONS for name in children[path]}
 
@@ -71,7 +71,7 @@ class TreeWatcher:
         except* ZooKeeperError as group:
             self._lost(f"cannot read from ZooKeeper: {group.exceptions[0]}")
 
-    def wrote(self, results: Iterable[Result]) -> None:
+    def record_own_writes(self, results: Iterable[Result]) -> None:
         """Records the controller's own notifications, from the results of a multi."""
         now_s = trio.current_time()
         for result in results:
@@ -98,8 +98,8 @@ class TreeWatcher:
         waits = (self._not_before_s.get(path, now_s) - now_s for path in self._changed)
         return max(0.0, min(waits, default=float("inf")))
 
-    async def wait_for_event_or(self, wanted: trio.Event) -> None:
-        """Waits for a watch event or `wanted`."""
+    async def wait_for_event_or(self, turn_due: trio.Event) -> None:
+        """Waits for a watch event or `turn_due`."""
         async with trio.open_nursery() as nursery:
 
             async def notified() -> None:
@@ -107,7 +107,7 @@ class TreeWatcher:
                 nursery.cancel_scope.cancel()
 
             nursery.start_soon(notified)
-            await wanted.wait()
+            await turn_due.wait()
             nursery.cancel_scope.cancel()
 
     async def _check_path(self, path: str) -> None:
@@ -129,7 +129,7 @@ class TreeWatcher:
     def _check_topics(self, names: Sequence[str]) -> None:
         topics = self._image().topics
         image_topics = {topic.name for topic in topics}
-        differing = image_topics.symmetric_difference(names) - self._left_out
+        differing = image_topics.symmetric_difference(names) - self._skipped_topics
         if differing:
             self._reload(f"another client created or deleted topics: {', '.join(sorted(differing)[:5])}")
 

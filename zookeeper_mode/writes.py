@@ -84,7 +84,7 @@ class KnownZnodes:
                 case _:
                     pass
 
-    def around(self, write: Write) -> Tree:
+    def subtree_for(self, write: Write) -> Tree:
         """The part of the tree that `Write.resolved` needs."""
         subtree: dict[str, Znode] = {}
         announced = [step.prefix for step in write.steps if isinstance(step, Notify)]
@@ -147,10 +147,10 @@ def _operations(
         ops: list[Op] = []
         states = dict(_changed_states(step))
         for write in writes(step.before, step.after, options, step.changes):
-            resolved = write.resolved(known.around(write)).ops
+            resolved = write.resolved(known.subtree_for(write)).ops
             known.apply(resolved)
             for op in resolved:
-                if op.path in known.unreadable and _loses(op):
+                if op.path in known.unreadable and _loses_data(op):
                     raise Unwritable(
                         ErrorCode.invalid_request,
                         f"{op.path} holds data that this controller cannot decode, and the write would lose it. "
@@ -175,7 +175,7 @@ def _operations(
             yield ops
 
 
-def _loses(op: Op) -> bool:
+def _loses_data(op: Op) -> bool:
     """Whether the operation loses the znode's data. A topic's config is deleted with its topic, readable or not."""
     if isinstance(op, Delete):
         return not op.path.startswith(f"{paths.TOPIC_CONFIGS}/")

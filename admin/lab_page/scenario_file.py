@@ -10,7 +10,7 @@ from typing import Any
 
 from quorate.admin.errors import WrongUsage
 from quorate.lab.lesson import Lesson, Step
-from quorate.lab.lessons.raft import ROLES, WORDS
+from quorate.lab.lessons.raft import GLOSSARY, ROLES
 from quorate.lab.model import LabError
 from quorate.lab.models.raft import Raft
 from quorate.metadata.errors import InvariantViolated
@@ -56,5 +56,5 @@ def _lesson(path: pathlib.Path, names: dict[str, Any]) -> Lesson:
         title=path.stem,
         question=names["__doc__"] or "Your scenario",
         steps=(step,),
-        words=WORDS,
+        words=GLOSSARY,
     )

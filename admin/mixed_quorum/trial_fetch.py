@@ -15,7 +15,7 @@ from quorate.admin.directories.live_image import replayed
 from quorate.library.cluster.live_log import LiveLog
 from quorate.library.cluster.log_leader import Leader, LeaderMoved
 from quorate.library.cluster.node_client import API_VERSIONS
-from quorate.library.cluster.refusals import LeaderUnlisted
+from quorate.library.cluster.refusals import LeaderAddressUnknown
 from quorate.metadata.ids import LOG_START, Epoch
 from quorate.metadata.image.image import MetadataImage
 from quorate.metadata.network.addresses import Address
@@ -51,7 +51,7 @@ async def _leader(admin: Session, own: Session, listener: str) -> Leader:
         for endpoint in node.listeners
     ]
     if not listeners:
-        raise LeaderUnlisted(partition.leader_id)
+        raise LeaderAddressUnknown(partition.leader_id)
     used = next((endpoint for endpoint in listeners if endpoint.name == listener), listeners[0])
     address = Address(used.host, used.port)
     versions = await own.client.call_at(address, API_VERSIONS, own.timeout_ms)

@@ -7,7 +7,7 @@ from quorate.lab.models.no_majority import NoMajority
 from quorate.lab.run import Run
 
 
-def _both(seed: int, options: Options) -> BesideRaft:
+def _side_by_side_model(seed: int, options: Options) -> BesideRaft:
     return BesideRaft(seed, options, NoMajority, "No consensus", "x")
 
 
@@ -130,7 +130,7 @@ LESSON = Lesson(
             "leader acknowledges a write alone and sends copies with its next heartbeat. A follower "
             "that hears no leader promotes itself.\n\n"
             "On the right, n1 to n3 run Quorate's Raft. Each later step adds one fault to both.",
-            model=_both,
+            model=_side_by_side_model,
             script=_no_fault,
         ),
         Step(
@@ -138,14 +138,14 @@ LESSON = Lesson(
             text="A sender cannot know whether its message arrived. The left leader sends each copy once, "
             "and its followers append what they get. A Raft follower states in every fetch where its "
             "log ends.",
-            model=_both,
+            model=_side_by_side_model,
             script=_loss,
         ),
         Step(
             title="Duplication",
             text="The usual cure for loss is to send again, and then some messages arrive twice. If a "
             'write means "add 10", a node that applies it twice has a different state from then on.',
-            model=_both,
+            model=_side_by_side_model,
             script=_duplication,
         ),
         Step(
@@ -153,7 +153,7 @@ LESSON = Lesson(
             text="Each message arrives exactly once, but some are slower than others. Nodes that apply the "
             "same writes in a different order end with different values.\n\n"
             "Sequence numbers and retries would cure these three faults. The next two need more.",
-            model=_both,
+            model=_side_by_side_model,
             script=_reordering,
         ),
         Step(
@@ -161,7 +161,7 @@ LESSON = Lesson(
             text="An acknowledgement promises that a write will last. A leader that acknowledges alone "
             "cannot keep that promise: it may crash before a copy leaves. Raft acknowledges only what "
             "a majority has on disk.",
-            model=_both,
+            model=_side_by_side_model,
             script=_crash,
         ),
         Step(
@@ -169,7 +169,7 @@ LESSON = Lesson(
             text="A slow leader and a dead leader look the same: both are silent. So every timeout is "
             "sometimes wrong. Without a vote, that mistake makes a second leader. In Raft it costs at "
             "most an election.",
-            model=_both,
+            model=_side_by_side_model,
             script=_delay,
         ),
     ),

@@ -3,7 +3,7 @@
 from typing import Final
 
 from quorate.lab.lesson import Lesson, Slider, Step
-from quorate.lab.lessons.raft import ROLES, WORDS
+from quorate.lab.lessons.raft import GLOSSARY, ROLES
 from quorate.lab.models.raft import Raft
 
 LESSON: Final = Lesson(
@@ -24,5 +24,5 @@ LESSON: Final = Lesson(
             transitions=ROLES,
         ),
     ),
-    words=WORDS,
+    words=GLOSSARY,
 )

@@ -29,7 +29,7 @@ def _kraft(seed: int, options: Options) -> "KRaftFailover":
     return KRaftFailover(seed, options)
 
 
-def _cost(takeover: Takeover) -> str:
+def _describe_cost(takeover: Takeover) -> str:
     return f"{takeover.node} is active after {takeover.requests} requests and {takeover.bytes_read:,} bytes."
 
 
@@ -48,7 +48,7 @@ def _kraft_script(run: Run["KRaftFailover"]) -> None:
         f"The controller has crashed, and {model.leader()} is elected. It only has to commit one entry of its epoch."
     )
     run.until(lambda: model.takeovers)
-    run.caption(f"{_cost(model.takeovers[0])} It read no partition.")
+    run.caption(f"{_describe_cost(model.takeovers[0])} It read no partition.")
     run.wait(300)
 
 
@@ -64,12 +64,12 @@ def _zookeeper_script(run: Run["ZooKeeperFailover"]) -> None:
         "c1's session has ended, and c2 is elected. It cannot serve yet: it must read the whole tree first."
     )
     run.until(lambda: len(model.takeovers) > 1)
-    run.caption(f"{_cost(model.takeovers[1])} In the meantime no partition could get a new leader.")
+    run.caption(f"{_describe_cost(model.takeovers[1])} In the meantime no partition could get a new leader.")
     run.wait(300)
 
 
 @functools.lru_cache(maxsize=4)
-def _in_kraft(partitions: int) -> tuple[Takeover, MetadataImage]:
+def _measure_kraft(partitions: int) -> tuple[Takeover, MetadataImage]:
     run = Run(_kraft(1, {"partitions": partitions, "round_trip_ms": _MEASURED_ROUND_TRIP_MS}))
     _kraft_script(run)
     return run.model.takeovers[0], run.model.controller(run.model.leader()).image
@@ -79,7 +79,7 @@ def _zookeeper_mode(seed: int, options: Options) -> "ZooKeeperFailover":
     """Builds the ZooKeeper mode model with the KRaft model's topics. The late import keeps startup short."""
     from quorate.lab.models.zookeeper_failover import ZooKeeperFailover
 
-    return ZooKeeperFailover(seed, options, _in_kraft(options["partitions"])[1])
+    return ZooKeeperFailover(seed, options, _measure_kraft(options["partitions"])[1])
 
 
 @functools.cache
@@ -90,7 +90,7 @@ def measure(partitions: int) -> tuple[Takeover, Takeover]:
     """
     run = Run(_zookeeper_mode(1, {"partitions": partitions, "round_trip_ms": _MEASURED_ROUND_TRIP_MS}))
     run.until(lambda: run.model.takeovers)
-    return run.model.takeovers[0], _in_kraft(partitions)[0]
+    return run.model.takeovers[0], _measure_kraft(partitions)[0]
 
 
 class _NoPicture(Model):
@@ -103,7 +103,7 @@ class _NoPicture(Model):
         return Scene(())
 
 
-def _growth(seed: int, options: Options) -> list[Table]:
+def _growth_tables(seed: int, options: Options) -> list[Table]:
     def row(takeover: Takeover) -> tuple[str, ...]:
         round_trips = takeover.took_ms / _MEASURED_ROUND_TRIP_MS
         counts = (takeover.partitions, takeover.requests, takeover.bytes_read)
@@ -166,7 +166,7 @@ LESSON: Final = Lesson(
             "The first run with 100,000 partitions takes about a minute and 500 MB: it really builds and reads them "
             "all.",
             model=lambda seed, options: _NoPicture(seed),
-            tables=_growth,
+            tables=_growth_tables,
             script=_growth_script,
             sliders=(
                 Slider("largest", "Partitions, up to", _SIZES[1:], 10_000),

@@ -3,7 +3,7 @@
 from typing import Final
 
 from quorate.lab.lesson import Lesson, Step
-from quorate.lab.lessons.raft import WORDS, prepare, search, write
+from quorate.lab.lessons.raft import GLOSSARY, prepare, search, write
 from quorate.lab.models.raft import Raft
 from quorate.lab.run import Run
 
@@ -136,5 +136,5 @@ LESSON: Final = Lesson(
     answer="An acknowledged write survives the loss of any minority. Observers see committed changes in order. "
     "A local read may be old; a confirmed read includes every write acknowledged before it.",
     challenge="Crash the new leader's only follower, then try a write and both reads. Which still gets a response?",
-    words=(("observer", "A node that copies committed entries and has no vote."), *WORDS),
+    words=(("observer", "A node that copies committed entries and has no vote."), *GLOSSARY),
 )

@@ -14,7 +14,7 @@ from quorate.lab.models.paxos import MultiPaxos
 from quorate.lab.run import Run
 from quorate.lab.scene import Table
 
-Both = Run[BesideRaft]
+SideBySideRun = Run[BesideRaft]
 Pair = tuple[float, float]
 """A figure of Multi-Paxos, and the same figure of Raft."""
 
@@ -22,14 +22,14 @@ _RUNS: Final = 7
 _VALUES: Final = "ABC"
 
 
-def _both(seed: int, options: Options) -> BesideRaft:
+def _side_by_side_model(seed: int, options: Options) -> BesideRaft:
     """Builds the side-by-side model. Multi-Paxos gets Raft's default fetch timeout and election jitter."""
     model = BesideRaft(seed, {"timeout_ms": 2000, "jitter_ms": 150}, MultiPaxos, "Multi-Paxos", "p")
     model.epoch_name = "ballot or epoch"
     return model
 
 
-def _time_to_write(run: Both, value: str) -> Pair:
+def _time_to_write(run: SideBySideRun, value: str) -> Pair:
     """Returns each side's write latency in ms. The write is retried at every new leader until it is acknowledged."""
     model, began_ms = run.model, run.now_ms
     sides = (model.other, model.raft)
@@ -62,7 +62,7 @@ def _means(pairs: Sequence[Pair]) -> Pair:
     return statistics.mean(pair[0] for pair in pairs), statistics.mean(pair[1] for pair in pairs)
 
 
-def _messages(run: Both, since_ms: int, per: int) -> Pair:
+def _message_counts(run: SideBySideRun, since_ms: int, per: int) -> Pair:
     by_raft = [
         message.source in run.model.raft.nodes
         for message in run.model.messages
@@ -71,7 +71,7 @@ def _messages(run: Both, since_ms: int, per: int) -> Pair:
     return by_raft.count(False) / per, by_raft.count(True) / per
 
 
-def _write_all(run: Both) -> Pair:
+def _write_all(run: SideBySideRun) -> Pair:
     times = []
     for value in _VALUES:
         times.append(_time_to_write(run, value))
@@ -79,7 +79,7 @@ def _write_all(run: Both) -> Pair:
     return _means(times)
 
 
-def _calm(run: Both) -> dict[str, Pair]:
+def _no_faults(run: SideBySideRun) -> dict[str, Pair]:
     await_leaders(run)
     run.begin()
     run.caption(
@@ -97,11 +97,11 @@ def _calm(run: Both) -> dict[str, Pair]:
             (paxos - flush_ms) / round_trip_ms,
             (raft - flush_ms) / round_trip_ms,
         ),
-        "Messages for a write, with heartbeats": _messages(run, run.begin_ms, len(_VALUES)),
+        "Messages for a write, with heartbeats": _message_counts(run, run.begin_ms, len(_VALUES)),
     }
 
 
-def _failover(run: Both, fault: str, caption: str) -> Pair:
+def _failover(run: SideBySideRun, fault: str, caption: str) -> Pair:
     await_leaders(run)
     write_to_both(run, "A")
     run.wait(400)
@@ -115,15 +115,15 @@ def _failover(run: Both, fault: str, caption: str) -> Pair:
     return paxos, raft
 
 
-def _silence(run: Both) -> dict[str, Pair]:
+def _frozen_leader(run: SideBySideRun) -> dict[str, Pair]:
     return {"First value after the leader freezes, ms": _failover(run, "pause", "Both leaders freeze.")}
 
 
-def _crash(run: Both) -> dict[str, Pair]:
+def _crash(run: SideBySideRun) -> dict[str, Pair]:
     return {"First value after the leader crashes, ms": _failover(run, "crash", "Both leaders crash.")}
 
 
-def _loss(run: Both) -> dict[str, Pair]:
+def _loss(run: SideBySideRun) -> dict[str, Pair]:
     await_leaders(run)
     run.begin()
     run.click("loss", value="30")
@@ -137,12 +137,12 @@ def _loss(run: Both) -> dict[str, Pair]:
     return {"Time for a write with 30% loss, ms": (paxos, raft)}
 
 
-Experiment = Callable[[Both], dict[str, Pair]]
+Experiment = Callable[[SideBySideRun], dict[str, Pair]]
 
 
 @functools.lru_cache(maxsize=16)
 def _measure(experiment: Experiment, seed: int) -> list[tuple[str, ...]]:
-    runs = [experiment(Run(_both(seed + index, {}))) for index in range(_RUNS)]
+    runs = [experiment(Run(_side_by_side_model(seed + index, {}))) for index in range(_RUNS)]
     return [
         (
             name,
@@ -178,7 +178,7 @@ def _size(package: str, without: str = "") -> str:
 def _step(title: str, text: str, *experiments: Experiment, with_sizes: bool = False) -> Step:
     """Builds a step that plays the first experiment and shows the measurements of all of them."""
 
-    def script(run: Both) -> None:
+    def script(run: SideBySideRun) -> None:
         experiments[0](run)
 
     def tables(seed: int, options: Options) -> list[Table]:
@@ -196,7 +196,7 @@ def _step(title: str, text: str, *experiments: Experiment, with_sizes: bool = Fa
             )
         return [Table("Measured", ("Figure", "Multi-Paxos", "Raft"), tuple(rows), note)]
 
-    return Step(title=title, text=text, model=_both, script=script, tables=tables)
+    return Step(title=title, text=text, model=_side_by_side_model, script=script, tables=tables)
 
 
 LESSON: Final = Lesson(
@@ -209,14 +209,14 @@ LESSON: Final = Lesson(
             "Multi-Paxos runs on p1 to p3, and Quorate's Raft on n1 to n3. Their networks and disks "
             "are equally fast. Each leader needs one follower to store a value. Raft sends more "
             "messages here, because its followers fetch again after every response.",
-            _calm,
+            _no_faults,
         ),
         _step(
             "The leader goes silent",
             "Both sides wait two seconds for a silent leader. Any Paxos node may then lead, because "
             "phase 1 brings it the values that it lacks. Raft elects only a node whose log is up to "
             "date. Its pre-vote and the announcement of the winner cost time, and a tie costs another attempt.",
-            _silence,
+            _frozen_leader,
         ),
         _step(
             "The leader crashes",
@@ -231,8 +231,8 @@ LESSON: Final = Lesson(
             "repeats a fetch only after two seconds, because it is built for TCP, which resends lost "
             "packets itself. Again the timers decide. The table collects all measurements.",
             _loss,
-            _calm,
-            _silence,
+            _no_faults,
+            _frozen_leader,
             _crash,
             with_sizes=True,
         ),

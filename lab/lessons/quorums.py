@@ -15,10 +15,10 @@ from quorate.lab.run import Run
 from quorate.lab.scene import Table
 
 UNEVEN: Final = attrs.evolve(CALM, slow_links=0.5, slow_link_ms=(50, 600))
-SEARCHED: Final = 200
+SEEDS_TO_SEARCH: Final = 200
 
 
-def _ask(run: Run[Register], value: str = "") -> Result:
+def _write_or_read(run: Run[Register], value: str = "") -> Result:
     """Writes the value, or reads if there is none."""
     result_count = len(run.model.results)
     run.click(*(("write", "writer") if value else ("read", "reader")), value=value)
@@ -27,7 +27,7 @@ def _ask(run: Run[Register], value: str = "") -> Result:
 
 
 def _prepare(run: Run[Register]) -> None:
-    _ask(run, "old")
+    _write_or_read(run, "old")
     run.wait(800)
     run.begin()
 
@@ -36,11 +36,11 @@ def write_then_read(run: Run[Register]) -> None:
     model = run.model
     _prepare(run)
     run.caption('All replicas hold "old". The writer sends "new" to all of them, but some links are slow.')
-    write = _ask(run, "new")
+    write = _write_or_read(run, "new")
     run.caption(
         f"The write is acknowledged: {model.responders(write)} responded. Only now does the reader ask."
     )
-    read = _ask(run)
+    read = _write_or_read(run)
     shared = ", ".join(f"n{replica}" for replica in read.replicas if replica in write.replicas)
     if model.old_reads:
         outcome = 'The write had not arrived there, so the read returns "old".'
@@ -54,26 +54,26 @@ def write_then_read(run: Run[Register]) -> None:
     run.wait(700)
 
 
-def _uneven(seed: int, options: Options) -> Register:
+def _model_with_slow_links(seed: int, options: Options) -> Register:
     return Register(seed, options, UNEVEN)
 
 
-def seeds_with_old_read(first: int, options: Options, count: int = SEARCHED) -> Iterator[int]:
+def seeds_with_old_read(first: int, options: Options, count: int = SEEDS_TO_SEARCH) -> Iterator[int]:
     for seed in range(first, first + count):
-        run = Run(_uneven(seed, options))
+        run = Run(_model_with_slow_links(seed, options))
         run.model.narrates = False
         write_then_read(run)
         if run.model.old_reads:
             yield seed
 
 
-def _found(seed: int, options: Options) -> Register:
-    return _uneven(next(seeds_with_old_read(seed, options), seed), options)
+def _model_with_old_read(seed: int, options: Options) -> Register:
+    return _model_with_slow_links(next(seeds_with_old_read(seed, options), seed), options)
 
 
 def _search(seed: int, options: Options) -> list[Table]:
     seeds = list(seeds_with_old_read(seed, options))
-    row = (str(SEARCHED), str(len(seeds)), f"seed {seeds[0] if seeds else seed}")
+    row = (str(SEEDS_TO_SEARCH), str(len(seeds)), f"seed {seeds[0] if seeds else seed}")
     columns = ("Runs tried", "Runs with an old read", "Shown here")
     return [Table("The search", columns, (row,), "Each seed makes other links slow.")]
 
@@ -84,9 +84,9 @@ def _cut(run: Run[Register]) -> None:
     side = [f"n{index + 1}" for index in range(model.n // 2 + 1, model.n)]
     run.click("cut", "reader", *side)
     run.caption(f"A cut leaves the reader with {len(side)} of the replicas, and the writer with the others.")
-    write = _ask(run, "new")
+    write = _write_or_read(run, "new")
     run.caption(f"The writer needs {model.w}: the write {'is acknowledged' if write.content else 'fails'}.")
-    read = _ask(run)
+    read = _write_or_read(run)
     if read.content is None:
         run.caption(f"The reader cannot reach {model.r} replicas. It fails, and so it returns nothing wrong.")
     else:
@@ -102,7 +102,7 @@ def _crashes(run: Run[Register]) -> None:
     run.caption("After each crash, the writer and the reader try once. They give up after two seconds.")
     for down in range(1, model.n + 1):
         run.click("crash", f"n{down}")
-        write, read = _ask(run, "ABCDE"[down - 1]), _ask(run)
+        write, read = _write_or_read(run, "ABCDE"[down - 1]), _write_or_read(run)
         run.caption(
             f"With {model.n - down} of {model.n} replicas up, the write {'works' if write.content else 'fails'} "
             f"and the read {'works' if read.content else 'fails'}."
@@ -120,7 +120,7 @@ def _availability(seed: int, options: Options) -> list[Table]:
         run = Run(Register(seed, options))
         for index in range(down):
             run.click("crash", f"n{index + 1}")
-        works = [_ask(run, value).content is not None for value in ("x", "")]
+        works = [_write_or_read(run, value).content is not None for value in ("x", "")]
         share = math.comb(n, down) * chance**down * (1 - chance) ** (n - down)
         available = [total + share * succeeded for total, succeeded in zip(available, works, strict=True)]
         rows.append((str(down), _percent(share), *("work" if succeeded else "fail" for succeeded in works)))
@@ -153,7 +153,7 @@ LESSON: Final = Lesson(
             "waits for W responses. The reader asks all, waits for R responses, and takes the highest "
             "version.\n\n"
             "Two groups of three among five must share a replica. That holds whenever R + W > N.",
-            model=_uneven,
+            model=_model_with_slow_links,
             script=write_then_read,
             sliders=_sliders(3),
         ),
@@ -163,7 +163,7 @@ LESSON: Final = Lesson(
             "lab tries many networks and replays the first in which a read misses an acknowledged "
             "write.\n\n"
             "Raise W and R one at a time. Old reads become rare, and they stop when R + W > N.",
-            model=_found,
+            model=_model_with_old_read,
             script=write_then_read,
             sliders=_sliders(1),
             tables=_search,

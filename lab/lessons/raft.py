@@ -14,7 +14,7 @@ from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.raft.core.transitions import TRANSITIONS
 
 ROLES: Final = tuple((role.value, why.value, to.value) for (role, why), to in TRANSITIONS.items())
-WORDS: Final = (
+GLOSSARY: Final = (
     ("follower", "A node that copies the leader's log, and votes when it is asked."),
     ("candidate", "A node that asks for votes to become the leader."),
     ("leader", "The node that accepts writes. An epoch has at most one."),
@@ -337,5 +337,5 @@ LESSON: Final = Lesson(
     "majorities overlap, so every new leader has every committed entry.",
     challenge="In step 6, go to the moment when two disks have X, and click Local read on any node. That cancels "
     "the script's crash. Which entry must be copied before X is committed?",
-    words=WORDS,
+    words=GLOSSARY,
 )

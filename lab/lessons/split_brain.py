@@ -3,7 +3,7 @@
 from typing import Final
 
 from quorate.lab.lesson import Lesson, Step
-from quorate.lab.lessons.raft import WORDS, prepare, search
+from quorate.lab.lessons.raft import GLOSSARY, prepare, search
 from quorate.lab.models.no_majority import NoMajority
 from quorate.lab.models.raft import Raft
 from quorate.lab.run import Run
@@ -163,5 +163,5 @@ LESSON: Final = Lesson(
     "acknowledged writes are lost.",
     challenge="At the end of step 2, crash one of the three nodes and try to write. Four nodes still run. "
     "Why can neither side commit?",
-    words=WORDS,
+    words=GLOSSARY,
 )

@@ -12,7 +12,7 @@ from quorate.lab.models.replicated_log import ReplicatedLog
 from quorate.lab.run import Run
 from quorate.lab.scene import Outcome, Scene
 
-_PLACES: Final = ((0.18, 0.14), (0.01, 0.92), (0.35, 0.92), (0.82, 0.14), (0.65, 0.92), (0.99, 0.92))
+_POSITIONS: Final = ((0.18, 0.14), (0.01, 0.92), (0.35, 0.92), (0.82, 0.14), (0.65, 0.92), (0.99, 0.92))
 
 
 class BesideRaft(Model):
@@ -65,7 +65,7 @@ class BesideRaft(Model):
 
     def scene(self) -> Scene:
         views = (*self.other.views(), *self.raft.scene().nodes)
-        nodes = tuple(attrs.evolve(view, at=at) for view, at in zip(views, _PLACES, strict=True))
+        nodes = tuple(attrs.evolve(view, at=at) for view, at in zip(views, _POSITIONS, strict=True))
         damage = self.other.damage()
         # The simulator's invariants end the run if Raft loses a write or its logs conflict.
         left = damage or _no_conflict("left", self.other.acknowledged)

@@ -143,7 +143,7 @@ class Cluster(Model, Generic[P]):
     def crash(self, host: Host[P]) -> None:
         """Crashes the host. A random prefix of its unflushed records reaches the disk."""
         records = [record for _, effects in host.unflushed for record in effects.store]
-        self._carry_out(host, Effects(store=records[: self.rng.randint(0, len(records))]))
+        self._execute(host, Effects(store=records[: self.rng.randint(0, len(records))]))
         host.unflushed.clear()
         host.inbox.clear()
         host.status, host.process = "down", self.boot(host.id, host.disk)
@@ -163,7 +163,7 @@ class Cluster(Model, Generic[P]):
         if host.status == "paused":
             host.status = "up"
             self.say(host.name, "wakes")
-            self._release(host)
+            self._execute_flushed(host)
             self._check_deadline(host)
             while host.inbox:
                 self.deliver(host, host.inbox.pop(0))
@@ -180,19 +180,19 @@ class Cluster(Model, Generic[P]):
         if effects.store:
             flushed_ms = self.schedule.now_ms + self.rng.randint(*self.world.flush_ms)
             host.unflushed.append((flushed_ms, effects))
-            self.schedule.at(flushed_ms, partial(self._release, host))
+            self.schedule.at(flushed_ms, partial(self._execute_flushed, host))
         elif host.unflushed:
             host.unflushed.append((0, effects))
         else:
-            self._carry_out(host, effects)
+            self._execute(host, effects)
         self._set_alarm(host)
 
-    def _release(self, host: Host[P]) -> None:
+    def _execute_flushed(self, host: Host[P]) -> None:
         """Executes, in order, the waiting effects whose flush has finished."""
         while host.status == "up" and host.unflushed and host.unflushed[0][0] <= self.schedule.now_ms:
-            self._carry_out(host, host.unflushed.popleft()[1])
+            self._execute(host, host.unflushed.popleft()[1])
 
-    def _carry_out(self, host: Host[P], effects: Effects) -> None:
+    def _execute(self, host: Host[P], effects: Effects) -> None:
         host.disk += effects.store
         for target, message in effects.send:
             self._send(host, self.hosts[target - 1], message)
@@ -228,9 +228,9 @@ class Cluster(Model, Generic[P]):
         deadline_ms = host.process.deadline_ms
         if deadline_ms is not None and (host.alarm_ms is None or deadline_ms < host.alarm_ms):
             host.alarm_ms = deadline_ms
-            self.schedule.at(deadline_ms, partial(self._ring, host, deadline_ms))
+            self.schedule.at(deadline_ms, partial(self._on_alarm, host, deadline_ms))
 
-    def _ring(self, host: Host[P], alarm_ms: int) -> None:
+    def _on_alarm(self, host: Host[P], alarm_ms: int) -> None:
         if host.alarm_ms == alarm_ms:
             host.alarm_ms = None
             if host.status == "up":

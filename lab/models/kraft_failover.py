@@ -25,7 +25,7 @@ from quorate.metadata.raft.core.messages import FetchResponse
 from quorate.metadata.records import RegisterBrokerRecord, features
 from quorate.metadata.records.batch import RecordBatch
 
-_PARTITIONS_OF_A_TOPIC: Final = 100
+_PARTITIONS_PER_TOPIC: Final = 100
 _BROKERS: Final = tuple(
     RegisterBrokerRecord(
         version=features.record_version(RegisterBrokerRecord, features.DEFAULT_METADATA_VERSION),
@@ -67,7 +67,7 @@ class _World(World):
     def _machine(self, node: SimNode) -> Controller:
         images = self.laws.images = self.laws.images or ImageInvariants(self.marks)
         controller = Controller(
-            node, controller_config(node.id, self.options), images, EnvelopePayloads(), self._fork()
+            node, controller_config(node.id, self.options), images, EnvelopePayloads(), self._fork_rng()
         )
         controller.active.step(BootstrapRead((*features.format_records(), *_BROKERS)), 0)
         return controller
@@ -139,8 +139,8 @@ class KRaftFailover(Raft):
         )
 
     def _create_topics(self, controller: Controller) -> None:
-        for first in range(0, self.partitions, _PARTITIONS_OF_A_TOPIC):
-            count = min(_PARTITIONS_OF_A_TOPIC, self.partitions - first)
+        for first in range(0, self.partitions, _PARTITIONS_PER_TOPIC):
+            count = min(_PARTITIONS_PER_TOPIC, self.partitions - first)
             topic = CreatableTopic(
                 name=f"topic-{first}", num_partitions=count, replication_factor=len(_BROKERS)
             )

@@ -29,7 +29,7 @@ class RaftViews:
         self._logs: dict[SimNode, tuple[object, tuple[Entry, ...]]] = {}
         self._value_of = functools.cache(value_of)
         self._committed: dict[SimNode, int] = {}
-        self.epoch_name = paper_words.EPOCH if trace.in_paper_words else "epoch"
+        self.epoch_name = paper_words.EPOCH if trace.uses_paper_terms else "epoch"
 
     def note_commits(self, node: SimNode) -> None:
         """Records the node's highest high watermark.
@@ -61,7 +61,7 @@ class RaftViews:
     def _role(self, node: SimNode) -> str:
         if node not in self._voters:
             return "observer"
-        return paper_words.role(node) if self._trace.in_paper_words else node.core.role.name.value
+        return paper_words.role(node) if self._trace.uses_paper_terms else node.core.role.name.value
 
     def log(self, node: SimNode) -> tuple[Entry, ...]:
         log = node.disk.log
@@ -84,14 +84,14 @@ class RaftViews:
                 for node in leaders
             ]
             return " ".join(parts), "good" if all(map(self._can_commit, leaders)) else "plain"
-        if all(len(self._reached(node)) < self._majority for node in self._voters):
+        if all(len(self._reachable_voters(node)) < self._majority for node in self._voters):
             return (
                 f"No leader: no {self._majority} voters can reach each other, so none can be elected.",
                 "bad",
             )
         return f"No leader. A candidate needs {self._majority} of {len(self._voters)} votes.", "plain"
 
-    def _reached(self, node: SimNode) -> list[SimNode]:
+    def _reachable_voters(self, node: SimNode) -> list[SimNode]:
         cut = node.network.cut
         return [
             voter
@@ -101,14 +101,14 @@ class RaftViews:
 
     def _can_commit(self, leader: SimNode) -> bool:
         epoch = leader.disk.election.epoch
-        willing = [voter for voter in self._reached(leader) if voter.disk.election.epoch <= epoch]
+        willing = [voter for voter in self._reachable_voters(leader) if voter.disk.election.epoch <= epoch]
         return not leader.paused and len(willing) >= self._majority
 
     def _commit_ability(self, leader: SimNode) -> str:
         if leader.paused:
             return "is frozen"
         verdict = "it can commit" if self._can_commit(leader) else "it cannot commit"
-        return f"reaches {len(self._reached(leader))} of {len(self._voters)} voters: {verdict}"
+        return f"reaches {len(self._reachable_voters(leader))} of {len(self._voters)} voters: {verdict}"
 
     def _note(self, node: SimNode) -> str:
         if not node.up:
@@ -119,7 +119,7 @@ class RaftViews:
             return "Copies committed entries. It never votes or leads."
         if node.core.leads:
             return f"Leads and {self._commit_ability(node)}."
-        reachable = self._reached(node)
+        reachable = self._reachable_voters(node)
         election = node.core.election
         is_successor = election.leader_id is None and (node.name, election.epoch) in self._trace.successors
         if len(reachable) < self._majority and is_successor:
@@ -133,7 +133,7 @@ class RaftViews:
         match node.core.role:
             case Candidate(granted=granted):
                 return f"Has {len(granted)} of the {self._majority} votes that it needs."
-            case Prospective() if self._trace.in_paper_words:
+            case Prospective() if self._trace.uses_paper_terms:
                 return "Its timer has run out."
             case Prospective(granted=granted):
                 return f"Pre-votes so far: {len(granted)}. It needs {self._majority}."
@@ -150,7 +150,7 @@ class RaftViews:
         match node.core.role:
             case Leader(check_quorum_at_ms=deadline):
                 pass
-            case Prospective() if self._trace.in_paper_words:
+            case Prospective() if self._trace.uses_paper_terms:
                 return None
             case Follower() as follower:
                 deadline = follower.suspect_at_ms or follower.fetch_deadline_ms

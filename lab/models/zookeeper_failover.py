@@ -59,12 +59,12 @@ class _Reads:
         await _round_trip(request(Kind.SYNC).text(ROOT), "Sync")
 
     async def get_many(self, paths: Sequence[str]) -> list[Znode | None]:
-        return await self._many(Kind.GET_DATA, "Read", paths)
+        return await self._multi_read(Kind.GET_DATA, "Read", paths)
 
     async def children_many(self, paths: Sequence[str]) -> list[list[str] | None]:
-        return await self._many(Kind.GET_CHILDREN, "List", paths)
+        return await self._multi_read(Kind.GET_CHILDREN, "List", paths)
 
-    async def _many(self, kind: Kind, verb: str, paths: Sequence[str]) -> list[Any]:
+    async def _multi_read(self, kind: Kind, verb: str, paths: Sequence[str]) -> list[Any]:
         results: list[Any] = []
         for first in range(0, len(paths), READS_PER_REQUEST):
             window, body = paths[first : first + READS_PER_REQUEST], request(Kind.MULTI_READ)
@@ -109,22 +109,24 @@ class Controller(Candidate):
     def on_elected(self, effects: Effects) -> None:
         super().on_elected(effects)
         self.requests, self.bytes_read, self._elected_ms = 0, 0, self._now_ms
-        self._read_on(read_tree(cast(ZooKeeper, _Reads())), None, effects)
+        self._continue_reading(read_tree(cast(ZooKeeper, _Reads())), None, effects)
 
-    def _read_on(self, reading: Coroutine[Any, Any, Tree], response: Reader | None, effects: Effects) -> None:
+    def _continue_reading(
+        self, reading: Coroutine[Any, Any, Tree], response: Reader | None, effects: Effects
+    ) -> None:
         try:
             body, label = reading.send(response)
         except StopIteration as finished:
             self._activate(finished.value, effects)
         else:
             self.requests += 1
-            self.ask(body, label, partial(self._on_read, reading), effects)
+            self.send_request(body, label, partial(self._on_read, reading), effects)
 
     def _on_read(self, reading: Coroutine[Any, Any, Tree], response: Reader | None, effects: Effects) -> None:
         if response is None:  # the session has expired
             self.on_disconnected(effects)
         else:
-            self._read_on(reading, response, effects)
+            self._continue_reading(reading, response, effects)
 
     def _activate(self, tree: Tree, effects: Effects) -> None:
         self.image = load(

@@ -73,7 +73,7 @@ class Server:
             case DeadlineReached():
                 self._heartbeat(now_ms, effects)
             case Received(sender, Heartbeat(log)):
-                if self.leader is None or sender < self.leader or self._is_silent(sender, now_ms):
+                if self.leader is None or sender < self.leader or self._leader_has_timed_out(sender, now_ms):
                     self._follow(sender, log, effects)
                 if sender == self.leader:
                     self.deadline_ms = now_ms + self._timeout_ms
@@ -84,7 +84,7 @@ class Server:
                 pass
         return effects
 
-    def _is_silent(self, sender: NodeId, now_ms: int) -> bool:
+    def _leader_has_timed_out(self, sender: NodeId, now_ms: int) -> bool:
         """Whether this follower's leader is another node than the sender, and has missed its heartbeats."""
         heard_ms = self.deadline_ms - self._timeout_ms
         return self.leader not in (self._id, sender) and now_ms - heard_ms > 2 * HEARTBEAT_MS

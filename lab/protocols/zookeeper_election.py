@@ -65,7 +65,9 @@ class Candidate(Session):
         effects.notes.append(f"leads with token {self.token}: its znode has the lowest number")
 
     def _list(self, effects: Effects) -> None:
-        self.ask(request(Kind.GET_CHILDREN).text(QUEUE).flag(False), "List znodes", self._on_list, effects)
+        self.send_request(
+            request(Kind.GET_CHILDREN).text(QUEUE).flag(False), "List znodes", self._on_list, effects
+        )
 
     def _on_list(self, response: Reader | None, effects: Effects) -> None:
         if response is None:
@@ -74,7 +76,7 @@ class Candidate(Session):
         self.znode = next((znode for znode in queue if znode.startswith(prefix)), "")
         if not self.znode:
             create = request(Kind.CREATE).text(f"{QUEUE}/{prefix}").buffer(None).acl(OPEN)
-            self.ask(
+            self.send_request(
                 create.i32(_EPHEMERAL_SEQUENTIAL), "Create znode", lambda _, then: self._list(then), effects
             )
             return
@@ -82,7 +84,7 @@ class Candidate(Session):
         target = queue[0 if self._herd or position == 0 else position - 1]
         exists = request(Kind.EXISTS).text(f"{QUEUE}/{target}").flag(position > 0)
         label = f"Watch znode {number_of(target)}" if position else "Read token"
-        self.ask(exists, label, partial(self._on_exists, target), effects)
+        self.send_request(exists, label, partial(self._on_exists, target), effects)
 
     def _on_exists(self, target: str, response: Reader | None, effects: Effects) -> None:
         if response is None:

@@ -54,7 +54,7 @@ class Connection:
         self.sent += 1
         return Packet(self.opened_ms, self.sent, data, label)
 
-    def takes(self, packet: Packet) -> bool:
+    def accept_if_next(self, packet: Packet) -> bool:
         """Counts the packet as received if it is the next one of this connection, and returns whether it is."""
         is_next = (packet.connection, packet.number) == (self.opened_ms, self.received + 1)
         self.received += is_next
@@ -75,7 +75,7 @@ class Server:
             if isinstance(transaction, Transaction):
                 self.state.replay(transaction)
         settings = MemberSettings(min_timeout_ms=SESSION_MS, max_timeout_ms=SESSION_MS)
-        self._member = InMemory(settings, self.state, now_ms=now_ms, rng=_Counting(self.state))
+        self._member = InMemory(settings, self.state, now_ms=now_ms, rng=_SmallSessionIds(self.state))
         self._peers: dict[NodeId, tuple[MemoryLink, Connection]] = {}
 
     @property
@@ -101,7 +101,7 @@ class Server:
 
     def _receive(self, sender: NodeId, packet: Packet) -> None:
         peer, member = self._peers.get(sender), self._member.member
-        if peer and peer[1].takes(packet):
+        if peer and peer[1].accept_if_next(packet):
             member.receive(peer[0].connection, [packet.data])
         elif packet.number == 1 and (peer is None or packet.connection > peer[1].opened_ms):
             if peer:
@@ -111,7 +111,7 @@ class Server:
             member.connect(link.connection, read_connect(packet.data))
 
 
-class _Counting(random.Random):
+class _SmallSessionIds(random.Random):
     """Gives sessions small ids, which a reader can follow, and all the same password."""
 
     def __init__(self, state: ServerState[Any]) -> None:
@@ -148,7 +148,7 @@ class Session(abc.ABC):
     def deadline_ms(self) -> int:
         return min(self._due_ms, self._heard_ms + _SILENCE_MS)
 
-    def ask(self, body: Writer, label: str, callback: Callback, effects: Effects) -> None:
+    def send_request(self, body: Writer, label: str, callback: Callback, effects: Effects) -> None:
         self._callbacks.append(callback)
         self._send(body, label, effects)
 
@@ -160,7 +160,7 @@ class Session(abc.ABC):
             case DeadlineReached() if now_ms >= self._due_ms:
                 self._due_ms = now_ms + _PING_MS
                 self._send(request(Kind.PING), PING, effects)
-            case Received(_, Packet() as packet) if self._connection.takes(packet):
+            case Received(_, Packet() as packet) if self._connection.accept_if_next(packet):
                 self._heard_ms = now_ms
                 if packet.number == 1:
                     self._on_connect_response(Reader(packet.data), now_ms, effects)

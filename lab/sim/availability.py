@@ -121,7 +121,7 @@ class AvailabilityPhase:
     def _check(self, change: str, stays_ms: int = _STAYS_ACTIVE_MS) -> None:
         """Waits until one controller has been active for a while, and has committed a record in that time."""
         world = self._world
-        if all(map(self._may_refuse, self._healthy())):
+        if all(map(self._may_decline_leadership, self._healthy())):
             world.marks["no healthy voter enforces the ACLs"] += 1
             self._restart(self._healthy()[0], {AUTHORIZER: STANDARD_AUTHORIZER})
         began: dict[int, tuple[int, int]] = {}
@@ -139,7 +139,7 @@ class AvailabilityPhase:
         within_ms = ACTIVE_DESPITE_CUT_LINKS_WITHIN_MS if is_cut else ACTIVE_WITHIN_MS
         world.run_while(is_waiting, within_ms + stays_ms, f"suitable active controller after: {change}")
 
-    def _may_refuse(self, voter: SimNode) -> bool:
+    def _may_decline_leadership(self, voter: SimNode) -> bool:
         """Whether the voter may decline the leadership indefinitely, because it would not enforce the ACLs."""
         config = self._configurations.processes[voter.id].config
         return self._configurations.has_acls and not (

@@ -48,7 +48,7 @@ class SimBroker(BrokerMachine):
         self.incarnation_id = random_uuid(rng)
         directory_id = node.key.directory_id
         self._directories = () if directory_id is None else (directory_id,)
-        super().__init__(publish=self._published, leader_changed=self._on_leader)
+        super().__init__(publish=self._on_published, leader_changed=self._on_leader)
         self.lifecycle = BrokerLifecycle(
             LifecycleSettings(
                 heartbeat_interval_ms=options.heartbeat_ms, session_timeout_ms=options.session_ms
@@ -115,7 +115,7 @@ class SimBroker(BrokerMachine):
 
     # ---- publishing images -------------------------------------------------------------------------------
 
-    def _published(self, publication: Publication) -> None:
+    def _on_published(self, publication: Publication) -> None:
         """Notifies the invariant checks, the forwarder and, last, the lifecycle."""
         self._images.on_published(self._node.name, self._node.incarnation, publication)
         self._forward(forwarding.ImagePublished(Offset(publication.image.offset)))
@@ -145,13 +145,13 @@ class SimBroker(BrokerMachine):
         self._stepping = True
         while self._events and self._node.up:
             for effect in self.lifecycle.step(self._events.pop(0), self._node.clock_ms):
-                self._carry_out(effect)
+                self._execute(effect)
         self._stepping = False
 
-    def _carry_out(self, effect: lifecycle.Effect) -> None:
+    def _execute(self, effect: lifecycle.Effect) -> None:
         match effect:
             case lifecycle.SendRegistration():
-                self._ask(effect.attempt, self._registration())
+                self._send_to_controller(effect.attempt, self._registration())
             case lifecycle.SendHeartbeat():
                 heartbeat = brokers.BrokerHeartbeatRequest(
                     broker_id=self._node.id,
@@ -160,7 +160,7 @@ class SimBroker(BrokerMachine):
                     want_fence=effect.want_fence,
                     want_shut_down=effect.want_shut_down,
                 )
-                self._ask(effect.attempt, heartbeat)
+                self._send_to_controller(effect.attempt, heartbeat)
             case lifecycle.Entered():
                 self._node.note(f"is {effect.state.name}: {effect.why.value}")
             case lifecycle.ShutDown():
@@ -192,7 +192,7 @@ class SimBroker(BrokerMachine):
             log_dirs=self._directories,
         )
 
-    def _ask(self, attempt: int, request: Any) -> None:
+    def _send_to_controller(self, attempt: int, request: Any) -> None:
         def on_response(response: Any) -> None:
             if isinstance(response, NoResponse):
                 self._step_lifecycle(lifecycle.RequestFailed(attempt, response.value))
@@ -234,7 +234,9 @@ class SimBroker(BrokerMachine):
             match effect:
                 case forwarding.Send():
                     target = self._node.network.nodes[effect.controller.endpoint.port]
-                    self._wires.ask(self._node, target, effect.envelope, self._outcome_of(effect.attempt))
+                    self._wires.ask(
+                        self._node, target, effect.envelope, self._response_handler(effect.attempt)
+                    )
                 case forwarding.Deliver():
                     request, respond = self._waiting.pop(effect.ticket)
                     response = self._parcels.open(effect.response_data)
@@ -245,7 +247,7 @@ class SimBroker(BrokerMachine):
                     request, respond = self._waiting.pop(effect.ticket)
                     respond(error_response(request, effect.code, effect.message))
 
-    def _outcome_of(self, attempt: forwarding.Attempt) -> Callable[[Any], None]:
+    def _response_handler(self, attempt: forwarding.Attempt) -> Callable[[Any], None]:
         def on_response(response: Any) -> None:
             match response:
                 case NoResponse.NOT_WRITTEN:

@@ -59,7 +59,7 @@ class _Call:
 
 
 @attrs.frozen
-class _Notes:
+class _TraceLogger:
     """A logger that writes a controller's log lines to the trace. An unexpected error fails the seed."""
 
     node: SimNode
@@ -96,7 +96,7 @@ class SimController(ControllerMachine):
             has_worker=True,
             limits=_engine_limits(node.options),
         )
-        super().__init__(active, wall_ms=lambda: node.clock_ms + wall_offset_ms, log=_Notes(node))
+        super().__init__(active, wall_ms=lambda: node.clock_ms + wall_offset_ms, log=_TraceLogger(node))
         self.applied = FIRST_OFFSET
 
     def attach(self, replica: Replica) -> None:

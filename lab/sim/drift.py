@@ -94,9 +94,11 @@ class Configurations:
         assert isinstance(node.machine, SimController)
         if self.has_acls:
             node.machine.active.step(BootstrapRead((*format_records(ELR_SINCE, {}), _ACL)), 0)
-        self.processes[node.id] = ConfiguredProcess(node, node.machine, self.settings[node.id], self._ask)
+        self.processes[node.id] = ConfiguredProcess(
+            node, node.machine, self.settings[node.id], self._request_settings
+        )
 
-    def _ask(self, source: SimNode, question: SettingsQuery, respond: Respond) -> None:
+    def _request_settings(self, source: SimNode, question: SettingsQuery, respond: Respond) -> None:
         target = self.processes.get(question.key.id)
         if target is not None:
             self._world.wires.ask(source, target, question, respond)
@@ -114,7 +116,7 @@ class ConfiguredProcess:
         settings: Settings,
         ask: Callable[[SimNode, SettingsQuery, Respond], None],
     ) -> None:
-        self._node, self._ask = node, ask
+        self._node, self._request_settings = node, ask
         self.id, self.incarnation, self.act = node.id, node.incarnation, node.act
         properties = {**_FIXED, "node.id": node.id, **settings}
         self.config = _parsed("".join(f"{key}={value}\n" for key, value in properties.items()))
@@ -146,13 +148,13 @@ class ConfiguredProcess:
 
     def _update(self) -> None:
         for question in self._mixed.peers.take_due_questions():
-            end = functools.partial(self._end, question)
-            self._ask(self._node, question, end)
+            end = functools.partial(self._on_response, question)
+            self._request_settings(self._node, question, end)
             self._node.replica.after(_REQUEST_TIMEOUT_MS, functools.partial(end, None))
         self._preference.update()
         self._node.replica.after(_UPDATE_EVERY_MS, self._update)
 
-    def _end(self, question: SettingsQuery, response: object) -> None:
+    def _on_response(self, question: SettingsQuery, response: object) -> None:
         if question.ended_ms is None:
             self._mixed.peers.on_answer(question, response if isinstance(response, SettingsReply) else None)
             self._preference.update()

@@ -59,9 +59,9 @@ Effect: TypeAlias = str
 """One record in the log: "created", "deleted", "partition", or the value that a config was given."""
 
 
-EVIDENCE: Final = 8
+REPORTED_OPERATIONS: Final = 8
 """The number of neighbouring operations in a failure report."""
-VALUED: Final = (Kind.CREATE, Kind.SET)
+KINDS_WITH_VALUE: Final = (Kind.CREATE, Kind.SET)
 """The kinds that write `Operation.value`."""
 
 
@@ -112,7 +112,7 @@ def allows(operation: Operation, state: TopicState) -> bool:
     """Whether the operation's result is possible in this state."""
     match operation.kind, operation.ending:
         case Kind.READ, _:
-            return _shows(operation, state)
+            return _read_matches(operation, state)
         case Kind.CREATE | Kind.PROBE, Ending.REJECTED:
             return state is not None
         case Kind.CREATE | Kind.PROBE, _:
@@ -127,7 +127,7 @@ def allows(operation: Operation, state: TopicState) -> bool:
             return state is not None
 
 
-def _shows(read: Operation, state: TopicState) -> bool:
+def _read_matches(read: Operation, state: TopicState) -> bool:
     seen = read.seen
     if seen is None or state is None or read.observed is Observed.ALL:
         return seen == state
@@ -220,8 +220,8 @@ class _Search:
                 self._furthest = point
             if self._complete(point):
                 return None
-            stack += self._next(point)
-        return self._evidence()
+            stack += self._successors(point)
+        return self._describe_failure()
 
     def _complete(self, point: _Point) -> bool:
         """Whether every log change and response is matched. Unknown outcomes may remain."""
@@ -265,7 +265,7 @@ class _Search:
             self._stale_in[state] = sum(fitting)
         return self._stale_in[state]
 
-    def _next(self, point: _Point) -> list[_Point]:
+    def _successors(self, point: _Point) -> list[_Point]:
         """Returns a successor for each operation that may have made the log's next change.
 
         Among equivalent operations only the first to end is tried: it can replace the others in any valid
@@ -282,14 +282,14 @@ class _Search:
         for bit, open_bit, operation in ended + unknown:
             if not allows(operation, point.state):
                 continue
-            changes = made_by(operation, point.state)
+            changes = log_changes_of(operation, point.state)
             end = point.position + len(changes)
             if self._effects[point.position : end] != changes:
                 continue
             equivalence_key = (
                 operation.kind,
                 operation.count,
-                operation.value if operation.kind in VALUED else "",
+                operation.value if operation.kind in KINDS_WITH_VALUE else "",
             )
             if equivalence_key not in successors or successors[equivalence_key][0] > operation.ended:
                 successor = _Point(
@@ -298,18 +298,18 @@ class _Search:
                 successors[equivalence_key] = (operation.ended, successor)
         return [successor for _, successor in successors.values()]
 
-    def _evidence(self) -> str:
+    def _describe_failure(self) -> str:
         """Describes where the longest valid linearization stops."""
         point = self._furthest
         window, horizon = self._window(point.taken)
         missing = [self._ended[index] for index in window]
         before = [operation for index, operation in enumerate(self._ended) if point.taken >> index & 1]
-        before = [operation for operation in before if operation.began <= horizon][-EVIDENCE:]
+        before = [operation for operation in before if operation.began <= horizon][-REPORTED_OPERATIONS:]
         unknown = [
             operation for index, operation in enumerate(self._open) if not point.open_taken >> index & 1
         ]
-        unknown = [operation for operation in unknown if operation.began <= horizon][-EVIDENCE:]
-        log = ", ".join(self._effects[point.position : point.position + EVIDENCE]) or "its end"
+        unknown = [operation for operation in unknown if operation.began <= horizon][-REPORTED_OPERATIONS:]
+        log = ", ".join(self._effects[point.position : point.position + REPORTED_OPERATIONS]) or "its end"
         head = (
             f"no order explains what clients saw of it; understood up to change {point.position} of "
             f"{len(self._effects)} in the log, where it is {point.state} and the log goes on with: {log}"
@@ -323,7 +323,7 @@ class _Search:
         return "\n".join(lines)
 
 
-def made_by(operation: Operation, state: TopicState) -> tuple[Effect, ...]:
+def log_changes_of(operation: Operation, state: TopicState) -> tuple[Effect, ...]:
     """Returns the log changes that the operation makes."""
     match operation.kind:
         case Kind.CREATE:

@@ -85,7 +85,7 @@ class ImageInvariants:
         """The image at the end of the committed log."""
         self.changes = ClientChanges()
         self.by_consequences_only = False
-        self._at: dict[Offset, MetadataImage] = {FIRST_OFFSET: MetadataImage.EMPTY}
+        self._images_by_offset: dict[Offset, MetadataImage] = {FIRST_OFFSET: MetadataImage.EMPTY}
         self._watchers: dict[tuple[str, int], _Watcher] = {}
         self._checked: dict[str, TopicsImage] = {}
         """The last topics of each node whose table was checked. Equal images may have different tables."""
@@ -112,11 +112,11 @@ class ImageInvariants:
         provenance = Provenance(
             offset=batch.end_offset - 1, epoch=batch.epoch, append_time_ms=batch.append_time_ms
         )
-        self.image = self._at[batch.end_offset] = delta.apply(provenance)
+        self.image = self._images_by_offset[batch.end_offset] = delta.apply(provenance)
 
     def on_image(self, node_name: str, image: MetadataImage, end: Offset) -> None:
         """Checks the image of a node that has applied all records below `end`."""
-        expected = self._at.get(end)  # None: no committed batch ends there
+        expected = self._images_by_offset.get(end)  # None: no committed batch ends there
         check(image == expected, f"{node_name}: the image at offset {end} is not what the log says")
         if self._checked.get(node_name) is not image.topics:
             self._checked[node_name] = image.topics

@@ -4,26 +4,26 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from quorate.lab.sim import minority, options
-from quorate.lab.sim.failover.worlds import draw_failover
-from quorate.lab.sim.mixed.worlds import draw_drift, draw_mixed
+from quorate.lab.sim.failover.worlds import generate_failover
+from quorate.lab.sim.mixed.worlds import generate_drift, generate_mixed
 from quorate.lab.sim.options import WorldOptions
 
 KINDS: Final[Mapping[str, Callable[[int], WorldOptions]]] = {
-    "any": options.draw,
-    "plain": options.draw_plain,
-    "bare": options.draw_bare,
-    "narrow": options.draw_narrow,
-    "single": options.draw_single,
-    "whole": options.draw_whole,
-    "changing": options.draw_changing,
-    "moving": options.draw_moving,
-    "eligible": options.draw_eligible,
+    "any": options.generate_options,
+    "plain": options.generate_plain,
+    "bare": options.generate_bare,
+    "narrow": options.generate_narrow,
+    "single": options.generate_single,
+    "whole": options.generate_whole,
+    "changing": options.generate_changing,
+    "moving": options.generate_moving,
+    "eligible": options.generate_eligible,
     "steady": options.steady_brokers,
-    "failover": draw_failover,
-    "ensemble": options.draw_ensemble,
-    "overload": options.draw_overload,
-    "minority": minority.draw_minority,
-    "mixed": draw_mixed,
-    "drift": draw_drift,
+    "failover": generate_failover,
+    "ensemble": options.generate_ensemble,
+    "overload": options.generate_overload,
+    "minority": minority.generate_minority,
+    "mixed": generate_mixed,
+    "drift": generate_drift,
 }
 """The option generators that `--kind` selects. The default is "any"."""

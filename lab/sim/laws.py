@@ -85,7 +85,7 @@ class RaftInvariants:
         if effects.install_snapshot is not None:
             self._marks["snapshot installed"] += 1
             check(role is RoleName.FOLLOWER, f"{node.name} loads a snapshot as {role.value}")
-            self.is_committed_point(effects.install_snapshot)
+            self.check_committed_point(effects.install_snapshot)
         if effects.append and after.election.leader_id == node.id:
             committed_end, newest = self.committed_end, self._epoch_at[self.committed_end]
             if effects.committed is not None and effects.committed > committed_end:
@@ -98,7 +98,7 @@ class RaftInvariants:
         Leadership counts once it is on disk. A leader that crashes earlier has sent nothing and may win the
         epoch again.
         """
-        self._leads(node, epoch)
+        self._check_single_leader(node, epoch)
         voters = voters_on(node.disk)[1]
         check(may_lead(node.key, node.disk), f"{node.name} leads and is not a voter")
         self.members.ever.add(node.key)  # it may have to truncate its own records
@@ -116,7 +116,7 @@ class RaftInvariants:
                     f"{node.name} leads epoch {epoch} without {self._name(batch)}",
                 )
 
-    def _leads(self, node: "SimNode", epoch: Epoch) -> None:
+    def _check_single_leader(self, node: "SimNode", epoch: Epoch) -> None:
         earlier = self._leaders.setdefault(epoch, (node.id, node.incarnation))
         check(
             earlier == (node.id, node.incarnation),
@@ -129,7 +129,7 @@ class RaftInvariants:
         """Whether the log contains the batch, flushed or not."""
         log = disk.log
         if batch.end_offset <= log.start:
-            return True  # in a snapshot, which `is_committed_point` and the digests check
+            return True  # in a snapshot, which `check_committed_point` and the digests check
         stored_batch = log.at(batch.base_offset)
         return stored_batch is not None and _are_equal(stored_batch, batch)
 
@@ -153,15 +153,18 @@ class RaftInvariants:
         for batch in batches:
             committed_batch = self.committed.get(batch.base_offset)
             if committed_batch is None:
-                self._extend(node, batch)
+                self._record_commit(node, batch)
             else:
                 same = _are_equal(committed_batch, batch)
                 check(same, f"{node.name} committed something other than {self._name(committed_batch)}")
 
-    def _extend(self, node: "SimNode", batch: RecordBatch) -> None:
+    def _record_commit(self, node: "SimNode", batch: RecordBatch) -> None:
         holders = {key for key in self.members.ever if self._on_disk_of(key, batch)}
         check(
-            any(len(holders & voters) >= majority_of(voters) for voters in self._counted(node, batch)),
+            any(
+                len(holders & voters) >= majority_of(voters)
+                for voters in self._possible_voter_sets(node, batch)
+            ),
             f"{node.name} calls {self._name(batch)} committed; they are on the disks of "
             f"{sorted(key.id for key in holders)}, which is not a majority",
         )
@@ -176,7 +179,7 @@ class RaftInvariants:
             if not self.kafka_replicas.isdisjoint(self.members.voters):
                 check_nothing_is_left_to_repair(self.images.image)
 
-    def _counted(self, node: "SimNode", batch: RecordBatch) -> Iterator[Voters]:
+    def _possible_voter_sets(self, node: "SimNode", batch: RecordBatch) -> Iterator[Voters]:
         """Yields the voter sets whose majority may have committed the batch.
 
         A leader uses the last set in its log. A follower may learn of the commit after that leader has
@@ -207,7 +210,7 @@ class RaftInvariants:
         if not isinstance(machine, Machine):
             return
         applied, digest = machine.at, machine.digest
-        self.is_committed_point(applied)
+        self.check_committed_point(applied)
         first_digest = self._digests.setdefault(applied.offset, digest)
         check(first_digest == digest, f"{node.name} has another state at {applied} than another node had")
 
@@ -218,7 +221,7 @@ class RaftInvariants:
             f"{node.name} writes a snapshot batch of {len(batch.payload)} bytes, above the limit of {max_bytes}",
         )
 
-    def is_committed_point(self, point: OffsetAndEpoch) -> None:
+    def check_committed_point(self, point: OffsetAndEpoch) -> None:
         """Checks that the offset and epoch are the end of a committed batch."""
         check(self._epoch_at.get(point.offset) == point.epoch, f"{point} is not the end of a committed batch")
 
@@ -262,7 +265,7 @@ class RaftInvariants:
         """Checks that the core's view of its disk matches the disk."""
         core, disk = node.core, node.disk
         if core.leads:
-            self._leads(node, core.election.epoch)
+            self._check_single_leader(node, core.election.epoch)
         if self.by_consequences_only:
             return
         summary = disk.log.summary()

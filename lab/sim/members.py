@@ -155,16 +155,18 @@ class Members:
 
     def can_lose(self, key: ReplicaKey, nodes: Iterable["SimNode"]) -> bool:
         """Whether every possible voter set keeps a majority of intact disks without this replica."""
-        return key not in self.lost and self._have_majorities({*self.lost, key}, self._possible(nodes))
+        return key not in self.lost and self._have_majorities(
+            {*self.lost, key}, self._possible_voter_sets(nodes)
+        )
 
-    def can_ask(self, requested: VoterChange, nodes: Iterable["SimNode"]) -> bool:
+    def can_request(self, requested: VoterChange, nodes: Iterable["SimNode"]) -> bool:
         """Whether every possible voter set keeps a majority of intact disks after this change."""
-        possible = self._possible(nodes)
+        possible = self._possible_voter_sets(nodes)
         return self._have_majorities(
             self.lost, [*possible, *(requested.applied_to(voters) for voters in possible)]
         )
 
-    def _possible(self, nodes: Iterable["SimNode"]) -> list[Voters]:
+    def _possible_voter_sets(self, nodes: Iterable["SimNode"]) -> list[Voters]:
         voter_sets = {self.voters}
         voter_sets |= {
             voters for at, voters in (voters_on(node.disk) for node in nodes) if at > self.changed_at

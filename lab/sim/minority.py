@@ -20,16 +20,18 @@ if TYPE_CHECKING:
 SERVES_WITHIN_MS: Final = 30_000
 _NOTICED_WITHIN_MS: Final = 4_000
 """A leader without a quorum resigns within this time, so later service is service despite the fault."""
-_LOOK_EVERY_MS: Final = 250
+_PROBE_INTERVAL_MS: Final = 250
 _HAND_OVERS: Final = 3
 _BEHIND_FOR_MS: Final = 1_000
 FAULTS: Final = ("leader_cannot_dial", "leader_cannot_be_dialled", "low_disk", "slow_lookups")
 
 
-def draw_minority(seed: int) -> options.WorldOptions:
+def generate_minority(seed: int) -> options.WorldOptions:
     """Generates a short run of any kind that ends with a lasting fault. No earlier fault removes a voter."""
     rng = random.Random(f"minority {seed}")
-    base_options = rng.choice([options.draw_plain, options.draw_whole, options.draw_idle_ensemble])(seed)
+    base_options = rng.choice(
+        [options.generate_plain, options.generate_whole, options.generate_idle_ensemble]
+    )(seed)
     return attrs.evolve(
         base_options,
         voters=max(base_options.voters, 3),
@@ -166,8 +168,8 @@ class LastingFault:
             if leader is None or leader.replica.disk_low:
                 return True
             if world.schedule.now_ms >= next_probe_ms:
-                next_probe_ms = world.schedule.now_ms + _LOOK_EVERY_MS
-                self._ask(leader, confirmed)
+                next_probe_ms = world.schedule.now_ms + _PROBE_INTERVAL_MS
+                self._probe_service(leader, confirmed)
             return leader not in confirmed or len(world.acknowledged) == writes
 
         world.run_while(is_waiting, SERVES_WITHIN_MS, f"service by the healthy majority {when}")
@@ -175,7 +177,7 @@ class LastingFault:
         assert leader is not None
         return leader
 
-    def _ask(self, leader: SimNode, confirmed: set[SimNode]) -> None:
+    def _probe_service(self, leader: SimNode, confirmed: set[SimNode]) -> None:
         def on_read(leads: bool) -> None:
             if leads:
                 confirmed.add(leader)

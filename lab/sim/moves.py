@@ -65,7 +65,7 @@ class Moves:
         other = copy(node)
         other.disk = node.disk.copy()
         other.disk.log.flush()
-        self._put(other, next(self._ports))
+        self._assign_port(other, next(self._ports))
         self._marks["a voter is cloned"] += 1
         self._trace.fault(node.name, f"is cloned: the copy listens at {other.config.endpoints[0]}")
         other.start()
@@ -77,14 +77,14 @@ class Moves:
             stranger = self._rng.choice(self._strangers)
             new_port = self._port_of(stranger)
             stranger.crash()
-            self._put(stranger, old_port)
+            self._assign_port(stranger, old_port)
             self._marks["a stranger takes an address over"] += 1
         else:
             del self._network.nodes[old_port]
-        self._put(node, new_port)
+        self._assign_port(node, new_port)
         self._trace.fault(node.name, f"moves from port {old_port} to {new_port}")
 
-    def _put(self, node: "SimNode", port: int) -> None:
+    def _assign_port(self, node: "SimNode", port: int) -> None:
         self._network.nodes[port] = node
         node.config = attrs.evolve(node.config, endpoints=(Endpoint(LISTENER, "host", port),))
 
@@ -106,7 +106,7 @@ class Moves:
             if not is_known and any(endpoint.port != port for endpoint in node.config.endpoints):
                 self._marks["a wrong address is corrected"] += 1
                 node.crash()
-                self._put(node, port)
+                self._assign_port(node, port)
                 node.start()
 
     def check_quorum(self, node: "SimNode") -> None:

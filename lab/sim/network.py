@@ -91,7 +91,7 @@ class Network:
         self._rng = rng
         self._last_token = 0
         self._last_arrival: dict[tuple[NodeId, NodeId], int] = {}
-        self._asked: dict[Token, Callable[[Response], None]] = {}
+        self._local_callbacks: dict[Token, Callable[[Response], None]] = {}
 
     # ---- sending -----------------------------------------------------------------------------------------
 
@@ -140,14 +140,14 @@ class Network:
         """Delivers a local request. There is no response if the node crashes first."""
         self._last_token += 1
         token = Token(self._last_token)
-        self._asked[token] = callback
+        self._local_callbacks[token] = callback
         target.deliver(RequestReceived(token, request, CLUSTER_ID))
 
     def respond(self, token: Token, response: Response | None) -> None:
         """Sends a response. None is a top-level error, which the sender sees as a reset."""
         call = self.calls.get(token)
         if call is None:
-            callback = self._asked.pop(token, None)
+            callback = self._local_callbacks.pop(token, None)
             if callback is not None and response is not None:
                 callback(response)
             return  # the connection broke meanwhile
@@ -189,14 +189,14 @@ class Network:
         if not call.target.up or broken is not None:
             self._fail(call, broken or PeerFailure.REFUSED)
             return
-        refusal = self._refusal(call)
+        refusal = self._delivery_failure(call)
         if refusal is not None:
             self._fail(call, refusal)
             return
         self.on_arrival(call)
         call.target.deliver(RequestReceived(call.token, call.request, CLUSTER_ID))
 
-    def _refusal(self, call: Call) -> PeerFailure | None:
+    def _delivery_failure(self, call: Call) -> PeerFailure | None:
         """Returns why a request that has reached a running process does not reach its core, or None."""
         if call.peer is not None and not call.peer.accepts(call.target.key):
             return PeerFailure.WRONG_REPLICA

@@ -96,10 +96,10 @@ class SimNode:
         """Incremented at each start and exit. Events for an earlier incarnation are dropped."""
         self.up = False
         self.paused = False
-        self._held: deque[Callable[[], None]] = deque()
+        self._deferred: deque[Callable[[], None]] = deque()
         """The events that arrived while the node was paused or busy."""
         self._is_busy = False
-        self._owed_ms = 0
+        self._pending_work_ms = 0
         self.flush_ms = options.flush_ms
         self.replay_ms = 0
         """How long loading the state takes after each start."""
@@ -164,7 +164,7 @@ class SimNode:
         self.before_start(self)
         self.incarnation += 1
         self.up = True
-        self._held.clear()
+        self._deferred.clear()
         self.planned_crash = self._effects_left = self._summary = self._committed = None
         self._checked_to = FIRST_OFFSET
         log = self.disk.log
@@ -228,7 +228,7 @@ class SimNode:
         self.incarnation += 1
         self.up = False
         self.paused = self._is_busy = False
-        self._owed_ms = 0
+        self._pending_work_ms = 0
         self.network.died(self)
 
     def pause(self) -> None:
@@ -241,17 +241,17 @@ class SimNode:
         if not self.up or not self.paused:
             return
         self.paused = False
-        self.trace.fault(self.name, f"goes on, {len(self._held)} events wait")
+        self.trace.fault(self.name, f"goes on, {len(self._deferred)} events wait")
         self.trace.state(self)
         incarnation = self.incarnation
-        self._take_held()
+        self._run_deferred()
         if self.incarnation == incarnation:
             self.run(self.replica.turn_soon)  # for its timers: requests in its sockets may come first
 
-    def _take_held(self) -> None:
+    def _run_deferred(self) -> None:
         incarnation = self.incarnation
-        while self._held and self.incarnation == incarnation and not self.is_halted:
-            self.run(self._held.popleft())
+        while self._deferred and self.incarnation == incarnation and not self.is_halted:
+            self.run(self._deferred.popleft())
 
     @property
     def is_halted(self) -> bool:
@@ -260,18 +260,18 @@ class SimNode:
 
     def spend(self, duration_ms: int) -> None:
         """Keeps the node busy for this long after the current action."""
-        self._owed_ms += duration_ms
+        self._pending_work_ms += duration_ms
 
     def _become_busy(self) -> None:
         def end() -> None:
             if self.incarnation == incarnation:
                 self._is_busy = False
-                self._take_held()
+                self._run_deferred()
 
         incarnation, self._is_busy = self.incarnation, True
-        self.trace.act(self.name, f"is busy for {self._owed_ms} ms")
-        self.schedule.after(self._owed_ms, end)
-        self._owed_ms = 0
+        self.trace.act(self.name, f"is busy for {self._pending_work_ms} ms")
+        self.schedule.after(self._pending_work_ms, end)
+        self._pending_work_ms = 0
         self.replica.turn_later()  # for its timers
 
     # ---- input -------------------------------------------------------------------------------------------
@@ -289,13 +289,13 @@ class SimNode:
         except Exit:
             self.exit()
             self.on_exit(self)
-        if self._owed_ms and not self._is_busy:
+        if self._pending_work_ms and not self._is_busy:
             self._become_busy()
 
     def when_running(self, action: Callable[[], None]) -> None:
         """Runs the action now, or once the node is neither paused nor busy."""
         if self.is_halted:
-            self._held.append(action)
+            self._deferred.append(action)
         elif self.up:
             self.run(action)
 

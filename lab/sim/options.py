@@ -199,38 +199,40 @@ class WorldOptions:
         return 2500 if self.is_whole or self.zookeeper_clients else 1200
 
 
-def _maybe(rng: random.Random, chance: float, low: int, high: int) -> int | None:
+def _optional_interval(rng: random.Random, chance: float, low: int, high: int) -> int | None:
     """Returns a log-uniform interval with probability `chance`, otherwise None."""
     if rng.random() >= chance:
         return None
     return int(low * (high / low) ** rng.random())
 
 
-def draw(seed: int) -> WorldOptions:
+def generate_options(seed: int) -> WorldOptions:
     """Returns the options of a seed. Half are whole clusters, the rest bare quorums."""
     kind = random.Random(f"kind {seed}").random()
     if kind < 0.5:
-        return draw_whole(seed)
-    return draw_bare(seed) if kind < 0.8 else draw_moving(seed) if kind < 0.9 else draw_single(seed)
+        return generate_whole(seed)
+    return (
+        generate_bare(seed) if kind < 0.8 else generate_moving(seed) if kind < 0.9 else generate_single(seed)
+    )
 
 
-def draw_bare(seed: int) -> WorldOptions:
+def generate_bare(seed: int) -> WorldOptions:
     """A bare quorum. Half have disk and clock faults, and some have voter changes."""
-    return with_small_limits(_with_changes(_with_disks(draw_plain(seed), seed), seed), seed)
+    return with_small_limits(_with_changes(_with_disks(generate_plain(seed), seed), seed), seed)
 
 
-def draw_narrow(seed: int) -> WorldOptions:
+def generate_narrow(seed: int) -> WorldOptions:
     """A bare quorum in which many responses take longer than a timeout to arrive."""
-    return attrs.evolve(draw_bare(seed), narrow_links=(0.3, 0.6, 1.0)[seed % 3])
+    return attrs.evolve(generate_bare(seed), narrow_links=(0.3, 0.6, 1.0)[seed % 3])
 
 
-def draw_plain(seed: int) -> WorldOptions:
+def generate_plain(seed: int) -> WorldOptions:
     """A bare quorum with reliable disks: mixed faults, an election storm or deposed leaders."""
     rng = random.Random(f"world {seed}")
     return rng.choice([_mixture, _mixture, _mixture, _election_storm, _deposed_leaders])(rng)
 
 
-def draw_single(seed: int) -> WorldOptions:
+def generate_single(seed: int) -> WorldOptions:
     """A single voter that often crashes between two effects, mostly during its election.
 
     Only a single voter begins an epoch and writes its first record in the same step.
@@ -248,17 +250,17 @@ def draw_single(seed: int) -> WorldOptions:
         crash_inside=0.95,
         down_ms=(1, rng.choice([10, 500])),
         resign_every_ms=rng.choice([300, 1000]),
-        snapshot_every_ms=_maybe(rng, 0.5, 200, 2000),
+        snapshot_every_ms=_optional_interval(rng, 0.5, 200, 2000),
         snapshot_max_bytes=300,
     )
 
 
-def draw_whole(seed: int) -> WorldOptions:
+def generate_whole(seed: int) -> WorldOptions:
     """A quorum with real controllers, brokers that follow it, and clients."""
     rng = random.Random(f"whole {seed}")
     if rng.random() < 0.15:
         return steady_brokers(seed)
-    options = rng.choice([_mixture, _mixture, _deposed_leaders, _calm])(rng)
+    options = rng.choice([_mixture, _mixture, _deposed_leaders, _rare_faults])(rng)
     heartbeat_ms, session_ms = rng.choice([(300, 2000), (500, 3000), (2000, 9000)])
     options = attrs.evolve(
         options,
@@ -280,17 +282,17 @@ def draw_whole(seed: int) -> WorldOptions:
     return with_small_limits(_with_changes(_with_disks(options, seed), seed), seed)
 
 
-def draw_ensemble(seed: int) -> WorldOptions:
+def generate_ensemble(seed: int) -> WorldOptions:
     """A ZooKeeper ensemble with clients. Every third is overloaded."""
-    return draw_overload(seed) if seed % 3 == 0 else draw_idle_ensemble(seed)
+    return generate_overload(seed) if seed % 3 == 0 else generate_idle_ensemble(seed)
 
 
-def draw_overload(seed: int) -> WorldOptions:
+def generate_overload(seed: int) -> WorldOptions:
     """An ensemble whose work takes time, with greedy and slow clients. Half of them have faults too."""
     rng = random.Random(f"overload {seed}")
     quiet = WorldOptions(voters=rng.choice([1, 3, 3, 3]), delay_ms=(1, 5), flush_ms=(0, rng.choice([1, 20])))
     return attrs.evolve(
-        rng.choice([_calm, _calm, _deposed_leaders])(rng) if seed % 2 else quiet,
+        rng.choice([_rare_faults, _rare_faults, _deposed_leaders])(rng) if seed % 2 else quiet,
         is_undisturbed=seed % 2 == 0,
         work_ms=rng.choice([2, 3]),
         propose_every_ms=None,
@@ -302,10 +304,10 @@ def draw_overload(seed: int) -> WorldOptions:
     )
 
 
-def draw_idle_ensemble(seed: int) -> WorldOptions:
+def generate_idle_ensemble(seed: int) -> WorldOptions:
     """An ensemble under faults, whose work takes no time."""
     rng = random.Random(f"ensemble {seed}")
-    options = rng.choice([_mixture, _mixture, _deposed_leaders, _calm])(rng)
+    options = rng.choice([_mixture, _mixture, _deposed_leaders, _rare_faults])(rng)
     options = with_small_limits(_with_changes(_with_disks(options, seed), seed), seed)
     return attrs.evolve(
         options,
@@ -320,9 +322,11 @@ def draw_idle_ensemble(seed: int) -> WorldOptions:
     )
 
 
-def draw_changing(seed: int) -> WorldOptions:
+def generate_changing(seed: int) -> WorldOptions:
     """Frequent voter changes."""
-    options = _with_changes(draw_whole(seed) if seed % 3 == 0 else _with_disks(draw_plain(seed), seed), seed)
+    options = _with_changes(
+        generate_whole(seed) if seed % 3 == 0 else _with_disks(generate_plain(seed), seed), seed
+    )
     rng = random.Random(f"changing {seed}")
     return attrs.evolve(
         options,
@@ -349,7 +353,7 @@ def cloned_voters(seed: int) -> WorldOptions:
     )
 
 
-def draw_moving(seed: int) -> WorldOptions:
+def generate_moving(seed: int) -> WorldOptions:
     """A bare quorum whose voters move or are cloned, sometimes beside a rival quorum."""
     rng = random.Random(f"moving {seed}")
     if rng.random() < 0.2:
@@ -360,19 +364,19 @@ def draw_moving(seed: int) -> WorldOptions:
         delay_ms=(1, rng.choice([1, 5, 50])),
         flush_ms=(0, rng.choice([1, 20])),
         propose_every_ms=rng.choice([50, 200]),
-        crash_every_ms=_maybe(rng, 0.5, 1000, 8000),
+        crash_every_ms=_optional_interval(rng, 0.5, 1000, 8000),
         down_ms=(1, rng.choice([50, 2000])),
-        partition_every_ms=_maybe(rng, 0.4, 1000, 8000),
-        snapshot_every_ms=_maybe(rng, 0.5, 500, 4000),
+        partition_every_ms=_optional_interval(rng, 0.4, 1000, 8000),
+        snapshot_every_ms=_optional_interval(rng, 0.5, 500, 4000),
         move_every_ms=rng.choice([1000, 3000, 10_000]),
         rivals=rng.choice([0, 0, 3]),
         observers=rng.choice([0, 0, 1, 2]),
     )
 
 
-def draw_eligible(seed: int) -> WorldOptions:
+def generate_eligible(seed: int) -> WorldOptions:
     """A whole cluster with eligible leader replicas and crashing brokers."""
-    options = draw_whole(seed)
+    options = generate_whole(seed)
     rng = random.Random(f"eligible {seed}")
     return attrs.evolve(
         options,
@@ -398,15 +402,15 @@ def steady_brokers(seed: int) -> WorldOptions:
         session_ms=9000,  # a shorter session can expire during a failover
         idle_ms=rng.choice([500, 5000, 0]),
         laziness=rng.choice([0.0, 0.3]),
-        crash_every_ms=_maybe(rng, 0.6, 2000, 10000),
+        crash_every_ms=_optional_interval(rng, 0.6, 2000, 10000),
         down_ms=(1, rng.choice([100, 3000, 20000])),
-        pause_every_ms=_maybe(rng, 0.7, 2000, 10000),
+        pause_every_ms=_optional_interval(rng, 0.7, 2000, 10000),
         # `BrokerSessions` extends sessions by a controller's first pause in full, then by at most one session
         # timeout. Two pauses without a heartbeat between them must stay within that limit.
         pause_ms=(10, rng.choice([2000, 7000])),
-        stop_every_ms=_maybe(rng, 0.4, 4000, 20000),
-        resign_every_ms=_maybe(rng, 0.4, 1000, 10000),
-        snapshot_every_ms=_maybe(rng, 0.5, 500, 8000),
+        stop_every_ms=_optional_interval(rng, 0.4, 4000, 20000),
+        resign_every_ms=_optional_interval(rng, 0.4, 1000, 10000),
+        snapshot_every_ms=_optional_interval(rng, 0.5, 500, 8000),
         brokers_are_well=True,
     )
 
@@ -421,8 +425,8 @@ def _with_disks(options: WorldOptions, seed: int) -> WorldOptions:
         drift=rng.choice([0.0, 0.02, 0.2]),
         fsync_fails=rng.choice([0.0, 0.0, 0.003]),
         fsync_stalls=rng.choice([0.0, 0.0, 0.01]),
-        full_disk_every_ms=_maybe(rng, 0.2, 1000, 8000),
-        rot_every_ms=_maybe(rng, 0.3, 1000, 8000),
+        full_disk_every_ms=_optional_interval(rng, 0.2, 1000, 8000),
+        rot_every_ms=_optional_interval(rng, 0.3, 1000, 8000),
         damage=rng.choice([0.0, 0.0, 0.1]),
         disk_call_stalls=rng.choice([0.0, 0.02, 0.1]),
     )
@@ -466,24 +470,24 @@ def _with_changes(options: WorldOptions, seed: int) -> WorldOptions:
         )
     if options.pause_every_ms is not None and rng.random() < 0.3:
         options = attrs.evolve(options, pause_ms=(3000, rng.choice([10_000, 40_000])))
-    return attrs.evolve(options, restore_every_ms=_maybe(rng, 0.2, 300, 4000))
+    return attrs.evolve(options, restore_every_ms=_optional_interval(rng, 0.2, 300, 4000))
 
 
-def _calm(rng: random.Random) -> WorldOptions:
+def _rare_faults(rng: random.Random) -> WorldOptions:
     """Rare faults, so that broker sessions last long enough to be expired by mistake."""
     return WorldOptions(
         voters=rng.choice([1, 3, 3, 5]),
         shuffle_ties=True,
         delay_ms=(1, rng.choice([1, 5, 20])),
         flush_ms=(0, rng.choice([1, 5, 50])),
-        crash_every_ms=_maybe(rng, 0.7, 4000, 20000),
+        crash_every_ms=_optional_interval(rng, 0.7, 4000, 20000),
         down_ms=(1, rng.choice([20, 500, 15000])),
-        partition_every_ms=_maybe(rng, 0.3, 4000, 20000),
-        pause_every_ms=_maybe(rng, 0.3, 4000, 20000),
+        partition_every_ms=_optional_interval(rng, 0.3, 4000, 20000),
+        pause_every_ms=_optional_interval(rng, 0.3, 4000, 20000),
         pause_ms=(10, rng.choice([5000, 30000])),
-        stop_every_ms=_maybe(rng, 0.4, 4000, 20000),
-        resign_every_ms=_maybe(rng, 0.3, 2000, 20000),
-        snapshot_every_ms=_maybe(rng, 0.7, 500, 8000),
+        stop_every_ms=_optional_interval(rng, 0.4, 4000, 20000),
+        resign_every_ms=_optional_interval(rng, 0.3, 2000, 20000),
+        snapshot_every_ms=_optional_interval(rng, 0.7, 500, 8000),
     )
 
 
@@ -510,19 +514,19 @@ def _mixture(rng: random.Random) -> WorldOptions:
         flush_ms=(0, rng.choice([1, 5, 50, 400])),
         flush_notice_ms=(0, rng.choice([0, 0, 5, 50])),
         propose_every_ms=int(10 * 40 ** rng.random()),
-        crash_every_ms=_maybe(rng, 0.8, 300, 8000),
+        crash_every_ms=_optional_interval(rng, 0.8, 300, 8000),
         crash_inside=rng.choice([0.0, 0.3, 0.8]),
         crash_all=rng.choice([0.0, 0.0, 0.1, 0.3]),
         down_ms=(1, rng.choice([20, 500, 4000])),
-        reset_every_ms=_maybe(rng, 0.4, 50, 3000),
-        partition_every_ms=_maybe(rng, 0.6, 500, 8000),
+        reset_every_ms=_optional_interval(rng, 0.4, 50, 3000),
+        partition_every_ms=_optional_interval(rng, 0.6, 500, 8000),
         partition_ms=(50, rng.choice([500, 3000, 9000])),
-        pause_every_ms=_maybe(rng, 0.4, 500, 8000),
-        stop_every_ms=_maybe(rng, 0.2, 2000, 8000),
-        resign_every_ms=_maybe(rng, 0.2, 1000, 8000),
-        space_every_ms=_maybe(rng, 0.1, 1000, 8000),
-        snapshot_every_ms=_maybe(rng, 0.6, 200, 4000),
-        wipe_every_ms=_maybe(rng, 0.1, 3000, 8000),
+        pause_every_ms=_optional_interval(rng, 0.4, 500, 8000),
+        stop_every_ms=_optional_interval(rng, 0.2, 2000, 8000),
+        resign_every_ms=_optional_interval(rng, 0.2, 1000, 8000),
+        space_every_ms=_optional_interval(rng, 0.1, 1000, 8000),
+        snapshot_every_ms=_optional_interval(rng, 0.6, 200, 4000),
+        wipe_every_ms=_optional_interval(rng, 0.1, 3000, 8000),
         fetch_max_bytes=rng.choice([1, 300, 8 * 1024 * 1024]),
         snapshot_max_bytes=rng.choice([64, 300, 1024 * 1024]),
     )
@@ -543,11 +547,11 @@ def _election_storm(rng: random.Random) -> WorldOptions:
         crash_inside=rng.choice([0.5, 0.9]),
         crash_all=rng.choice([0.0, 0.2]),
         down_ms=(1, rng.choice([10, 100, 1000])),
-        resign_every_ms=_maybe(rng, 0.5, 200, 2000),
-        partition_every_ms=_maybe(rng, 0.5, 300, 2000),
+        resign_every_ms=_optional_interval(rng, 0.5, 200, 2000),
+        partition_every_ms=_optional_interval(rng, 0.5, 300, 2000),
         partition_ms=(50, 2000),
-        snapshot_every_ms=_maybe(rng, 0.3, 200, 4000),
-        wipe_every_ms=_maybe(rng, 0.2, 1000, 4000),
+        snapshot_every_ms=_optional_interval(rng, 0.3, 200, 4000),
+        wipe_every_ms=_optional_interval(rng, 0.2, 1000, 4000),
     )
 
 
@@ -561,14 +565,14 @@ def _deposed_leaders(rng: random.Random) -> WorldOptions:
         flush_ms=(0, rng.choice([20, 200, 600])),
         flush_notice_ms=(0, rng.choice([5, 50, 200])),
         propose_every_ms=rng.choice([10, 30]),
-        crash_every_ms=_maybe(rng, 0.6, 300, 3000),
+        crash_every_ms=_optional_interval(rng, 0.6, 300, 3000),
         crash_inside=rng.choice([0.0, 0.5]),
         down_ms=(1, rng.choice([20, 500, 2000])),
-        resign_every_ms=_maybe(rng, 0.6, 100, 1000),
-        partition_every_ms=_maybe(rng, 0.8, 200, 2000),
+        resign_every_ms=_optional_interval(rng, 0.6, 100, 1000),
+        partition_every_ms=_optional_interval(rng, 0.8, 200, 2000),
         partition_ms=rng.choice([(50, 500), (50, 4000), (3000, 6000)]),
-        pause_every_ms=_maybe(rng, 0.3, 500, 4000),
-        snapshot_every_ms=_maybe(rng, 0.7, 50, 1000),
+        pause_every_ms=_optional_interval(rng, 0.3, 500, 4000),
+        snapshot_every_ms=_optional_interval(rng, 0.7, 50, 1000),
         fetch_max_bytes=rng.choice([300, 8 * 1024 * 1024]),
         snapshot_max_bytes=rng.choice([300, 1024 * 1024]),
     )

@@ -135,7 +135,7 @@ class SimReplica(Replica):
                 self.now_ms,
             )
             self._applier, slow.until_ms = slow, self._slow_until_ms
-        self._in_turn = self._again = self._turn_planned = False
+        self._in_turn = self._needs_another_turn = self._turn_planned = False
         self._turns_at_once = (0, 0)
         self._timer_at: int | None = None
         self.flush: tuple[Flush, Offset] | None = None
@@ -180,7 +180,7 @@ class SimReplica(Replica):
     def turn_soon(self) -> None:
         laziness = self._process.options.laziness
         if self._in_turn:
-            self._again = True
+            self._needs_another_turn = True
         elif self._turn_planned:
             return
         elif self._process.is_halted or (laziness and self._rng.random() < laziness):
@@ -190,7 +190,7 @@ class SimReplica(Replica):
 
     def turn_later(self) -> None:
         if self._in_turn:
-            self._again = True
+            self._needs_another_turn = True
         elif not self._turn_planned:
             self._plan_turn(0)
 
@@ -206,16 +206,16 @@ class SimReplica(Replica):
         process = self._process
         self._count_turn()
         was_active = self.active_epoch
-        self._in_turn, self._again = True, False
+        self._in_turn, self._needs_another_turn = True, False
         is_busy = self.turn()
         self._in_turn = False
         if self.active_epoch not in (None, was_active):
             process.marks["controller becomes active"] += 1
         if is_busy:
             process.marks["turn leaves work for the next"] += 1
-        if self.now_ms() < self._slow_until_ms and not (self._again or self._inbox):
+        if self.now_ms() < self._slow_until_ms and not (self._needs_another_turn or self._inbox):
             self._set_timer()  # it only waits for its slow start
-        elif (is_busy or self._again) and not self.is_suspended:
+        elif (is_busy or self._needs_another_turn) and not self.is_suspended:
             self._plan_turn(self._pause_ms() if is_busy else 0)
         else:
             self._set_timer()
@@ -292,7 +292,7 @@ class SimReplica(Replica):
 
     # ---- the disk ----------------------------------------------------------------------------------------
 
-    def _happens(self, chance: float) -> bool:
+    def _disk_fault_occurs(self, chance: float) -> bool:
         return self._process.bad_disk and chance > 0 and self._rng.random() < chance
 
     def call_disk(self, call: Callable[[], None]) -> _DiskCall:
@@ -307,7 +307,7 @@ class SimReplica(Replica):
             make()
             self.turn_later()
 
-        if self._happens(process.options.disk_call_stalls):
+        if self._disk_fault_occurs(process.options.disk_call_stalls):
             delay = self._rng.randint(*DISK_CALL_STALL_MS)
             process.marks["suspended by its disk"] += 1
             process.trace.fault(process.name, f"waits {delay} ms for its disk")
@@ -322,7 +322,7 @@ class SimReplica(Replica):
         check(self.flush is None, "a flush was requested while another one runs")
         self.flush, self.flush_on_disk = (flush, process.disk.log.end_offset), False
         delay = self._rng.randint(*process.flush_ms)
-        if self._happens(process.options.fsync_stalls):
+        if self._disk_fault_occurs(process.options.fsync_stalls):
             delay = self._rng.randint(*STALL_MS)
             self.stall_ends_ms = process.schedule.now_ms + delay
             process.marks["fsync stalls"] += 1
@@ -341,7 +341,7 @@ class SimReplica(Replica):
 
     def end_flush(self, flush: Flush) -> None:
         process = self._process
-        if not self.flush_on_disk and self._happens(process.options.fsync_fails):
+        if not self.flush_on_disk and self._disk_fault_occurs(process.options.fsync_fails):
             self.fsync_failed(flush)
             return
         self.join_flush()

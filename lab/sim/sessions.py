@@ -99,7 +99,7 @@ class Client:
 
     def __init__(self, number: int, sessions: "Sessions", *, at_broker: bool, rng: random.Random) -> None:
         self.id = NodeId(FIRST_CLIENT + number)
-        self.asking: Operation | None = None
+        self.pending_operation: Operation | None = None
         self.at_broker = at_broker
         self._sessions, self._rng = sessions, rng
         self._target: SimNode | None = None
@@ -120,11 +120,11 @@ class Client:
         elif kind is Kind.GROW:
             count = rng.randint(2, 6)
         operation = sessions.history.begin(self.id, kind, topic, sessions.moment(), count)
-        self.asking = operation
+        self.pending_operation = operation
         sessions.ask(self, self._target, operation)
 
     def conclude(self, operation: Operation, ending: Ending) -> None:
-        self.asking = None
+        self.pending_operation = None
         if ending in (Ending.UNKNOWN, Ending.NOTHING_DONE):
             self._target = None
             if operation.kind is not Kind.READ and self._rng.random() < RETRY_PROBABILITY:
@@ -169,7 +169,7 @@ class Sessions:
 
     @property
     def idle(self) -> bool:
-        return all(client.asking is None for client in self.clients)
+        return all(client.pending_operation is None for client in self.clients)
 
     def moment(self) -> int:
         """Advances the logical clock, which orders events within a millisecond."""
@@ -189,7 +189,7 @@ class Sessions:
         self._trace.act(f"c{client.id}", f"asks {target.name}: {operation}")
 
         def give_up() -> None:
-            if client.asking is operation:
+            if client.pending_operation is operation:
                 self._marks["client gives up"] += 1
                 self._conclude(client, operation, Ending.UNKNOWN)
 
@@ -202,7 +202,7 @@ class Sessions:
         )
 
     def _on_response(self, client: Client, operation: Operation, response: Any) -> None:
-        if client.asking is not operation:
+        if client.pending_operation is not operation:
             self._marks["response comes too late"] += 1
             return
         if isinstance(response, TopicRead):

@@ -45,27 +45,27 @@ class Trace:
         return "" if self._digest is None else self._digest.hexdigest()
 
     @property
-    def _on(self) -> bool:
+    def _is_enabled(self) -> bool:
         return self._show is not None or self._digest is not None or self.recording is not None
 
     def event(self, who: str, event: Event) -> None:
         self.events += 1
-        if self._on:
+        if self._is_enabled:
             self._line(who, f"← {describe(event)}", EVENT)
 
     def act(self, who: str, what: str) -> None:
         self.events += 1
-        if self._on:
+        if self._is_enabled:
             self._line(who, f"← {what}", CLIENT if who.startswith("c") else EVENT)
 
     def line(self, who: str, text: str) -> None:
         """Logs a node's decision."""
-        if self._on:
+        if self._is_enabled:
             self._line(who, text, NOTE)
 
     def fault(self, who: str, text: str) -> None:
         """Logs the start or end of a fault. `who` is empty if it affects several nodes."""
-        if self._on:
+        if self._is_enabled:
             self._line(who, text, FAULT)
 
     def _line(self, who: str, text: str, kind: str) -> None:

@@ -55,7 +55,7 @@ class VoterChanges:
             return
         key, joins = change
         requested = VoterChange(key, joins, target, target.incarnation)
-        if not self._members.can_ask(requested, self._nodes):
+        if not self._members.can_request(requested, self._nodes):
             return
         self._members.requests.append(requested)
         self._trace.line(target.name, f"is asked to {'add' if joins else 'remove'} voter {key}")

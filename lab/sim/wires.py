@@ -89,11 +89,11 @@ class RpcConnections:
         exchange = Exchange(self._last, source, source.incarnation, target, request, respond)
         self._exchanges[exchange.number] = exchange
         label = _request_name(request)
-        self._travel(exchange, (source.id, target.id), label, lambda: self._arrive(exchange))
+        self._transmit(exchange, (source.id, target.id), label, lambda: self._arrive(exchange))
 
     # ---- delivery ----------------------------------------------------------------------------------------
 
-    def _travel(
+    def _transmit(
         self, exchange: Exchange, link: tuple[NodeId, NodeId], label: str, arrive: Callable[[], None]
     ) -> None:
         source, target = link
@@ -139,7 +139,7 @@ class RpcConnections:
     def _send_response(self, exchange: Exchange, response: Any) -> None:
         if not exchange.over:
             link = (exchange.target.id, exchange.source.id)
-            self._travel(exchange, link, _response_name(response), lambda: self._finish(exchange, response))
+            self._transmit(exchange, link, _response_name(response), lambda: self._finish(exchange, response))
 
     def _finish(self, exchange: Exchange, response: Any) -> None:
         if exchange.over:

@@ -25,7 +25,7 @@ from quorate.lab.sim.moves import Moves
 from quorate.lab.sim.nemesis import Nemesis
 from quorate.lab.sim.network import CLUSTER_ID, FIRST_PORT, LISTENER, Network
 from quorate.lab.sim.node import SimNode
-from quorate.lab.sim.options import WorldOptions, draw
+from quorate.lab.sim.options import WorldOptions, generate_options
 from quorate.lab.sim.rivals import Rivals
 from quorate.lab.sim.schedule import Schedule
 from quorate.lab.sim.trace import Trace
@@ -52,7 +52,7 @@ LEADER_WITHIN_MS: Final = 10_000
 CONVERGED_WITHIN_MS: Final = 30_000
 """Allows for a snapshot fetched in 64-byte chunks over slow links."""
 _WITH_ELIGIBLE_LEADERS: Final = format_records(ELR_SINCE, {ELR_VERSION: 1})
-_BACKLOG: Final = 10
+_MAX_TIMEOUT_FACTOR: Final = 10
 
 
 @attrs.frozen(kw_only=True)
@@ -83,12 +83,12 @@ class World:
         self, seed: int, options: WorldOptions | None = None, show: Callable[[str], None] | None = None
     ) -> None:
         self.seed = seed
-        self.options = draw(seed) if options is None else options
+        self.options = generate_options(seed) if options is None else options
         self.rng = random.Random(seed)
         self.marks: Counter[str] = Counter()
-        self.schedule = Schedule(self._fork(), shuffle_ties=self.options.shuffle_ties)
+        self.schedule = Schedule(self._fork_rng(), shuffle_ties=self.options.shuffle_ties)
         self.trace = self.trace_class(self.schedule, show)
-        self.network = _network_class(self.options)(self.options, self.schedule, self.trace, self._fork())
+        self.network = _network_class(self.options)(self.options, self.schedule, self.trace, self._fork_rng())
         self.values = Values()
         self.network.on_corruption = lambda: self.marks.update(["snapshot part damaged"])
         self.first_voters = [
@@ -100,7 +100,7 @@ class World:
             _endpoint(node_id) for node_id in (*(key.id for key in self.first_voters), *spares)
         )
         self.laws = RaftInvariants(self.first_voters, self.network, self.marks)
-        self.clients = Clients(self.schedule, self.values, self.marks, self._fork())
+        self.clients = Clients(self.schedule, self.values, self.marks, self._fork_rng())
         self.sessions: Sessions | None = None
         if self.options.is_whole:
             self.sessions = self._whole_cluster()
@@ -121,7 +121,7 @@ class World:
             network=self.network,
             trace=self.trace,
             marks=self.marks,
-            rng=self._fork(),
+            rng=self._fork_rng(),
             wipe=self._wipe,
             members=self.laws.members,
             moves=self._moves(),
@@ -185,7 +185,7 @@ class World:
             self.marks, brokers_are_well=self.options.brokers_are_well
         )
         self.parcels = EnvelopePayloads()
-        self.wires = RpcConnections(self.network, self.schedule, self.marks, self._fork())
+        self.wires = RpcConnections(self.network, self.schedule, self.marks, self._fork_rng())
         sessions = Sessions(
             self.options,
             images=self.images,
@@ -193,7 +193,7 @@ class World:
             schedule=self.schedule,
             trace=self.trace,
             marks=self.marks,
-            rng=self._fork(),
+            rng=self._fork_rng(),
         )
         self.network.clients = [client.id for client in sessions.clients]
         return sessions
@@ -201,14 +201,14 @@ class World:
     def _ensemble(self) -> "Ensemble":
         from quorate.lab.sim.ensemble.ensemble import Ensemble
 
-        return Ensemble(self.options, self.network, self.schedule, self.marks, self._fork())
+        return Ensemble(self.options, self.network, self.schedule, self.marks, self._fork_rng())
 
     def _failover(self) -> "FailoverScenario":
         from quorate.lab.sim.failover.scenario import FailoverScenario
 
         return FailoverScenario(self)
 
-    def _fork(self) -> random.Random:
+    def _fork_rng(self) -> random.Random:
         """Returns an independent random generator that is seeded from this world's."""
         return random.Random(self.rng.getrandbits(64))
 
@@ -227,7 +227,7 @@ class World:
             log.format(KRaftVersionRecord(k_raft_version=1), record)
             disk = Disk(ElectionState.primordial(), log)
             config = self._config(key, durable=True)
-            node = self._running(config, disk, laws, lambda _: Machine(values), marks, rng)
+            node = self._new_node(config, disk, laws, lambda _: Machine(values), marks, rng)
             self.network.nodes[FIRST_RIVAL_PORT + key.id] = node
             nodes.append(node)
         return Rivals(nodes, Clients(self.schedule, values, marks, rng), self.schedule, rng)
@@ -235,7 +235,7 @@ class World:
     def _copy(self, node: SimNode) -> SimNode:
         """Builds a second process with the same replica key. All invariants still apply."""
         rng = random.Random(f"copies {self.seed} {self.schedule.now_ms}")
-        return self._running(node.config, node.disk, self.laws, self._machine, self.marks, rng)
+        return self._new_node(node.config, node.disk, self.laws, self._machine, self.marks, rng)
 
     def _moves(self) -> Moves:
         voters = [node for node in self.nodes if node.key in self.laws.members.voters]
@@ -284,9 +284,9 @@ class World:
         from quorate.lab.sim.controllers import controller_config
 
         if node.is_broker:
-            return SimBroker(node, self.options, self.images, self.parcels, self.wires, self._fork())
+            return SimBroker(node, self.options, self.images, self.parcels, self.wires, self._fork_rng())
         config = controller_config(node.id, self.options)
-        controller = _controller_class(node)(node, config, self.images, self.parcels, self._fork())
+        controller = _controller_class(node)(node, config, self.images, self.parcels, self._fork_rng())
         if self.options.eligible_leaders:
             controller.active.step(BootstrapRead(_WITH_ELIGIBLE_LEADERS), 0)
         if self.failover is not None:
@@ -295,8 +295,8 @@ class World:
 
     def _node(self, key: ReplicaKey, *, durable: bool, formatted: bool) -> SimNode:
         config = self._config(key, durable=durable)
-        node = self._running(
-            config, self._disk(formatted), self.laws, self._machine, self.marks, self._fork()
+        node = self._new_node(
+            config, self._disk(formatted), self.laws, self._machine, self.marks, self._fork_rng()
         )
         self._choose_kind(node)
         return node
@@ -322,7 +322,7 @@ class World:
             snapshot_max_bytes=self.options.snapshot_max_bytes,
         )
 
-    def _running(
+    def _new_node(
         self,
         config: QuorumConfig,
         disk: Disk,
@@ -409,7 +409,7 @@ class World:
             if (
                 behind
                 and self._committed() > committed
-                and self.schedule.now_ms < began + _BACKLOG * within_ms
+                and self.schedule.now_ms < began + _MAX_TIMEOUT_FACTOR * within_ms
             ):
                 committed, since = self._committed(), self.schedule.now_ms
             if not self.schedule.run_next() or self.schedule.now_ms > since + within_ms:

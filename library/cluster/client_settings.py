@@ -72,9 +72,9 @@ _IGNORED: Final = frozenset({
 })  # fmt: skip
 """Keys of Kafka's clients that have no effect here: each command has one deadline."""
 
-_KNOWN: Final = _USED | _IGNORED | SECURITY_KEYS | REFUSED.keys()
-_ALSO_KNOWN: Final = ("config.providers", "sasl.oauthbearer.", "sasl.kerberos.", "sasl.login.")
-_OF_SERVERS: Final = frozenset({"principal.builder.class", "sasl.server.callback.handler.class"})
+_KNOWN_KEYS: Final = _USED | _IGNORED | SECURITY_KEYS | REFUSED.keys()
+_KNOWN_PREFIXES: Final = ("config.providers", "sasl.oauthbearer.", "sasl.kerberos.", "sasl.login.")
+_SERVER_ONLY_KEYS: Final = frozenset({"principal.builder.class", "sasl.server.callback.handler.class"})
 
 
 def load_client_settings(path: pathlib.Path | None, warn: Warn = ignore) -> ClientSettings:
@@ -88,9 +88,9 @@ def load_client_settings(path: pathlib.Path | None, warn: Warn = ignore) -> Clie
     return client_settings_from(read(path), warn)
 
 
-def client_settings_from(given: RawSettings, warn: Warn) -> ClientSettings:
+def client_settings_from(unresolved_settings: RawSettings, warn: Warn) -> ClientSettings:
     """Parses and validates client settings. Raises `InvalidSettings`, which lists all errors."""
-    raw = config_providers.resolved(given, os.environ).cleaned(_forbids_quotes)
+    raw = config_providers.resolved(unresolved_settings, os.environ).cleaned(_forbids_quotes)
     reader = Reader(raw)
     for key in _FIELDS.keys() & raw.texts.keys():
         reader.read(_FIELDS[key])
@@ -102,12 +102,12 @@ def client_settings_from(given: RawSettings, warn: Warn) -> ClientSettings:
     for key in raw.texts:
         _check_unused(reader, key, security.protocol)
     reader.check()
-    warn(str(warning) for warning in reader.warnings if warning.key not in _KNOWN - REFUSED.keys())
+    warn(str(warning) for warning in reader.warnings if warning.key not in _KNOWN_KEYS - REFUSED.keys())
     warn(f"{raw.texts[key].origin}: {key}: {why}" for key, why in dropped.items())
     warn(str(warning) for warning in config_providers.unresolved(raw) if warning.key in _USED | SECURITY_KEYS)
     if (why := security.password_warning()) is not None:
         warn([f"{raw.file}: sasl.jaas.config: {why}"])
-    read_passwords = config_providers.store_password_reader(given, raw, os.environ)
+    read_passwords = config_providers.store_password_reader(unresolved_settings, raw, os.environ)
     if security.tls is not None and read_passwords is not None:
         # Imports TLS only where it is used.
         from quorate.metadata.network.security.tls import with_current_passwords
@@ -123,10 +123,10 @@ def client_settings_from(given: RawSettings, warn: Warn) -> ClientSettings:
 
 def _check_unused(reader: Reader, key: str, protocol: SecurityProtocol) -> None:
     if key in REFUSED:
-        check_unsupported(reader, key, () if key in _OF_SERVERS else (protocol,))
-    elif key not in _KNOWN and not key.startswith(_ALSO_KNOWN):
+        check_unsupported(reader, key, () if key in _SERVER_ONLY_KEYS else (protocol,))
+    elif key not in _KNOWN_KEYS and not key.startswith(_KNOWN_PREFIXES):
         protective = security_keys([protocol]) | {"security.protocol", "sasl.mechanism"}
-        check_unknown(reader, key, _KNOWN, protective, "client")
+        check_unknown(reader, key, _KNOWN_KEYS, protective, "client")
 
 
 def _forbids_quotes(key: str) -> bool:

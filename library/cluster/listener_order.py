@@ -22,7 +22,7 @@ async def with_used_listener_first(
     if leader is None or not leader.listeners:
         return response
     used = leader.listeners[0]
-    bootstrap_listener = _given_listener(session, response, leader)
+    bootstrap_listener = _bootstrap_listener(session, response, leader)
     if (
         bootstrap_listener is not None
         and bootstrap_listener != used
@@ -32,7 +32,7 @@ async def with_used_listener_first(
     return attrs.evolve(response, nodes=tuple(_beginning_with(node, used.name) for node in response.nodes))
 
 
-def _given_listener(
+def _bootstrap_listener(
     session: Access, response: DescribeQuorumResponse, leader: DescribeQuorumNode
 ) -> Listener | None:
     """Returns the leader's listener that has the same name as a bootstrap server's listener, if any."""

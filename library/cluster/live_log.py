@@ -25,7 +25,7 @@ _POLL_INTERVAL_S: Final = 0.2
 _RETRY_INTERVAL_S: Final = 0.1
 
 
-class LeaderSilent(NoResponse):
+class LeaderUnreachable(NoResponse):
     """Raised when the cluster has a leader, but this client cannot reach it."""
 
     library_remedy = "make that listener reachable, and pass its client settings as `config`"
@@ -63,12 +63,12 @@ class LiveLog:
         self._session = session
         self._oldest = oldest
         self._not_after = not_after
-        self._at = LOG_START
+        self._position = LOG_START
         self._leader: Leader | None = None
         self._reading = trio.CancelScope()
         """The cancel scope of the requests in flight."""
         self._ready: deque[LoadedSnapshot | RecordBatch] = deque()
-        self._declined = LOG_START
+        self._skipped_snapshot = LOG_START
         """The newest snapshot, if the complete log is read in its place."""
         self._end: Offset | None = None
         self.high_watermark: Offset | None = None
@@ -79,14 +79,14 @@ class LiveLog:
     @property
     def position(self) -> OffsetAndEpoch:
         """The end of what was fetched."""
-        return self._at
+        return self._position
 
     @property
     def leader(self) -> Leader | None:
         """The leader that is being read, or None if the next read has to find one."""
         return self._leader
 
-    def leave_leader(self) -> None:
+    def forget_leader(self) -> None:
         """Makes the next read ask other nodes who leads, since a deposed leader may still name itself."""
         if self._leader is not None:
             self._session.client.ask_last(self._leader.address)
@@ -112,19 +112,19 @@ class LiveLog:
             if not wait and self._has_reached_end():
                 self._end = None
                 return None
-            before = self._at
+            before = self._position
             with trio.CancelScope() as self._reading:
                 await self._read_from_leader()
             if self._reading.cancelled_caught:
                 continue
             if self._end is None and not wait:
                 self._end = self.high_watermark
-            if self._at == before and (wait or not self._has_reached_end()):
+            if self._position == before and (wait or not self._has_reached_end()):
                 await trio.sleep(_POLL_INTERVAL_S)
         return self._ready.popleft()
 
     def _has_reached_end(self) -> bool:
-        return self._end is not None and self._at.offset >= self._end
+        return self._end is not None and self._position.offset >= self._end
 
     async def _read_from_leader(self) -> None:
         deadline = None
@@ -134,10 +134,10 @@ class LiveLog:
                 self.is_kafka, self.is_ensemble = self._leader.is_kafka, self._leader.is_member
                 return await self._read_same_cluster(self._leader)
             except LeaderMoved as moved:
-                self.leave_leader()
+                self.forget_leader()
                 deadline = deadline or trio.current_time() + self._session.timeout_ms / 1000
                 if trio.current_time() >= deadline:
-                    raise LeaderSilent(moved) from None
+                    raise LeaderUnreachable(moved) from None
                 await trio.sleep(_RETRY_INTERVAL_S)
 
     async def _read_same_cluster(self, leader: Leader) -> None:
@@ -161,7 +161,7 @@ class LiveLog:
     async def _read(self, leader: Leader) -> None:
         # For an epoch before its oldest snapshot Kafka returns a snapshot, even if it still has that part of the log.
         response = await leader.fetch(
-            OffsetAndEpoch(self._at.offset, max(self._at.epoch, self._declined.epoch))
+            OffsetAndEpoch(self._position.offset, max(self._position.epoch, self._skipped_snapshot.epoch))
         )
         self.high_watermark = response.high_watermark
         self.identity = LogIdentity(
@@ -171,12 +171,12 @@ class LiveLog:
             raise LogDiverges(response.diverging.offset)
         if (id := response.snapshot_id) is None:
             self._ready.extend(response.batches)
-            self._at = response.batches[-1].end if response.batches else self._at
+            self._position = response.batches[-1].end if response.batches else self._position
             return
-        if self._at == LOG_START and self._prefers_oldest(response.log_start, id):
+        if self._position == LOG_START and self._prefers_oldest(response.log_start, id):
             if response.log_start == 0:
                 # A Fetch at offset 0 always gets a snapshot. Its record is only the first LeaderChange.
-                self._at, self._declined = OffsetAndEpoch(Offset(1), id.epoch), id
+                self._position, self._skipped_snapshot = OffsetAndEpoch(Offset(1), id.epoch), id
                 return
             id = await _oldest_snapshot(leader, response.log_start, id)
         try:
@@ -188,7 +188,7 @@ class LiveLog:
             self._oldest = False
             self._not_after = None
         else:
-            self._at = id
+            self._position = id
 
     def _prefers_oldest(self, log_start: Offset, newest: OffsetAndEpoch) -> bool:
         if self._not_after is not None:

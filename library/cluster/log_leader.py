@@ -12,7 +12,7 @@ from quorate.library.cluster.access import Access
 from quorate.library.cluster.leader_search import NO_REPLICA, ask_leader
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.cluster.node_client import API_VERSIONS
-from quorate.library.cluster.refusals import LeaderUnlisted, LogRefused, NotAuthorized
+from quorate.library.cluster.refusals import LeaderAddressUnknown, LogRefused, NotAuthorized
 from quorate.metadata.errors import ErrorCode, RemoteProtocolError, RequestRejected
 from quorate.metadata.ids import LOG_START, METADATA_TOPIC, METADATA_TOPIC_ID, Epoch, Offset, OffsetAndEpoch
 from quorate.metadata.image.packed import RECORDS_FORMAT, WRAPPED_FORMAT
@@ -184,7 +184,7 @@ async def find_leader(session: Access) -> Leader:
         raise
     address = _address_of(session, response, partition.leader_id)
     if address is None:
-        raise LeaderUnlisted(partition.leader_id)
+        raise LeaderAddressUnknown(partition.leader_id)
     versions = await _call(session, address, API_VERSIONS)
     voters = tuple(_address_of(session, response, voter.replica_id) for voter in partition.current_voters)
     session.client.fall_back_on(filter(None, voters))

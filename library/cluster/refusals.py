@@ -41,7 +41,7 @@ class NotAuthorized(LogRefused):
         )
 
 
-class LeaderUnlisted(LogRefused):
+class LeaderAddressUnknown(LogRefused):
     """The leader's address is unknown. Kafka controllers report their addresses only since release 3.9."""
 
     library_remedy = "upgrade the Kafka controllers to release 3.9 or later"

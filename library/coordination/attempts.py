@@ -24,7 +24,7 @@ _enclosing: Final[contextvars.ContextVar[tuple[Pending[None], ...]]] = contextva
 """The `released` futures of this context's latest attempts. An attempt would keep its traceback alive."""
 
 
-class Held(NamedTuple):
+class HeldLock(NamedTuple):
     """A lock that was acquired."""
 
     place: Place
@@ -56,12 +56,12 @@ class Attempt:
         self.work: Final = ShieldedWork()
         self.unused: Final[Pending[None]] = Pending()
         """Completes when the holder has left and its shielded work has finished, or the connection has ended."""
-        self.acquired: Final[Pending[Held]] = Pending()
+        self.acquired: Final[Pending[HeldLock]] = Pending()
         self.released: Final[Pending[None]] = Pending()
         """Completes when the znode is deleted, or when a slow deletion continues in the background."""
 
     @property
-    def held(self) -> Held | None:
+    def held(self) -> HeldLock | None:
         """The lock, once it is acquired. Its tenure may have ended since."""
         has_succeeded = self.acquired.done() and self.acquired.exception() is None
         return self.acquired.result() if has_succeeded else None
@@ -131,7 +131,7 @@ class Attempts:
         for attempt in sorted(self._unfinished.copy(), key=lambda attempt: attempt.acquired.done()):
             attempt.interrupt(self._why_closed)
 
-    def holding(self) -> dict[Attempt, Held]:
+    def holding(self) -> dict[Attempt, HeldLock]:
         """Returns the attempts whose lock is still in use by a holder or shielded work, even after a loss."""
         in_use = [attempt for attempt in self._unfinished.copy() if not attempt.unused.done()]
         return {attempt: attempt.held for attempt in in_use if attempt.held is not None}

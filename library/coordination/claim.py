@@ -10,12 +10,12 @@ from typing import Final
 
 import trio
 
-from quorate.library.coordination.proofs import CHECK_SHARE, PlaceGone, Proofs, gone
+from quorate.library.coordination.proofs import CHECK_SHARE, Proofs, QueueEntryGone, gone
 from quorate.library.coordination.session import is_transient
 from quorate.metadata.zookeeper.lock_queue import Contender, Place
 from quorate.metadata.zookeeper.znodes import ErrorCode, ZooKeeperError
 
-_FULL_PAUSE_S: Final = 1.0
+_QUOTA_RETRY_S: Final = 1.0
 
 
 class Claim:
@@ -53,17 +53,17 @@ class Claim:
         with trio.move_on_at(deadline + self._session.patience_s):
             while True:
                 is_last = trio.current_time() >= deadline
-                entry = await self._look_when_possible(waits_for_room=deadline == math.inf)
+                entry = await self._read_queue_with_retries(waits_for_room=deadline == math.inf)
                 if entry is not None or is_last:
                     return entry
                 with trio.move_on_at(deadline):
                     await self._contender.alarm.rung.wait()
         return None
 
-    async def _look_when_possible(self, *, waits_for_room: bool) -> Place | None:
+    async def _read_queue_with_retries(self, *, waits_for_room: bool) -> Place | None:
         while True:
             try:
-                return await self._session.retrying(self._look)
+                return await self._session.retrying(self._read_queue)
             except ZooKeeperError as error:
                 if error.code is not ErrorCode.QUOTA_EXCEEDED or not waits_for_room:
                     raise
@@ -72,9 +72,9 @@ class Claim:
                 "Free disk space or memory on the members, or raise the quota.",
                 self._path,
             )
-            await trio.sleep(_FULL_PAUSE_S)
+            await trio.sleep(_QUOTA_RETRY_S)
 
-    async def _look(self) -> Place | None:
+    async def _read_queue(self) -> Place | None:
         began = self._session.clock()
         former_entry = self._contender.place
         try:
@@ -96,7 +96,7 @@ class Claim:
         self.proof = await self._proofs.renew(entry, self.proof)
         return self.proof
 
-    async def until_gone(self, entry: Place) -> PlaceGone:
+    async def until_gone(self, entry: Place) -> QueueEntryGone:
         """Waits until the znode is gone, and returns why. Session checks by other locks do not cover this znode."""
         await self._proofs.renewed.wait()  # a shorter tenure is not worth the request
         try:
@@ -116,7 +116,7 @@ class Claim:
                 except ZooKeeperError as error:
                     if error.code is ErrorCode.QUOTA_EXCEEDED:
                         # The server has no room for a watch, so the claim polls.
-                        await trio.sleep(_FULL_PAUSE_S)
+                        await trio.sleep(_QUOTA_RETRY_S)
                         self._contender.alarm.ring()
                         return True
                     if not is_transient(error):

@@ -30,7 +30,7 @@ from quorate.metadata.zookeeper.interface import ConnectSettings
 from quorate.metadata.zookeeper.paths import is_reserved, why_invalid
 from quorate.metadata.zookeeper.znodes import SessionState
 
-_LONGEST_S: Final = 3600
+_MAX_TIMEOUT_S: Final = 3600
 _DEFAULT_TIMEOUT_MS: Final = 10_000
 _MAX_PATH_BYTES: Final = 4096
 _MAX_NAME_BYTES: Final = 4096
@@ -81,17 +81,17 @@ class Coordinator:
     ) -> None:
         settings = _settings(hosts, config)
         if session_timeout is not None:
-            check_seconds("session_timeout", session_timeout, least=0.5, most=_LONGEST_S)
+            check_seconds("session_timeout", session_timeout, least=0.5, most=_MAX_TIMEOUT_S)
             settings = attrs.evolve(settings, session_timeout_ms=round(session_timeout * 1000))
         if timeout is not None:
-            check_seconds("timeout", timeout, least=0.1, most=_LONGEST_S)
+            check_seconds("timeout", timeout, least=0.1, most=_MAX_TIMEOUT_S)
             settings = attrs.evolve(settings, connect_timeout_ms=round(timeout * 1000))
-        check_seconds("close_timeout", close_timeout, least=0, most=_LONGEST_S)
+        check_seconds("close_timeout", close_timeout, least=0, most=_MAX_TIMEOUT_S)
         _check_flag("disconnect_on_close_timeout", disconnect_on_close_timeout)
         _check_flag("require_rising_tokens", require_rising_tokens)
         settings = attrs.evolve(settings, requires_rising_zxids=require_rising_tokens)
         self._waits_at_start = True
-        self._wanted_timeout_s = session_timeout
+        self._requested_timeout_s = session_timeout
         self._close_timeout_s = close_timeout
         self._disconnects = disconnect_on_close_timeout
         self._attempts = Attempts("Coordinator")
@@ -265,7 +265,7 @@ class Coordinator:
         self._warn_of_other_timeout(holder)
 
     def _warn_of_other_timeout(self, holder: Holder) -> None:
-        requested_s, granted_s = self._wanted_timeout_s, holder.session.timeout_s
+        requested_s, granted_s = self._requested_timeout_s, holder.session.timeout_s
         if requested_s is not None and not math.isclose(requested_s, granted_s, abs_tol=0.01):
             log.warning(
                 "The ensemble has granted a session timeout of %g s in place of %g s.", granted_s, requested_s

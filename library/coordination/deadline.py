@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from quorate.library.pending import Pending
 from quorate.metadata import system
 
-SHARE: Final = 2 / 5
+PROOF_VALIDITY_SHARE: Final = 2 / 5
 """How long a proof (a confirmation that the session is alive) lasts, as a share of the session timeout T.
 
 Quorate's ensemble keeps the session for 2T/3 after a proof (`ensemble.leases`). Apache's leader may not have heard of

@@ -7,12 +7,12 @@ from typing import Final
 
 import trio
 
-from quorate.library.coordination.attempts import Attempt, Held
+from quorate.library.coordination.attempts import Attempt, HeldLock
 from quorate.library.coordination.claim import Claim
 from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.keeper import Keeper, locks_text
 from quorate.library.coordination.outages import report_outages
-from quorate.library.coordination.proofs import PlaceGone, Proofs
+from quorate.library.coordination.proofs import Proofs, QueueEntryGone
 from quorate.library.coordination.session import SILENCE_SHARE, Session, TokensWentBack
 from quorate.library.errors import (
     Closed,
@@ -50,7 +50,7 @@ class Holder:
         """The attempts that may have a znode."""
         self._holding: Final[set[Attempt]] = set()
         """The attempts whose holders have not left their blocks."""
-        self._fewer = trio.Event()
+        self._attempt_removed = trio.Event()
         """Set when an attempt is removed from `_queued` or `_holding`."""
         self.close_reported: Final[Pending[None]] = Pending()
         """Completes when `close` has warned about the remaining holders, or found none."""
@@ -95,12 +95,12 @@ class Holder:
     async def _until(self, is_true: Callable[[], bool], within_s: float) -> None:
         with trio.move_on_after(within_s):
             while not is_true():
-                self._fewer = trio.Event()
-                await self._fewer.wait()
+                self._attempt_removed = trio.Event()
+                await self._attempt_removed.wait()
 
     def _discard(self, attempts: set[Attempt], attempt: Attempt) -> None:
         attempts.discard(attempt)
-        self._fewer.set()
+        self._attempt_removed.set()
 
     async def _hold_and_leave(self, attempt: Attempt) -> None:
         """Acquires the lock, keeps it until it is not wanted, and leaves the queue whatever has happened."""
@@ -134,12 +134,12 @@ class Holder:
         self._discard(self._holding, attempt)
         return None
 
-    async def _acquire(self, claim: Claim, attempt: Attempt) -> Held:
+    async def _acquire(self, claim: Claim, attempt: Attempt) -> HeldLock:
         give_up_at = trio.current_time() + attempt.timeout_s
         with trio.move_on_at(give_up_at + self.session.patience_s), rejections(attempt.path):
             while (entry := await claim.become_first(give_up_at)) is not None:
-                with contextlib.suppress(PlaceGone):
-                    return Held(entry, await self._first_deadline(claim, entry))
+                with contextlib.suppress(QueueEntryGone):
+                    return HeldLock(entry, await self._first_deadline(claim, entry))
                 await self.session.until_worth_retrying()
         what = f"The lock {attempt.path} was not acquired within {attempt.timeout_s:g} s."
         if claim.behind is None:
@@ -147,7 +147,7 @@ class Holder:
         raise LockTimeout(what, why=f"{claim.behind} holds it")
 
     async def _first_deadline(self, claim: Claim, entry: Place) -> Deadline:
-        """Returns a new lock's first deadline. A check that succeeded too late is repeated. Raises `PlaceGone`."""
+        """Returns a new lock's first deadline. A check that succeeded too late is repeated. Raises `QueueEntryGone`."""
         proof = await claim.first_proof(entry)
         while self._keeper.lasts_until(proof) <= self.session.clock():
             proof = await claim.next_proof(entry)

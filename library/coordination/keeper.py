@@ -9,14 +9,14 @@ from typing import Final
 
 import trio
 
-from quorate.library.coordination.attempts import Held
+from quorate.library.coordination.attempts import HeldLock
 from quorate.library.coordination.claim import Claim
-from quorate.library.coordination.deadline import SHARE
-from quorate.library.coordination.proofs import PlaceGone, Proofs, expired
+from quorate.library.coordination.deadline import PROOF_VALIDITY_SHARE
+from quorate.library.coordination.proofs import Proofs, QueueEntryGone, expired
 from quorate.library.settings import log
 from quorate.metadata.zookeeper.paths import parent_of
 
-_LOOK_EVERY_S: Final = 0.1
+_CHECK_INTERVAL_S: Final = 0.1
 """How often the deadlines are checked. One long timer would not advance while the machine is suspended."""
 _MAX_NAMED: Final = 10
 
@@ -27,16 +27,16 @@ class Keeper:
     def __init__(self, proofs: Proofs) -> None:
         self._proofs: Final = proofs
         self._session: Final = proofs.session
-        self._proven: Final[dict[Held, float]] = {}
+        self._proven: Final[dict[HeldLock, float]] = {}
         """The newest proof of each lock that still has its znode, the oldest lock first."""
         self._has_locks = trio.Event()
-        self._unreported: Final[set[Held]] = set()
+        self._unreported: Final[set[HeldLock]] = set()
         """The locks that were still held at the last check for losses."""
 
     def lasts_until(self, proof: float) -> float:
-        return proof + SHARE * self._session.timeout_s
+        return proof + PROOF_VALIDITY_SHARE * self._session.timeout_s
 
-    async def keep(self, claim: Claim, held: Held) -> None:
+    async def keep(self, claim: Claim, held: HeldLock) -> None:
         """Keeps renewing a lock until cancelled. After a loss the znode stays, because the holder may still be
         working.
         """
@@ -58,7 +58,7 @@ class Keeper:
                 remaining = [lock.deadline.remaining_s() for lock in self._unreported]
                 if not all(remaining):
                     self.report_losses()
-                await trio.sleep(min([_LOOK_EVERY_S, *filter(None, remaining)]))
+                await trio.sleep(min([_CHECK_INTERVAL_S, *filter(None, remaining)]))
 
     def report_losses(self) -> None:
         """Logs the newly lost locks, in one line per reason. One line per lock would stall the loop."""
@@ -85,7 +85,7 @@ class Keeper:
         oldest = next(iter(self._proven))
         try:
             await self._proofs.renew(oldest.place, self._proven[oldest])
-        except PlaceGone as gone:
+        except QueueEntryGone as gone:
             self._drop(oldest, gone)
         newest = self._proofs.newest
         until = self.lasts_until(newest.sent)
@@ -97,7 +97,7 @@ class Keeper:
                 self._proven[lock] = newest.sent
                 lock.deadline.move_to(until)
 
-    def _drop(self, lock: Held, gone: PlaceGone) -> None:
+    def _drop(self, lock: HeldLock, gone: QueueEntryGone) -> None:
         lock.deadline.end(str(gone))
         self._proven.pop(lock, None)
 

@@ -58,31 +58,31 @@ class Leaders:
 
     def __next__(self) -> Leader | None:
         try:
-            return self._given(self._ask().result())
+            return self._remember(self._request_next().result())
         except Closed:
             raise StopIteration from None
 
     async def __anext__(self) -> Leader | None:
         try:
-            return self._given(await self._ask().awaited())
+            return self._remember(await self._request_next().awaited())
         except Closed:
             raise StopAsyncIteration from None
 
-    def _ask(self) -> Job[Leader | None]:
+    def _request_next(self) -> Job[Leader | None]:
         if self._has_begun:
             return self._thread.submit(partial(_next_leader, path=self._path, former=self._latest))
-        return self._thread.submit(partial(_present_leader, path=self._path))
+        return self._thread.submit(partial(_current_leader, path=self._path))
 
-    def _given(self, leader: Leader | None) -> Leader | None:
+    def _remember(self, leader: Leader | None) -> Leader | None:
         self._has_begun = True
         self._latest = leader
         return leader
 
 
-async def _present_leader(holder: Holder, path: str) -> Leader | None:
+async def _current_leader(holder: Holder, path: str) -> Leader | None:
     session = holder.session
     with trio.move_on_after(session.patience_s), rejections(path):
-        return await session.retrying(partial(_look, session, path, None))
+        return await session.retrying(partial(_read_leader, session, path, None))
     raise Unreachable(f"The leader of {path} is unknown.", why="the ensemble did not respond")
 
 
@@ -91,13 +91,13 @@ async def _next_leader(holder: Holder, path: str, former: Leader | None) -> Lead
     with rejections(path):
         while True:
             alarm = session.alarms.new()
-            leader = await session.retrying(partial(_look, session, path, alarm))
+            leader = await session.retrying(partial(_read_leader, session, path, alarm))
             if leader != former:
                 return leader
             await alarm.rung.wait()
 
 
-async def _look(session: Session, path: str, alarm: Alarm | None) -> Leader | None:
+async def _read_leader(session: Session, path: str, alarm: Alarm | None) -> Leader | None:
     """Returns the current leader, and sets a watch that rings `alarm` only when the leader changes.
 
     Without an alarm no watch is set, because a watch on an unused path would last as long as the connection.

@@ -8,7 +8,7 @@ from quorate.library.coordination.session import Session
 from quorate.library.settings import log
 from quorate.metadata.zookeeper.znodes import SessionState
 
-_LONG_SHARE: Final = 3 / 10
+_SURVIVABLE_OUTAGE_SHARE: Final = 3 / 10
 """A tenure survives an outage of this share of the session timeout."""
 _REPEAT_S: Final = 60
 
@@ -19,19 +19,22 @@ async def report_outages(session: Session, hosts: str) -> None:
         while session.zookeeper.state is SessionState.CONNECTED:
             await _until_change(session)
         began = session.clock()
-        if await _reconnects_within(session, _LONG_SHARE * session.timeout_s):
+        if await _reconnects_within(session, _SURVIVABLE_OUTAGE_SHARE * session.timeout_s):
             continue
         is_back = False
         while not is_back:
             lasts_s = session.clock() - began
             log.warning(
-                "The Coordinator has had no connection to %s for %.0f s: %s.", hosts, lasts_s, _why(session)
+                "The Coordinator has had no connection to %s for %.0f s: %s.",
+                hosts,
+                lasts_s,
+                _outage_reason(session),
             )
             is_back = await _reconnects_within(session, _REPEAT_S)
         log.warning("The Coordinator is connected to %s again, after %.0f s.", hosts, session.clock() - began)
 
 
-def _why(session: Session) -> str:
+def _outage_reason(session: Session) -> str:
     if session.zookeeper.has_failed_auth:
         return "a server has rejected its credentials, so it has given up"
     if session.zookeeper.revert_evidence is not None:

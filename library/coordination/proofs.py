@@ -24,19 +24,19 @@ _REPORT_SHARE: Final = 1 / 4
 """Apache's followers report their clients to the leader every half tick, which is up to this share of T."""
 
 
-class PlaceGone(Exception):
+class QueueEntryGone(Exception):
     """Raised when the contender's znode is no longer in the lock's queue. The message says why."""
 
 
-def gone(entry: Place, error: ZooKeeperError) -> PlaceGone:
+def gone(entry: Place, error: ZooKeeperError) -> QueueEntryGone:
     """Returns the error for a rejected request for the contender's own znode."""
     if error.code is ErrorCode.NO_NODE:
-        return PlaceGone(f"{entry.znode} is gone: it was deleted, or the session has expired")
-    return PlaceGone(f"the check of its znode failed: {error}")
+        return QueueEntryGone(f"{entry.znode} is gone: it was deleted, or the session has expired")
+    return QueueEntryGone(f"the check of its znode failed: {error}")
 
 
-def expired() -> PlaceGone:
-    return PlaceGone("the session that created the znode has expired")
+def expired() -> QueueEntryGone:
+    return QueueEntryGone("the session that created the znode has expired")
 
 
 class Proof(NamedTuple):
@@ -60,7 +60,7 @@ class Proofs:
         self.newest = Proof(session=0, sent=-math.inf)
         self._took_s = 0.0
         """How long the latest check has waited."""
-        self._may_know_probe = True
+        self._may_support_probe = True
         """Whether the current server may support the lease probe. One that does not is asked only once."""
         session.zookeeper.on_state(self._on_state)
 
@@ -137,7 +137,7 @@ class Proofs:
     async def _confirm(self, entry: Place, sent: float, *, is_urgent: bool) -> int | None:
         """Returns the id of the session that was confirmed alive, or None if the check must be repeated."""
         zookeeper = self._zookeeper
-        if self._may_know_probe and not is_urgent:
+        if self._may_support_probe and not is_urgent:
             confirmed = await zookeeper.confirm_session()
             if confirmed is not None:
                 # A member that lags must not extend the lock, since it would not tell of a deleted znode.
@@ -145,13 +145,13 @@ class Proofs:
                     self.newest = Proof(confirmed, sent)  # it holds for the other locks
                     raise ZooKeeperError(ErrorCode.NO_NODE, entry.znode)
                 return confirmed
-            self._may_know_probe = False
+            self._may_support_probe = False
         await zookeeper.multi([Check(entry.znode, ANY_VERSION)])
         if self.trusts_write(sent):
             return current_session(zookeeper)
-        if not self._may_know_probe:
+        if not self._may_support_probe:
             zookeeper.reconnect()  # the leader itself extends a session that is resumed
         return None
 
     def _on_state(self, _state: SessionState) -> None:
-        self._may_know_probe = True
+        self._may_support_probe = True

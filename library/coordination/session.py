@@ -20,12 +20,12 @@ _RETRY_S: Final = 0.02
 _STEPS_AT_ONCE: Final = 16
 """Limits concurrent requests. Responses arrive in order, so a burst would delay a holder's check."""
 _WARN_EVERY_S: Final = 60
-_PASSING: Final = frozenset({ErrorCode.THROTTLED, ErrorCode.SESSION_MOVED})
+_TRANSIENT_ERRORS: Final = frozenset({ErrorCode.THROTTLED, ErrorCode.SESSION_MOVED})
 
 
 def is_transient(error: ZooKeeperError) -> bool:
     """Tells whether the same request may succeed in a moment."""
-    return error.outcome_unknown or error.code in _PASSING
+    return error.outcome_unknown or error.code in _TRANSIENT_ERRORS
 
 
 class TokensWentBack(ZooKeeperError):

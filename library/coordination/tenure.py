@@ -6,7 +6,7 @@ from collections.abc import Awaitable
 from types import TracebackType
 from typing import Final, Self, TypeVar
 
-from quorate.library.coordination.attempts import Held
+from quorate.library.coordination.attempts import HeldLock
 from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.ticket import Ticket
 from quorate.metadata.explained import error_text
@@ -62,7 +62,7 @@ class Tenure:
     """
 
     def __init__(
-        self, ticket: Ticket, held: Held, *, is_in_block: bool = False, needs_block: bool = False
+        self, ticket: Ticket, held: HeldLock, *, is_in_block: bool = False, needs_block: bool = False
     ) -> None:
         """Only `Lock` and `Election` make tenures."""
         self._ticket = ticket

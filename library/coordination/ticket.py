@@ -21,7 +21,7 @@ from quorate.library.callers import (
     shielded,
     until_done_shielded,
 )
-from quorate.library.coordination.attempts import Attempt, Attempts, Held
+from quorate.library.coordination.attempts import Attempt, Attempts, HeldLock
 from quorate.library.coordination.holding import Holder
 from quorate.library.coordination.shielded_work import ShieldedWork
 from quorate.library.errors import LockLost
@@ -66,7 +66,7 @@ class Ticket:
         if hasattr(self, "release_soon"):
             self.release_soon()
 
-    def queue(self) -> Job[Held]:
+    def queue(self) -> Job[HeldLock]:
         """Joins the queue. The job ends when the lock is acquired."""
         attempt = self._attempt
         self._attempt.take_over()
@@ -79,13 +79,13 @@ class Ticket:
         started.when_done(pass_on_failure)
         return Job(attempt.acquired, self.release_soon)
 
-    def check(self, held: Held) -> None:
+    def check(self, held: HeldLock) -> None:
         """Raises `LockLost` if the tenure has ended."""
         why = held.deadline.why_ended()
         if why is not None:
             raise self._loss(why)
 
-    async def shield(self, held: Held, work: Awaitable[T]) -> T:
+    async def shield(self, held: HeldLock, work: Awaitable[T]) -> T:
         """Keeps the znode while `work` runs. Raises: LockLost: another task starts a step after the end of the block.
 
         Without that refusal, a forgotten task that loops over shielded steps would keep the lock for ever.
@@ -127,7 +127,7 @@ class Ticket:
         return loss
 
     @contextlib.contextmanager
-    def block(self, held: Held) -> Iterator[None]:
+    def block(self, held: HeldLock) -> Iterator[None]:
         """Releases the lock at the end. Raises: LockLost: the tenure has ended before that, or before the block."""
         try:
             self._enter(held)
@@ -141,7 +141,7 @@ class Ticket:
                 self._attempt.released.wait(_RELEASE_S)
 
     @contextlib.asynccontextmanager
-    async def async_block(self, held: Held) -> AsyncIterator[None]:
+    async def async_block(self, held: HeldLock) -> AsyncIterator[None]:
         """Does what `block` does, and cancels the block at a loss. Its end waits for the shielded work."""
         can_wait = True
         try:
@@ -162,7 +162,7 @@ class Ticket:
             finally:
                 self._begin_release(held)
 
-    def _enter(self, lock: Held) -> None:
+    def _enter(self, lock: HeldLock) -> None:
         self._outer_error = sys.exception()
         self._attempt.take_over()
         self.check(lock)
@@ -186,7 +186,7 @@ class Ticket:
             if others is not None:
                 raise
 
-    def _begin_release(self, lock: Held) -> bool:
+    def _begin_release(self, lock: HeldLock) -> bool:
         """Returns whether to wait for the release. After a loss the caller must learn of it without delay."""
         was_held = lock.deadline.why_ended() is None
         lock.deadline.release()
@@ -207,7 +207,7 @@ class Candidate:
     timeout_s: float = math.inf
     container: bool = False
 
-    def acquire(self) -> tuple[Ticket, Held]:
+    def acquire(self) -> tuple[Ticket, HeldLock]:
         tickets = self._tickets()
         while True:
             ticket = next(tickets)
@@ -215,7 +215,7 @@ class Candidate:
             if lock.deadline.remaining_s():
                 return ticket, lock
 
-    async def acquire_async(self) -> tuple[Ticket, Held]:
+    async def acquire_async(self) -> tuple[Ticket, HeldLock]:
         tickets = self._tickets()
         while True:
             ticket = next(tickets)

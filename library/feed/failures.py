@@ -7,7 +7,7 @@ import re
 import traceback
 from typing import Final
 
-from quorate.library.cluster.live_log import LeaderSilent
+from quorate.library.cluster.live_log import LeaderUnreachable
 from quorate.library.cluster.refusals import LogRefused
 from quorate.library.errors import Error, Rejected, public_error
 from quorate.metadata.errors import RemoteProtocolError, RequestRejected
@@ -42,10 +42,10 @@ def feed_error(failure: ExplainedError) -> Error:
     what = "The server's response cannot be read."
     match failure:
         case BadSnapshot() | MalformedRecord():
-            return Rejected(what, why=fault_in("the log or its snapshot", failure))
+            return Rejected(what, why=describe_bad_record("the log or its snapshot", failure))
         case CorruptBatch() | RemoteProtocolError():
             return Rejected(what, why=failure.why)
-        case NoResponse() if not isinstance(failure, LeaderSilent):  # the caller knows no request's name
+        case NoResponse() if not isinstance(failure, LeaderUnreachable):  # the caller knows no request's name
             what = "No leader of the cluster has responded in time"
             return public_error(NoResponse(what, failure.reasons, failure.kind))
         case _:
@@ -58,7 +58,7 @@ def unreadable_log(why: str) -> Error:
     return Rejected("The metadata log cannot be read.", why=why, remedy=remedy)
 
 
-def fault_in(location: str, failure: Exception) -> str:
+def describe_bad_record(location: str, failure: Exception) -> str:
     """Returns where a record cannot be read, and its type if the failure names that."""
     record_type = _RECORD_TYPE.search(str(failure))
     description = f"{location} has a record that is damaged, unknown, or does not fit"

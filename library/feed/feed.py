@@ -21,7 +21,7 @@ from quorate.metadata.network.addresses import Address, parse_servers
 if TYPE_CHECKING:
     from quorate.library.feed.subscription import Subscription
 
-_LONGEST_S: Final = 3600
+_MAX_TIMEOUT_S: Final = 3600
 
 
 class Feed:
@@ -66,13 +66,13 @@ class Feed:
         self._servers = _checked_servers(bootstrap)
         self._stored = None if position is None else parse_position(position)
         if timeout is not None:
-            check_seconds("timeout", timeout, least=0.1, most=_LONGEST_S)
+            check_seconds("timeout", timeout, least=0.1, most=_MAX_TIMEOUT_S)
         self._timeout_ms = None if timeout is None else round(timeout * 1000)
         self._config = config
         self._subscription: Subscription | None = None
         self._was_opened = False
         self._calls = itertools.count(1)
-        self._taken = 0
+        self._delivered_count = 0
         """The number of updates delivered. It is incremented last, because Ctrl-C could interrupt any later call."""
         self._thread = LoopThread("Feed", self._connect)
 
@@ -109,10 +109,10 @@ class Feed:
             Rejected: The log has records that this release cannot replay.
         """
         check_seconds("timeout", timeout, least=0, most=math.inf)
-        number = self._taken + 1
-        update = self._ask(number, timeout).result()
+        number = self._delivered_count + 1
+        update = self._request_update(number, timeout).result()
         if update is not None:
-            self._taken = number
+            self._delivered_count = number
         return update
 
     def close(self) -> None:
@@ -129,27 +129,27 @@ class Feed:
         return self
 
     def __next__(self) -> Update:
-        number = self._taken + 1
+        number = self._delivered_count + 1
         try:
-            update = self._ask(number, math.inf).result()
+            update = self._request_update(number, math.inf).result()
         except Closed:
             if self._is_misused():
                 raise
             raise StopIteration from None
         assert update is not None
-        self._taken = number
+        self._delivered_count = number
         return update
 
     async def __anext__(self) -> Update:
-        number = self._taken + 1
+        number = self._delivered_count + 1
         try:
-            update = await self._ask(number, math.inf).awaited()
+            update = await self._request_update(number, math.inf).awaited()
         except Closed:
             if self._is_misused():
                 raise
             raise StopAsyncIteration from None
         assert update is not None
-        self._taken = number
+        self._delivered_count = number
         return update
 
     def _is_misused(self) -> bool:
@@ -158,7 +158,7 @@ class Feed:
         """
         return not self._was_opened or self._thread.is_forked
 
-    def _ask(self, number: int, timeout_s: float) -> Job[Update | None]:
+    def _request_update(self, number: int, timeout_s: float) -> Job[Update | None]:
         self._thread.require_open()
         call = next(self._calls)
         return self._thread.submit(lambda subscription: subscription.take(number, timeout_s, call=call))

@@ -19,7 +19,7 @@ import trio
 from quorate.library.cluster.loaded_snapshot import LoadedSnapshot
 from quorate.library.feed.positions import Position
 from quorate.library.feed.replay import Replay
-from quorate.library.feed.source import OtherHistory, Source
+from quorate.library.feed.source import LogReplaced, Source
 from quorate.library.feed.updates import has_changes, update_between
 from quorate.library.feed.values import Reason, Update
 from quorate.metadata.image.delta import MetadataDelta
@@ -43,16 +43,16 @@ class Follower:
         self._source = source
         self._deliver = deliver
         self._replay = Replay()
-        self._shown: MetadataImage | None = None
+        self._delivered_image: MetadataImage | None = None
         """The image of the last update."""
-        self.place = "the log"
+        self.last_read = "the log"
         """Describes the batch or snapshot that was read last, for error messages."""
         self.has_backlog_until = -math.inf
         """The time until which another update may follow without a new change. It expires if the leader hangs."""
         self._changed_at = -math.inf
         """When the reader last took an update whose reason was not "progress"."""
-        self._given_at = 0.0
-        self._given_end = self._replay.end
+        self._delivered_at = 0.0
+        self._delivered_end = self._replay.end
 
     async def run(self, stored: Position | None) -> NoReturn:
         """Delivers updates forever, resuming after `stored` if possible.
@@ -63,13 +63,13 @@ class Follower:
         reason: Reason = "start" if stored is None else await self._replay_up_to(stored)
         while True:
             if reason == "resume":
-                self._shown = self._replay.image
-                await self._give(self._update(reason, deltas=()))
+                self._delivered_image = self._replay.image
+                await self._publish(self._update(reason, deltas=()))
             else:
                 reason = await self._catch_up(reason)
                 # To compare two whole clusters may take seconds, in which the feed could not be closed.
                 compare = partial(self._update, reason, deltas=None)
-                await self._give(await trio.to_thread.run_sync(compare, abandon_on_cancel=True))
+                await self._publish(await trio.to_thread.run_sync(compare, abandon_on_cancel=True))
             reason = await self._follow()
 
     async def _replay_up_to(self, stored: Position) -> Reason:
@@ -83,7 +83,7 @@ class Follower:
                     self._replay.add(piece)
                 elif piece is None and await self._is_whole_log_read():
                     break
-        except OtherHistory as other:
+        except LogReplaced as other:
             return self._restart(other.reason)
         return "resume" if self._replay.end == stored.end else "restored"
 
@@ -101,7 +101,7 @@ class Follower:
         while True:
             try:
                 piece = await self._next()
-            except OtherHistory as other:
+            except LogReplaced as other:
                 self._restart(other.reason)
                 if reason not in ("start", "other_cluster"):
                     reason = other.reason
@@ -121,35 +121,35 @@ class Follower:
                 before = self._replay.end
                 piece = await self._next()
                 if isinstance(piece, RecordBatch):
-                    await self._give_change(piece)
+                    await self._publish_change(piece)
                 elif piece is None:
-                    await self._give_progress()
+                    await self._publish_progress()
                     await self._pause(polled_at)
                     polled_at = trio.current_time()
                 else:  # a leader has no reason to send a snapshot of less than what was read from its own log
                     return "compacted" if self._replay.end.offset >= before.offset else "restored"
-        except OtherHistory as other:
+        except LogReplaced as other:
             return self._restart(other.reason)
         except ReplayError:  # the batch continues another history, which Kafka's leader cannot name
             return self._restart("restored")
 
     async def _pause(self, polled_at: float) -> None:
         """Waits for the next poll, unless the reader has delayed this one so that changes may have accumulated."""
-        if self._given_at - polled_at > _POLL_INTERVAL_S:
+        if self._delivered_at - polled_at > _POLL_INTERVAL_S:
             return
         self.has_backlog_until = -math.inf
         is_idle = trio.current_time() - self._changed_at > _IDLE_AFTER_S
         await trio.sleep(_POLL_INTERVAL_S * (_IDLE_SLOWDOWN if is_idle else 1))
 
-    async def _give_change(self, batch: RecordBatch) -> None:
+    async def _publish_change(self, batch: RecordBatch) -> None:
         update = self._update("change", self._replay.add(batch))
         if has_changes(update):
-            await self._give(update)
+            await self._publish(update)
 
-    async def _give_progress(self) -> None:
-        is_due = trio.current_time() >= self._given_at + _PROGRESS_INTERVAL_S
-        if is_due and self._replay.end != self._given_end:
-            await self._give(self._update("progress", deltas=()))
+    async def _publish_progress(self) -> None:
+        is_due = trio.current_time() >= self._delivered_at + _PROGRESS_INTERVAL_S
+        if is_due and self._replay.end != self._delivered_end:
+            await self._publish(self._update("progress", deltas=()))
 
     async def _next(self) -> RecordBatch | Literal["snapshot"] | None:
         """Returns the next batch, None at the high watermark, or "snapshot" after it has loaded a snapshot."""
@@ -157,9 +157,9 @@ class Follower:
         if piece is None:
             return None
         if not isinstance(piece, LoadedSnapshot):
-            self.place = f"the batch at offset {piece.base_offset}"
+            self.last_read = f"the batch at offset {piece.base_offset}"
             return piece
-        self.place = f"the snapshot that ends at offset {piece.id.offset}"
+        self.last_read = f"the snapshot that ends at offset {piece.id.offset}"
         steps = self._replay.load(piece)
         del piece  # so that each batch is freed once it is replayed
         for _ in steps:
@@ -174,15 +174,15 @@ class Follower:
     def _update(self, reason: Reason, deltas: Sequence[MetadataDelta] | None) -> Update:
         position = Position(self._source.identity, self._replay.end)
         return update_between(
-            self._shown, self._replay.image, reason=reason, position=position, deltas=deltas
+            self._delivered_image, self._replay.image, reason=reason, position=position, deltas=deltas
         )
 
-    async def _give(self, update: Update) -> None:
-        self._shown = self._replay.image
-        self._given_end = self._replay.end
+    async def _publish(self, update: Update) -> None:
+        self._delivered_image = self._replay.image
+        self._delivered_end = self._replay.end
         self.has_backlog_until = math.inf
         await self._deliver(update)
-        self._given_at = trio.current_time()
-        self.has_backlog_until = self._given_at + BACKLOG_WAIT_S
+        self._delivered_at = trio.current_time()
+        self.has_backlog_until = self._delivered_at + BACKLOG_WAIT_S
         if update.reason != "progress":
-            self._changed_at = self._given_at
+            self._changed_at = self._delivered_at

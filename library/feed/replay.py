@@ -74,10 +74,10 @@ def _with_runs(batch: RecordBatch) -> RecordBatch:
 
 
 def _without_secrets(records: Sequence[AnyRecord | Run]) -> list[AnyRecord | Run]:
-    return [record if isinstance(record, Run) else _for_readers(record) for record in records]
+    return [record if isinstance(record, Run) else _redact(record) for record in records]
 
 
-def _for_readers(record: AnyRecord) -> AnyRecord:
+def _redact(record: AnyRecord) -> AnyRecord:
     """Removes a record's secrets.
 
     A secret config becomes a NoOp, because programs would mistake a placeholder for its value.

@@ -25,7 +25,7 @@ _SUSPECT_AFTER_S: Final = 2
 """How long the log may stall before the leader is checked. By default an idle leader commits twice a second."""
 
 
-class OtherHistory(Exception):
+class LogReplaced(Exception):
     """The leader's log does not continue what was read."""
 
     def __init__(self, reason: Reason) -> None:
@@ -96,7 +96,7 @@ class Source:
         if await leader.has_majority():
             return True
         if self._log.leader is leader:
-            self._log.leave_leader()
+            self._log.forget_leader()
         return False
 
     async def watch_leader(self) -> NoReturn:
@@ -116,13 +116,13 @@ class Source:
                 elif leader is not None:
                     await self._follow_successor(leader)
 
-    async def watch_left_cluster(self) -> NoReturn:
+    async def watch_original_cluster(self) -> NoReturn:
         """Switches back to the original cluster, if the feed left it only because its nodes stopped responding."""
         while True:
             await trio.sleep(_SUSPECT_AFTER_S)
             with contextlib.suppress(*READ_FAILURES):
                 if await self._access.client.return_to_left_cluster():
-                    self._log.leave_leader()
+                    self._log.forget_leader()
 
     async def _follow_successor(self, former: Leader) -> None:
         """Switches to the leader of a later epoch, if any. Unreachable voters alone must not abort a long download."""
@@ -139,7 +139,7 @@ class Source:
             except READ_FAILURES as failure:
                 await self._check_failure(failure)
                 self._warn(failure)
-                self._log.leave_leader()
+                self._log.forget_leader()
                 await trio.sleep(_RETRY_INTERVAL_S)
             else:
                 self._check_identity(self._log.identity)
@@ -150,23 +150,23 @@ class Source:
             return
         expected = self._identity
         if expected is not None and expected.contradicts(reported):
-            raise OtherHistory("restored" if expected.cluster_id == reported.cluster_id else "other_cluster")
+            raise LogReplaced("restored" if expected.cluster_id == reported.cluster_id else "other_cluster")
         if expected is None or expected.history_id is None:
             self._identity = reported
 
     async def _check_failure(self, failure: ExplainedError) -> None:
-        """Raises `OtherHistory` if the read failed because the leader has a different log."""
+        """Raises `LogReplaced` if the read failed because the leader has a different log."""
         self._check_identity(self._log.identity)
         leader = self._log.leader
         if leader is None or self._identity is None:
             return
         if leader.cluster_id != self._identity.cluster_id:
-            raise OtherHistory("other_cluster")
+            raise LogReplaced("other_cluster")
         if isinstance(failure, LogDiverges):
-            raise OtherHistory("restored")
+            raise LogReplaced("restored")
         # A leader rejects a Fetch from a later epoch, and says nothing about its log. It may only be deposed.
         if leader.epoch < self._log.position.epoch and await leader.has_majority():
-            raise OtherHistory("restored")
+            raise LogReplaced("restored")
 
     def _warn(self, failure: ExplainedError) -> None:
         if trio.current_time() >= self._warn_at:

@@ -12,10 +12,16 @@ from typing import Final
 import trio
 
 from quorate.library.cluster.access import Access, ClientSettings
-from quorate.library.cluster.live_log import LeaderSilent
+from quorate.library.cluster.live_log import LeaderUnreachable
 from quorate.library.cluster.log_leader import LeaderMoved, find_leader
 from quorate.library.errors import Error, Rejected, public_error
-from quorate.library.feed.failures import READ_FAILURES, fault_in, feed_error, trace_of, unreadable_log
+from quorate.library.feed.failures import (
+    READ_FAILURES,
+    describe_bad_record,
+    feed_error,
+    trace_of,
+    unreadable_log,
+)
 from quorate.library.feed.follower import BACKLOG_WAIT_S, Follower
 from quorate.library.feed.positions import Position
 from quorate.library.feed.source import Source
@@ -55,7 +61,7 @@ class Subscription:
         self._updates: dict[int, Update] = {}
         self._offered = 0
         """The number of the last update, counted from 1."""
-        self._wanted = 0
+        self._requested = 0
         """The number for which the reader has last asked."""
         self._latest_call = 0
         self._failure: Callable[[], Error] | None = None
@@ -82,18 +88,20 @@ class Subscription:
     async def _follow(self, stored: Position | None) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._source.watch_leader)
-            nursery.start_soon(self._source.watch_left_cluster)
+            nursery.start_soon(self._source.watch_original_cluster)
             try:
                 await self._follower.run(stored)
             except (CannotReplay, CorruptBatch, MalformedRecord, ReplayError) as failure:
-                self._failure = partial(unreadable_log, fault_in(self._follower.place, failure))
+                self._failure = partial(
+                    unreadable_log, describe_bad_record(self._follower.last_read, failure)
+                )
                 nursery.cancel_scope.cancel()
 
     async def _offer(self, update: Update) -> None:
         self._offered += 1
         self._updates[self._offered] = update
         self._changed.unpark_all()
-        while self._wanted < self._offered:
+        while self._requested < self._offered:
             await self._changed.park()
 
     async def take(self, number: int, timeout_s: float, *, call: int) -> Update | None:
@@ -105,10 +113,10 @@ class Subscription:
             Rejected: the log cannot be replayed.
             RuntimeError: there is a later call.
         """
-        if call < self._latest_call or number < self._wanted:
+        if call < self._latest_call or number < self._requested:
             raise RuntimeError(_OTHER_READER)
         self._latest_call = call
-        self._wanted = number
+        self._requested = number
         self._updates.pop(number - 1, None)
         self._changed.unpark_all()
         began_at = trio.current_time()
@@ -180,7 +188,7 @@ async def _check_log(access: Access) -> None:
             await leader.fetch(LOG_START, max_bytes=1)
         except LeaderMoved as moved:
             if trio.current_time() >= deadline:
-                raise LeaderSilent(moved) from None
+                raise LeaderUnreachable(moved) from None
             await trio.sleep(_RETRY_INTERVAL_S)
         else:
             return

@@ -138,7 +138,7 @@ def _changes(
 
 
 @attrs.frozen
-class _Found:
+class _ChangeGroup:
     """The topics and the partitions that were created, or those that were changed, or those that were deleted."""
 
     topics: list[str] = attrs.Factory(list)
@@ -162,9 +162,9 @@ class _TopicComparison:
     def __init__(self, old: View, new: View) -> None:
         self._old = old
         self._new = new
-        self._created = _Found()
-        self._changed = _Found()
-        self._deleted = _Found()
+        self._created = _ChangeGroup()
+        self._changed = _ChangeGroup()
+        self._deleted = _ChangeGroup()
 
     def add(self, name: str, before: TopicImage | None, after: TopicImage | None) -> None:
         if before is not None and after is not None and before.key == after.key:

@@ -3,7 +3,7 @@
 import pytest
 from kazoo.protocol.serialization import Exists
 
-from quorate.library.coordination.proofs import PlaceGone, Proofs
+from quorate.library.coordination.proofs import Proofs, QueueEntryGone
 from quorate.library.coordination.session import Session
 from quorate.metadata.zookeeper import lease_probe
 from quorate.metadata.zookeeper.client.session import connected
@@ -60,7 +60,7 @@ async def test_a_check_fails_for_a_missing_znode_and_for_that_of_another_session
     client.create(path, ephemeral=True, makepath=True)
     async with session_at(server.hosts) as zookeeper:
         proofs = Proofs(Session(zookeeper, 600))
-        with pytest.raises(PlaceGone, match="is gone"):
+        with pytest.raises(QueueEntryGone, match="is gone"):
             await proofs.after(Place("/missing", 1, zookeeper.session_id), 0, is_urgent=is_urgent)
-        with pytest.raises(PlaceGone, match="has expired"):
+        with pytest.raises(QueueEntryGone, match="has expired"):
             await proofs.after(Place(path, 1, client.client_id[0]), 0, is_urgent=is_urgent)

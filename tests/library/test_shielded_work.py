@@ -8,7 +8,7 @@ import anyio
 import pytest
 
 from quorate import LockLost
-from quorate.library.coordination.attempts import Attempt, Held
+from quorate.library.coordination.attempts import Attempt, HeldLock
 from quorate.library.coordination.deadline import Deadline
 from quorate.library.coordination.tenure import Tenure
 from quorate.library.coordination.ticket import Ticket
@@ -23,7 +23,7 @@ class Holder:
 
     def __init__(self):
         self.attempt = Attempt("/lock", "holder", cancel=lambda _scope: self.attempt.finish(None))
-        held = Held(None, Deadline(lambda: 0, 3600))
+        held = HeldLock(None, Deadline(lambda: 0, 3600))
         self.attempt.acquired.set_result(held)
         self.tenure = Tenure(Ticket(SimpleNamespace(can_run=True), self.attempt), held)
         self.steps = []

@@ -5,7 +5,7 @@ exists outside the tests. They are the bugs that other systems had (in the story
 to the real code about one thing, so that they stay planted when that code moves.
 
 To plant another one, write a generator with the decorator `planted` that patches one function around a `yield`. Say in
-one sentence what is wrong, within how many seeds it must be caught, and in which worlds to look (`options.draw_plain`,
+one sentence what is wrong, within how many seeds it must be caught, and in which worlds to look (`options.generate_plain`,
 or options made for its kind). `python -m tests.sim.classes --bug NAME` runs it. If it belongs to a class, name it in
 `classes.py` and run `python -m tests.sim.classes --rewrite`. A bug that is not caught shows a gap in the laws.
 """
@@ -78,7 +78,7 @@ class PlantedBug:
 
 
 def observed(seed: int) -> options.WorldOptions:
-    return attrs.evolve(options.draw_plain(seed), observers=2)
+    return attrs.evolve(options.generate_plain(seed), observers=2)
 
 
 def slow_disks(seed: int) -> options.WorldOptions:
@@ -165,7 +165,7 @@ def planted(
     story: str,
     *,
     within: int,
-    worlds: Worlds = options.draw_plain,
+    worlds: Worlds = options.generate_plain,
     trial: Trial | None = None,
     only: str | None = None,
 ) -> Callable[[Callable[[], Iterator[None]]], Plant]:
@@ -225,7 +225,7 @@ def answer_sent_before_vote_is_written() -> Iterator[None]:
 @planted(
     "quorum-state is written after the log was appended: a single voter that dies in between never starts again.",
     within=20,
-    worlds=options.draw_single,
+    worlds=options.generate_single,
 )
 def epoch_written_after_its_first_record() -> Iterator[None]:
     def late(effects: Effects, machine: Machine) -> SnapshotInstalled | None:

@@ -649,7 +649,7 @@ def image_of_another_epoch() -> Iterator[None]:
 @planted(
     "An eligible replica stays eligible after rejoining the ISR.",
     within=6,
-    worlds=options.draw_eligible,
+    worlds=options.generate_eligible,
     only="… is led by",
 )
 def eligible_for_ever() -> Iterator[None]:

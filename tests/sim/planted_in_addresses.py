@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.lab.sim.options import WorldOptions, cloned_voters, draw_moving
+from quorate.lab.sim.options import WorldOptions, cloned_voters, generate_moving
 from quorate.metadata.ids import Endpoint, ReplicaKey
 from quorate.metadata.raft.core import addresses, duplicates
 from quorate.metadata.raft.core.core import RaftCore
@@ -21,7 +21,7 @@ def all_move(seed: int) -> WorldOptions:
 
 def two_quorums(seed: int) -> WorldOptions:
     """Two quorums of one cluster id name each other as bootstrap servers, and take over each other's addresses."""
-    return attrs.evolve(draw_moving(seed), voters=3, move_every_ms=1000, rivals=3, clone_every_ms=None)
+    return attrs.evolve(generate_moving(seed), voters=3, move_every_ms=1000, rivals=3, clone_every_ms=None)
 
 
 @planted(

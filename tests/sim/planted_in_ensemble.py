@@ -91,7 +91,7 @@ def lease_renewed_without_majority():
 @planted(
     "a new leader expires the sessions that it has not heard from yet",
     within=20,
-    worlds=options.draw_ensemble,
+    worlds=options.generate_ensemble,
 )
 def new_leader_gives_no_timeout():
     honest = Leader.__init__
@@ -125,7 +125,7 @@ def expired_session_replaced():
 @planted(
     'a lagging member says "expired" of a young session that it does not know yet',
     within=60,
-    worlds=options.draw_ensemble,
+    worlds=options.generate_ensemble,
 )
 def member_says_expired():
     honest = Connections.connect
@@ -163,7 +163,7 @@ def former_attachment_writes():
 @planted(
     "writes that an election has lost are not sent again, and later ones commit",
     within=120,
-    worlds=options.draw_ensemble,
+    worlds=options.generate_ensemble,
 )
 def writes_have_gaps():
     def on_leader_change(self, new_leader, _connections):
@@ -179,14 +179,16 @@ def writes_have_gaps():
 @planted(
     "a write that is sent again after an election is carried out twice",
     within=40,
-    worlds=options.draw_ensemble,
+    worlds=options.generate_ensemble,
 )
 def resent_write_repeated():
     with patch.object(live_sessions, "_is_next", lambda session, number: number <= session.queued_number + 1):
         yield
 
 
-@planted("a read overtakes the earlier writes of its own connection", within=5, worlds=options.draw_ensemble)
+@planted(
+    "a read overtakes the earlier writes of its own connection", within=5, worlds=options.generate_ensemble
+)
 def read_overtakes_write():
     with (
         patch.object(Serving, "_must_hold_read", lambda self, connection, decoded: False),
@@ -228,7 +230,9 @@ def read_inside_transaction():
         yield
 
 
-@planted("a sync is answered without a majority (ZOOKEEPER-1675)", within=120, worlds=options.draw_ensemble)
+@planted(
+    "a sync is answered without a majority (ZOOKEEPER-1675)", within=120, worlds=options.generate_ensemble
+)
 def sync_answered_locally():
     honest = Reads.answer
 
@@ -291,7 +295,9 @@ def overlay_emptied_early():
 
 
 @planted(
-    "the answer to a write leaves before the events of that write", within=10, worlds=options.draw_ensemble
+    "the answer to a write leaves before the events of that write",
+    within=10,
+    worlds=options.generate_ensemble,
 )
 def answer_before_events():
     notify, on_applied = Connections.notify, Connections.on_applied

@@ -5,7 +5,7 @@ from unittest.mock import patch
 
 import attrs
 
-from quorate.lab.sim.options import WorldOptions, draw_changing
+from quorate.lab.sim.options import WorldOptions, generate_changing
 from quorate.metadata.ids import Offset, ReplicaKey
 from quorate.metadata.raft.core import elections, membership, replication
 from quorate.metadata.raft.core.core import RaftCore
@@ -51,7 +51,7 @@ def impatient_operators(seed: int) -> WorldOptions:
 @planted(
     "A second change of the voters is appended while the first is not committed (openraft's note on parallel changes).",
     within=10,
-    worlds=draw_changing,
+    worlds=generate_changing,
     only="… changes the voters at …, and",
 )
 def two_changes_at_once() -> Iterator[None]:
@@ -96,7 +96,7 @@ def two_changes_in_one_record() -> Iterator[None]:
 @planted(
     "A leader changes the voters before a record of its epoch is committed (Ongaro on raft-dev, 2015).",
     within=10,
-    worlds=draw_changing,
+    worlds=generate_changing,
     only="… changes the voters at … before",
 )
 def change_before_the_first_commit() -> Iterator[None]:

@@ -7,7 +7,7 @@ import attrs
 from quorate.controller.fitness.preference import LeaderPreference
 from quorate.controller.state_machine import ControllerMachine
 from quorate.lab.sim import options
-from quorate.lab.sim.mixed.worlds import draw_drift
+from quorate.lab.sim.mixed.worlds import generate_drift
 from quorate.metadata.raft.core import elections, fitness
 from quorate.metadata.raft.core.events import Fitness, FitnessChanged, PeerFailure
 from quorate.metadata.raft.core.messages import LeaderAndEpoch
@@ -107,19 +107,21 @@ def _refusing_if(is_unfit):
     return patch.object(LeaderPreference, "_decide", decide_or_refuse)
 
 
-@planted("A voter with configuration drift also yields to a dead voter.", within=20, worlds=draw_drift)
+@planted("A voter with configuration drift also yields to a dead voter.", within=20, worlds=generate_drift)
 def drifted_voter_yields_to_dead_voter():
     with _refusing_if(lambda preference: preference.drift.preferred_voters):
         yield
 
 
-@planted("A denied Vote request makes a voter refuse to lead.", within=20, worlds=draw_drift)
+@planted("A denied Vote request makes a voter refuse to lead.", within=20, worlds=generate_drift)
 def denied_vote_makes_voter_unfit():
     with _refusing_if(lambda preference: preference._mixed.denied._last):
         yield
 
 
-@planted("A voter with configuration drift leads beside a healthy Kafka voter.", within=20, worlds=draw_drift)
+@planted(
+    "A voter with configuration drift leads beside a healthy Kafka voter.", within=20, worlds=generate_drift
+)
 def drifted_voter_never_yields():
     with patch.object(LeaderPreference, "_decide", lambda self: FitnessChanged(Fitness.FIT)):
         yield

@@ -17,7 +17,7 @@ from tests.sim.planted_bugs import planted
 
 
 def overload_without_faults(seed):
-    return options.draw_overload(2 * seed)
+    return options.generate_overload(2 * seed)
 
 
 def overload_with_cuts(seed):

@@ -52,7 +52,7 @@ def paced_observers(seed: int) -> options.WorldOptions:
 # ---- the applier -----------------------------------------------------------------------------------------
 
 
-@planted("The applier leaves out the last batch of a group.", within=10, worlds=options.draw)
+@planted("The applier leaves out the last batch of a group.", within=10, worlds=options.generate_options)
 def applier_drops_a_batch() -> Iterator[None]:
     real = applier._in_groups
 
@@ -105,7 +105,11 @@ def active_before_the_log_is_applied() -> Iterator[None]:
         yield
 
 
-@planted("A leader becomes active before a record of its epoch is committed.", within=10, worlds=options.draw)
+@planted(
+    "A leader becomes active before a record of its epoch is committed.",
+    within=10,
+    worlds=options.generate_options,
+)
 def active_before_the_first_commit() -> Iterator[None]:
     real = Replica._become_active_if_current
 
@@ -138,7 +142,11 @@ def snapshot_cut_by_count_only() -> Iterator[None]:
         yield
 
 
-@planted("The cutting of a snapshot loses its last, partly filled batch.", within=10, worlds=options.draw)
+@planted(
+    "The cutting of a snapshot loses its last, partly filled batch.",
+    within=10,
+    worlds=options.generate_options,
+)
 def snapshot_loses_its_last_batch() -> Iterator[None]:
     real = snapshot_format.split_into_batches
 

@@ -316,7 +316,7 @@ def read_by_a_lease() -> Iterator[None]:
 @planted(
     "A broker acknowledges a write before its image shows it.",
     within=2,
-    worlds=options.draw_whole,
+    worlds=options.generate_whole,
     only="… tells a client that",
 )
 def answer_not_held_until_it_shows() -> Iterator[None]:
@@ -520,7 +520,7 @@ def damaged_snapshot_believed() -> Iterator[None]:
 @planted(
     "The counts of the table keep the rows of a deleted topic.",
     within=6,
-    worlds=options.draw_eligible,
+    worlds=options.generate_eligible,
     only="…: the table at offset",
 )
 def counts_keep_deleted_rows() -> Iterator[None]:

@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from quorate.controller.engine.early_fencing import detector, evidence, isr_check
-from quorate.lab.sim.failover.worlds import draw_failover
+from quorate.lab.sim.failover.worlds import generate_failover
 from quorate.lab.sim.world import World
 from tests.controller.model import histories
 from tests.controller.model.planted_bugs import Bug
@@ -32,7 +32,7 @@ REMOVED_CHECKS = {
 def test_simulated_clusters_keep_the_invariants():
     marks, seeds = Counter(), range(size(6, full=60))
     for seed in seeds:
-        outcome = World(seed, draw_failover(seed)).run()
+        outcome = World(seed, generate_failover(seed)).run()
         assert outcome.violation is None, f"python -m tests.sim --kind failover --seed {seed}"
         marks += outcome.marks
     assert marks["a broker is fenced early"] > len(seeds)
@@ -52,7 +52,7 @@ def test_the_controller_fences_early_exactly_when_the_model_does(is_mixed):
 def test_removing_a_check_fails_a_simulation(name):
     bug, words = REMOVED_CHECKS[name]
     with bug.planted():
-        outcomes = (World(seed, draw_failover(seed)).run() for seed in (bug.seed, *SEARCHED_SEEDS))
+        outcomes = (World(seed, generate_failover(seed)).run() for seed in (bug.seed, *SEARCHED_SEEDS))
         assert any(words in (outcome.violation or "") for outcome in outcomes)
 
 

@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from quorate.lab.sim.options import WorldOptions, draw_ensemble
+from quorate.lab.sim.options import WorldOptions, generate_ensemble
 from quorate.lab.sim.world import World
 from tests.rigs.sizes import size
 
@@ -26,7 +26,7 @@ def calm(seed, **more):
 def test_seeds_hold_and_reach_every_kind_of_record():
     marks = Counter()
     for seed in range(1, size(12, full=200)):
-        outcome = World(seed, draw_ensemble(seed)).run()
+        outcome = World(seed, generate_ensemble(seed)).run()
         assert outcome.violation is None, f"seed {seed}: {outcome.violation}"
         marks += outcome.marks
 
@@ -43,7 +43,7 @@ def test_seeds_hold_and_reach_every_kind_of_record():
 def test_the_same_seed_gives_the_same_trace():
     hashes = []
     for _ in range(2):
-        world = World(3, draw_ensemble(3))
+        world = World(3, generate_ensemble(3))
         world.trace.hash_lines()
         hashes.append(world.run(300).trace_hash)
 

@@ -27,7 +27,7 @@ from quorate.lab.sim.history import (
     TopicState,
     after,
     allows,
-    made_by,
+    log_changes_of,
 )
 
 MOST: Final = 5
@@ -65,7 +65,7 @@ def _explains(order: Sequence[Operation], effects: Sequence[Effect]) -> bool:
         if not allows(one, state):
             return False
         if one.changes:
-            made += made_by(one, state)
+            made += log_changes_of(one, state)
             state = after(one, state)
     return made == list(effects)
 
@@ -124,7 +124,7 @@ def _happen(operations: Sequence[Operation], rng: random.Random) -> list[Effect]
         elif one.kind is Kind.PROBE:
             one.ending = Ending.DONE if allows(one, state) else Ending.REJECTED
         elif allows(one, state):
-            effects += made_by(one, state)
+            effects += log_changes_of(one, state)
             state = after(one, state)
             states.append(state)
             if rng.random() < 0.25:
@@ -179,7 +179,7 @@ def test_the_generated_histories_include_valid_and_invalid_ones() -> None:
 
 
 _SEARCH: Final = subject._Search
-_next, _complete = _SEARCH._next, _SEARCH._complete
+_successors, _complete = _SEARCH._successors, _SEARCH._complete
 
 
 def _window(holds_up: Callable[[Operation], bool]) -> Callable[..., Any]:
@@ -251,7 +251,7 @@ MUTANTS: Final[Mapping[str, tuple[Any, str, Callable[..., Any]]]] = {
     "only the first way on is tried": (
         _SEARCH,
         "_next",
-        lambda self, *arguments: _next(self, *arguments)[:1],
+        lambda self, *arguments: _successors(self, *arguments)[:1],
     ),
     "no answer may be old": (_SEARCH, "_stale_observations", lambda self, state: 0),
 }

@@ -6,7 +6,7 @@ from collections import Counter
 import attrs
 import pytest
 
-from quorate.lab.sim.options import draw
+from quorate.lab.sim.options import generate_options
 from quorate.lab.sim.world import World
 from quorate.metadata.ids import NodeId, Offset
 from quorate.metadata.raft.core import replication
@@ -22,7 +22,7 @@ ENOUGH = Counter({"new epoch": 101, "batch": 1_001, "snapshot": 1})
 
 def run(seed: int, steps: int = 4_000) -> tuple[str | None, Counter[str]]:
     """The violation, if any, of a world with brokers, and what those have met."""
-    drawn = draw(seed)
+    drawn = generate_options(seed)
     if not drawn.brokers:
         drawn = attrs.evolve(drawn, observers=max(2, drawn.observers))
     world = World(seed, drawn)

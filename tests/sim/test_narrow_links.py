@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.lab.sim.options import WorldOptions, draw_narrow
+from quorate.lab.sim.options import WorldOptions, generate_narrow
 from quorate.lab.sim.world import World
 from tests.rigs.sizes import size
 
@@ -77,4 +77,4 @@ def test_the_voters_elect_a_leader_while_one_still_receives_the_response_of_a_pa
 
 @pytest.mark.parametrize("seed", range(size(6, full=60)))
 def test_the_invariants_hold_on_narrow_links(seed):
-    assert World(seed, draw_narrow(seed)).run().violation is None
+    assert World(seed, generate_narrow(seed)).run().violation is None

@@ -5,7 +5,15 @@ from unittest.mock import patch
 
 import pytest
 
-from quorate.lab.sim.options import WITHOUT, WorldOptions, difference, draw, draw_plain, with_value, without
+from quorate.lab.sim.options import (
+    WITHOUT,
+    WorldOptions,
+    difference,
+    generate_options,
+    generate_plain,
+    with_value,
+    without,
+)
 from quorate.lab.sim.world import Outcome, World
 from quorate.metadata.errors import check
 from quorate.metadata.raft.log import memory
@@ -33,7 +41,7 @@ def replayed(command: str) -> Outcome:
 @pytest.mark.slow
 def test_a_failing_run_shrinks_to_fewer_faults_and_its_command_replays_it() -> None:
     with planted_bugs.truncation_below_the_high_watermark():
-        outcome, options = failing(draw_plain)
+        outcome, options = failing(generate_plain)
 
         shrunk = shrink(outcome, options, events=50_000)
         again = replayed(replay_command(shrunk.outcome, shrunk.options, "any"))
@@ -74,7 +82,7 @@ def test_a_violation_between_two_events_is_replayed() -> None:
 
 def test_shrinking_stops_when_its_event_budget_is_spent() -> None:
     with planted_bugs.majority_off_by_one():
-        outcome, options = failing(draw_plain)
+        outcome, options = failing(generate_plain)
 
         shrunk = shrink(outcome, options, events=0)
 
@@ -85,9 +93,9 @@ def test_shrinking_stops_when_its_event_budget_is_spent() -> None:
 @pytest.mark.parametrize("seed", range(30))
 def test_the_command_line_can_express_the_options_of_any_seed(seed: int) -> None:
     """From what one seed means to what another one means: nearly everything differs."""
-    wanted = draw(seed + 1000)
+    wanted = generate_options(seed + 1000)
 
-    arguments = parse(["--seed", str(seed), *shlex.split(difference(draw(seed), wanted))])
+    arguments = parse(["--seed", str(seed), *shlex.split(difference(generate_options(seed), wanted))])
 
     assert options_of(seed, arguments) == wanted
 

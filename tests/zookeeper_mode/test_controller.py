@@ -21,8 +21,8 @@ from quorate.metadata.zookeeper.kafka_znodes.nodes import ControllerZnode, encod
 from quorate.metadata.zookeeper.kafka_znodes.secrets import EncoderSettings, encode_secret
 from quorate.metadata.zookeeper.znodes import Create, Delete, MultiFailed
 from quorate.metadata.zookeeper.znodes import ErrorCode as ZooKeeperCode
-from quorate.zookeeper_mode.claim import Taken, claim_controller
-from quorate.zookeeper_mode.core import CHANGES
+from quorate.zookeeper_mode.claim import ControllerTaken, claim_controller
+from quorate.zookeeper_mode.core import WRITE_REQUESTS
 from tests.metadata.zookeeper.faulty import Call, Fault, FaultyServer
 from tests.zookeeper_mode.cluster import (
     SESSION_MS,
@@ -164,7 +164,7 @@ async def test_a_controller_znode_without_a_session_is_reported_and_not_replaced
     await client.create(paths.CONTROLLER, encode_controller(ControllerZnode(broker_id=1, timestamp_ms=0)))
     taken = await claim_controller(server.connect(), 2, 0, lambda _: None)
 
-    assert isinstance(taken, Taken)
+    assert isinstance(taken, ControllerTaken)
     assert "belongs to no session" in taken.why
 
 
@@ -554,5 +554,5 @@ async def test_state_written_by_another_client_is_reloaded_before_a_write(
 
 def test_init_producer_id_is_not_served() -> None:
     """Given an id, a producer would look for a leader that takes its messages, for ever."""
-    assert CreateTopicsRequest in CHANGES
-    assert InitProducerIdRequest not in CHANGES
+    assert CreateTopicsRequest in WRITE_REQUESTS
+    assert InitProducerIdRequest not in WRITE_REQUESTS

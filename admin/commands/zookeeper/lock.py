@@ -28,7 +28,7 @@ from quorate.admin.commands.zookeeper.guarded import Guarded, guarded
 from quorate.admin.commands.zookeeper.tree import ConnectTimeoutOption, ensemble_settings
 from quorate.admin.errors import Refused, TimedOut, WrongUsage
 from quorate.library.coordination.claim import Claim
-from quorate.library.coordination.proofs import PlaceGone, Proofs
+from quorate.library.coordination.proofs import Proofs, QueueEntryGone
 from quorate.library.coordination.session import Session
 from quorate.library.coordination.ticket import default_name
 from quorate.metadata.network.background import background_tasks
@@ -214,14 +214,14 @@ class _LockedRun:
                 async with background_tasks() as tasks:
                     tasks.start_soon(self._watch, claim, queue_entry, checking)
                     await self._allow_at_each_proof(session, claim, queue_entry, command)
-        except PlaceGone as gone:
+        except QueueEntryGone as gone:
             self._why_lost = str(gone)
         await command.end()
 
     async def _allow_at_each_proof(
         self, session: Session, claim: Claim, queue_entry: Place, command: Guarded
     ) -> None:
-        """Extends the command's deadlines after each successful check of the lock, until `PlaceGone` is raised."""
+        """Extends the command's deadlines after each successful check of the lock, until `QueueEntryGone` is raised."""
         while True:
             proof, timeout_s = claim.proof, session.timeout_s
             await command.allow(proof + _SIGTERM_SHARE * timeout_s, proof + _SIGKILL_SHARE * timeout_s)

@@ -68,7 +68,7 @@ class Replica:
             case DeadlineReached():
                 self.proposer.observe(self.acceptor.promised, effects)
                 self.proposer.prepare(self.learner.end, effects)
-                self._wait(now_ms)
+                self._reset_election_timer(now_ms)
             case _:
                 pass
         return effects
@@ -119,7 +119,7 @@ class Replica:
         """Gives the owner of the highest ballot time to work."""
         self.proposer.observe(ballot, effects)
         if self.proposer.phase is Phase.IDLE and ballot >= self.acceptor.promised:
-            self._wait(now_ms)
+            self._reset_election_timer(now_ms)
 
-    def _wait(self, now_ms: int) -> None:
+    def _reset_election_timer(self, now_ms: int) -> None:
         self.deadline_ms = now_ms + self._rng.randint(*self._config.timeout_ms)

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from quorate.ensemble.leases import grace_ms
 from quorate.lab.sim.ensemble.laws import EnsembleInvariants
 from quorate.lab.sim.ensemble.pipes import Pipe
-from quorate.lab.sim.ensemble.requests import Op, draw_ops, ephemeral, set_watches
+from quorate.lab.sim.ensemble.requests import Op, ephemeral, generate_ops, set_watches
 from quorate.lab.sim.ensemble.timeliness import LATE_MS, Timeliness
 from quorate.lab.sim.ensemble.workloads import Workload
 from quorate.lab.sim.node import SimNode
@@ -80,18 +80,18 @@ class Client:
         self._writes: list[bytes] = []
         self._watches: dict[tuple[WatchKind, str], int] = {}
         """Its watches, each with the zxid up to which it cannot have fired."""
-        self.is_stopped = self._was_misled = False
+        self.is_stopped = self._has_delayed_requests = False
         self._schedule.after(rng.randint(0, 50), self._connect)
 
     @property
-    def is_sure_to_notice(self) -> bool:
+    def disconnects_before_expiry(self) -> bool:
         """Whether the docs promise that it gives up its connection before its session expires."""
-        return self._workload.has_usual_pace and not self._was_misled
+        return self._workload.has_usual_pace and not self._has_delayed_requests
 
-    def calm_down(self) -> None:
+    def use_ordinary_workload(self) -> None:
         """Switches to ordinary requests, and drops a connection that carries those of a special workload."""
         self.is_erratic = False
-        if self._workload.draw_ops is not None and self.pipe is not None:
+        if self._workload.generate_ops is not None and self.pipe is not None:
             self._disconnect("leaves with requests under way")
 
     def stop(self) -> None:
@@ -109,7 +109,7 @@ class Client:
         self._heard_ms, self._writes = self._schedule.now_ms, []
         request = Writer().i32(0).i64(self._last_zxid).i32(self._timeout_ms).i64(self.session)
         self._write(pipe, request.buffer(self._password).done())
-        self._watch_clock(pipe)
+        self._check_timers(pipe)
 
     def _disconnect(self, reason: str, *, closes: bool = True) -> None:
         self._trace.line(self._name, reason)
@@ -124,7 +124,7 @@ class Client:
         self.session, self._password = 0, b""
         self._watches.clear()
 
-    def _watch_clock(self, pipe: Pipe) -> None:
+    def _check_timers(self, pipe: Pipe) -> None:
         """Sends a ping when one is due, and disconnects if the member has not responded in time."""
         if pipe is not self.pipe:
             return
@@ -144,7 +144,7 @@ class Client:
                 self._pinged_ms = self._pinged_ms or now_ms
                 pipe.write(_PING)
         due_ms = min(self._heard_ms + read_timeout_ms, self._sent_ms + ping_interval_ms)
-        self._schedule.at(due_ms, partial(self._watch_clock, pipe))
+        self._schedule.at(due_ms, partial(self._check_timers, pipe))
 
     def _write(self, pipe: Pipe, frame: bytes) -> None:
         self._sent_ms = self._schedule.now_ms
@@ -152,24 +152,24 @@ class Client:
 
     # ---- requests ------------------------------------------------------------------------------------
 
-    def _think(self, pipe: Pipe) -> None:
-        think_ms = int(self._options.think_ms * (self._workload.thinks if self.is_erratic else 1))
+    def _schedule_requests(self, pipe: Pipe) -> None:
+        think_ms = int(self._options.think_ms * (self._workload.think_time_factor if self.is_erratic else 1))
         longest_ms = 2 * think_ms if self._rng.random() < 0.97 else 2 * self._timeout_ms
-        self._schedule.after(self._rng.randint(0, longest_ms), partial(self._act, pipe))
+        self._schedule.after(self._rng.randint(0, longest_ms), partial(self._send_random_requests, pipe))
 
-    def _act(self, pipe: Pipe) -> None:
+    def _send_random_requests(self, pipe: Pipe) -> None:
         if pipe is not self.pipe:
             return
-        if self.is_erratic and self._workload.draw_ops is not None:
-            for op in self._workload.draw_ops(self._rng):
-                self._ask(pipe, op)
+        if self.is_erratic and self._workload.generate_ops is not None:
+            for op in self._workload.generate_ops(self._rng):
+                self._send_request(pipe, op)
             return
         chance = self._rng.random() if self.is_erratic else 1.0
-        ops = draw_ops(self._rng, b"%d.%d" % (self.id, self._xid), has_cost=self._options.work_ms > 0)
+        ops = generate_ops(self._rng, b"%d.%d" % (self.id, self._xid), has_cost=self._options.work_ms > 0)
         if chance < 0.05:
             ops += [ephemeral(self._rng), Op(Kind.CLOSE)]
         for op in ops:
-            self._ask(pipe, op)
+            self._send_request(pipe, op)
         if 0.05 <= chance < 0.06 or (self._options.work_ms and 0.1 <= chance < 0.14):
             self._timeliness.on_death(self._name, self.session, self._timeout_ms)
             self._forget_session()
@@ -180,7 +180,7 @@ class Client:
             if chance > 0.025:
                 self._disconnect("leaves with requests under way")
 
-    def _ask(self, pipe: Pipe, op: Op) -> None:
+    def _send_request(self, pipe: Pipe, op: Op) -> None:
         self._xid += 1
         frame = Writer().i32(self._xid).i32(op.kind).raw(op.body).done()
         if op.kind in THROUGH_LOG:
@@ -196,7 +196,7 @@ class Client:
         if pipe is not self.pipe:
             return
         self._heard_ms, self._pinged_ms = self._schedule.now_ms, 0
-        self._was_misled = pipe.delay_ms > grace_ms(self._timeout_ms) // 2
+        self._has_delayed_requests = pipe.delay_ms > grace_ms(self._timeout_ms) // 2
         if message is None:
             if self._workload.has_usual_pace or not self._timeliness.awaits_leader(pipe.connection):
                 was_connected = self.is_connected and self.session != 0
@@ -227,7 +227,7 @@ class Client:
                 self._pending[0] = self._pending[0]._replace(sent_ms=self._heard_ms)
             self._on_response(pipe, pending, zxid, error, reader)
             if not self._pending and pending.op.kind is not Kind.CLOSE:
-                self._think(pipe)
+                self._schedule_requests(pipe)
 
     def _on_connected(self, pipe: Pipe, response: Reader) -> None:
         _version, _timeout_ms, session = response.i32(), response.i32(), response.i64()
@@ -251,9 +251,9 @@ class Client:
                 [path for path in watched if path not in view],
                 children,
             )
-            self._ask(pipe, set_watches(self._last_zxid, *lists))
+            self._send_request(pipe, set_watches(self._last_zxid, *lists))
         else:
-            self._think(pipe)
+            self._schedule_requests(pipe)
 
     def _on_event(self, event_type: EventType, _state: int, path: str) -> None:
         self._marks["watch event"] += 1

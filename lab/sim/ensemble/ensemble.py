@@ -11,7 +11,7 @@ from quorate.lab.sim.ensemble.clients import Client
 from quorate.lab.sim.ensemble.laws import EnsembleInvariants
 from quorate.lab.sim.ensemble.members import SimMember
 from quorate.lab.sim.ensemble.timeliness import Timeliness
-from quorate.lab.sim.ensemble.workloads import draw_workloads
+from quorate.lab.sim.ensemble.workloads import generate_workloads
 from quorate.lab.sim.network import Network
 from quorate.lab.sim.node import SimNode
 from quorate.lab.sim.options import WorldOptions
@@ -60,12 +60,12 @@ class Ensemble:
         self.laws.on_expiry = self._check_expiry
 
     def member(self, node: SimNode) -> SimMember:
-        return SimMember(node, self._settings, self.laws, self._wires, self._fork())
+        return SimMember(node, self._settings, self.laws, self._wires, self._fork_rng())
 
     def begin(self, nodes: Sequence[SimNode]) -> None:
-        workloads = draw_workloads(self._options, self._rng)
+        workloads = generate_workloads(self._options, self._rng)
         self.clients = [
-            Client(client_id, workload, nodes, self.laws, self.timeliness, self._fork())
+            Client(client_id, workload, nodes, self.laws, self.timeliness, self._fork_rng())
             for client_id, workload in zip(self._client_ids, workloads, strict=True)
         ]
 
@@ -73,7 +73,7 @@ class Ensemble:
     def acknowledged(self) -> list[int]:
         return [zxid for client in self.clients for zxid in client.acknowledged]
 
-    def _fork(self) -> random.Random:
+    def _fork_rng(self) -> random.Random:
         return random.Random(self._rng.getrandbits(64))
 
     def _on_node_exit(self, node_id: NodeId) -> None:
@@ -85,7 +85,7 @@ class Ensemble:
     def _check_expiry(self, session: int) -> None:
         for client in self.clients if self._options.drift <= MAX_DRIFT else ():
             if client.session == session and not client.is_stopped:
-                considers_valid = client.is_connected and client.is_sure_to_notice
+                considers_valid = client.is_connected and client.disconnects_before_expiry
                 check(
                     not considers_valid,
                     f"the session of c{client.id} expires while that client considers it valid",
@@ -99,7 +99,7 @@ class Ensemble:
         """
         before = {client: len(client.acknowledged) for client in self.clients}
         for client in self.clients:
-            client.calm_down()
+            client.use_ordinary_workload()
         run_while(
             lambda: any(len(client.acknowledged) == count for client, count in before.items()),
             _WITHIN_MS,
@@ -107,9 +107,9 @@ class Ensemble:
         )
         for client in self.clients:
             client.stop()
-        run_while(self._has_remains, _WITHIN_MS, "end of all sessions and empty containers")
+        run_while(self._has_pending_cleanup, _WITHIN_MS, "end of all sessions and empty containers")
 
-    def _has_remains(self) -> bool:
+    def _has_pending_cleanup(self) -> bool:
         tree = self.laws.reference.tree
         nodes = map(tree.nodes.__getitem__, tree.with_lifetime)
         return bool(self.laws.reference.sessions) or any(

@@ -86,7 +86,7 @@ class EnsembleInvariants:
             self._check_write(entry)
             self._write_zxids[entry.origin].append(transaction.zxid)
         elif not entry.origin:
-            self._check_own_record(entry)
+            self._check_leader_record(entry)
         self._note_changes(entry)
         reference.replay(transaction)
         if entry.number and transaction.session in reference.sessions:
@@ -124,14 +124,18 @@ class EnsembleInvariants:
             f"record {zxid:#x} skips or repeats a write of its session",
         )
         is_full = entry.error is ErrorCode.QUOTA_EXCEEDED and zxid >> 32 in self.full_epochs
-        expected = self._executed(session_id, self.writes[entry.origin][entry.number - 1], is_full=is_full)
+        expected = self._expected_result(
+            session_id, self.writes[entry.origin][entry.number - 1], is_full=is_full
+        )
         check(
             expected == (entry.error, entry.transaction.changes),
             f"record {zxid:#x} is not the result of its request after all records before it: {expected!r:.200}",
         )
         self._marks["write refused" if entry.error else "write committed"] += 1
 
-    def _executed(self, session: int, frame: bytes, *, is_full: bool) -> tuple[ErrorCode, tuple[Change, ...]]:
+    def _expected_result(
+        self, session: int, frame: bytes, *, is_full: bool
+    ) -> tuple[ErrorCode, tuple[Change, ...]]:
         request, pending = (
             finish(read_request(frame)),
             PendingWrite(self.reference.tree, session, (), is_full=is_full),
@@ -145,7 +149,7 @@ class EnsembleInvariants:
             return error.code, ()
         return ErrorCode.OK, (SessionClosed(session),) if request.kind is Kind.CLOSE else ()
 
-    def _check_own_record(self, entry: Entry) -> None:
+    def _check_leader_record(self, entry: Entry) -> None:
         """Checks a record that the leader wrote by itself: a session expiry, or a container or TTL deletion."""
         for change in entry.transaction.changes:
             if isinstance(change, SessionClosed):

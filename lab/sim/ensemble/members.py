@@ -57,7 +57,9 @@ class SimMember(Member):
         wires: RpcConnections,
         rng: random.Random,
     ) -> None:
-        super().__init__(settings, send=self._ask_leader, warn=lambda event, **_: node.note(event), rng=rng)
+        super().__init__(
+            settings, send=self._forward_to_leader, warn=lambda event, **_: node.note(event), rng=rng
+        )
         self._node, self._invariants, self._wires = node, ensemble_invariants, wires
         self._paid_steps = 0
 
@@ -74,7 +76,7 @@ class SimMember(Member):
     def serve(self, request: Any, respond: Callable[[Any], None], connected: Callable[[], bool]) -> None:
         self.serve_forward(read_forward(request.epoch, write_forward(request)), respond)
 
-    def _ask_leader(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
+    def _forward_to_leader(self, leader: LeaderAndEpoch, forward: Forward, on_result: OnResult) -> None:
         node, is_over = self._node, False
 
         def finish(result: Any) -> None:

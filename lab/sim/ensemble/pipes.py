@@ -40,7 +40,7 @@ class Pipe:
         self._upstream: deque[tuple[int, bytes | None]] = deque()
         """The frames in flight to the member, each with the time at which it was sent."""
         self._unread: list[bytes | None] = []
-        self._is_moving = self._is_reading = self._is_lost = self._has_connected = False
+        self._is_in_flight = self._is_reading = self._is_lost = self._has_connected = False
         self._frames = FrameBuffer()
         self._unsent: deque[bytes] = deque()
         self._queue_limit = rng.choice([5, 1000]) if bytes_per_s else 0
@@ -63,7 +63,7 @@ class Pipe:
     def write(self, frame: bytes | None) -> None:
         """Sends a frame to the member. None closes the connection."""
         self._upstream.append((self.node.schedule.now_ms, frame))
-        self._move()
+        self._schedule_arrival()
 
     def run_aside(self, work: Callable[[], None]) -> None:
         work()
@@ -76,9 +76,9 @@ class Pipe:
             self._is_writing = True
             self.node.replica.after(0, self._write_next)
 
-    def _move(self) -> None:
-        if not self._is_moving and self._upstream:
-            self._is_moving = True
+    def _schedule_arrival(self) -> None:
+        if not self._is_in_flight and self._upstream:
+            self._is_in_flight = True
             self.node.schedule.at(self.node.network.arrival(self._client_id, self.node.id), self._arrive)
 
     def _arrive(self) -> None:
@@ -89,8 +89,8 @@ class Pipe:
             self._unread += [
                 self._upstream.popleft()[1] for _ in range(self._rng.randint(1, len(self._upstream)))
             ]
-            self._is_moving = False
-            self._move()
+            self._is_in_flight = False
+            self._schedule_arrival()
             if not self._is_reading:
                 self._is_reading = True
                 node.when_running(self._read)

@@ -25,7 +25,7 @@ class Op(NamedTuple):
     watch: bool = False
 
 
-def draw_ops(rng: random.Random, value: bytes, *, has_cost: bool) -> list[Op]:
+def generate_ops(rng: random.Random, value: bytes, *, has_cost: bool) -> list[Op]:
     """Generates the requests that a client sends without waiting for a response.
 
     With `has_cost` there is no large multi, because one step of 256 operations would amount to a pause.

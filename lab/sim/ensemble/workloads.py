@@ -14,9 +14,9 @@ _USUAL_PACE: Final = 1 / 3
 
 @attrs.frozen(kw_only=True)
 class Workload:
-    draw_ops: Callable[[random.Random], Sequence[Op]] | None = None
+    generate_ops: Callable[[random.Random], Sequence[Op]] | None = None
     """Generates the next requests. None selects a few requests of any kind."""
-    thinks: float = 1.0
+    think_time_factor: float = 1.0
     """A multiplier for `think_ms`, the delay between requests."""
     pace: float = _USUAL_PACE
     """The ping interval, as a fraction of the session timeout."""
@@ -29,15 +29,17 @@ class Workload:
         return self.pace <= _USUAL_PACE
 
 
-def draw_workloads(options: WorldOptions, rng: random.Random) -> list[Workload]:
+def generate_workloads(options: WorldOptions, rng: random.Random) -> list[Workload]:
     """Generates a workload for each client. The first two clients get the ordinary one."""
     if not options.work_ms:
         return [Workload()] * options.zookeeper_clients
-    bursts = Workload(draw_ops=burst, thinks=0, is_light=False)
-    lists = Workload(draw_ops=lambda rng: [long_read(rng)] * 2, thinks=0, is_light=False)
-    slow_link = Workload(draw_ops=many_reads, bytes_per_s=rng.choice([1000, 3000]), is_light=False)
+    bursts = Workload(generate_ops=burst, think_time_factor=0, is_light=False)
+    lists = Workload(generate_ops=lambda rng: [long_read(rng)] * 2, think_time_factor=0, is_light=False)
+    slow_link = Workload(generate_ops=many_reads, bytes_per_s=rng.choice([1000, 3000]), is_light=False)
     idle = Workload(
-        draw_ops=lambda rng: [watch(rng)], thinks=10_000 / options.think_ms, pace=rng.uniform(0.5, 0.95)
+        generate_ops=lambda rng: [watch(rng)],
+        think_time_factor=10_000 / options.think_ms,
+        pace=rng.uniform(0.5, 0.95),
     )
     others = rng.sample([bursts, lists, slow_link, idle], rng.randint(1, 3))
     return [Workload() if number < 2 else rng.choice(others) for number in range(options.zookeeper_clients)]

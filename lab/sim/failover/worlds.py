@@ -5,7 +5,7 @@ import random
 from quorate.lab.sim.options import WorldOptions
 
 
-def draw_failover(seed: int) -> WorldOptions:
+def generate_failover(seed: int) -> WorldOptions:
     """Generates a cluster whose ordinary faults are rare enough for its ISRs to recover between them."""
     rng = random.Random(f"failover {seed}")
 

@@ -30,7 +30,7 @@ from quorate.metadata.server.kafka_controllers.dialect import KafkaDialect, wrap
 if TYPE_CHECKING:
     from quorate.lab.sim.node import SimNode
 
-_OWN_FIELDS: Final[dict[type, tuple[str, ...]]] = {
+_QUORATE_ONLY_FIELDS: Final[dict[type, tuple[str, ...]]] = {
     messages.VoteRequest: ("endpoint", "history_id", "participants"),
     messages.BeginQuorumEpochRequest: ("new_endpoint", "leader_directory_id", "history_id", "participants"),
     messages.BeginQuorumEpochResponse: (
@@ -66,16 +66,16 @@ class MixedNetwork(Network):
             return
         target = self.nodes.get(message.peer.endpoint.port)
         if source.is_kafka or (target is not None and target.is_kafka):
-            request = _without_own_fields(request)
+            request = _without_quorate_fields(request)
         if target is not None and target.is_kafka:
             check_names_endpoints(source.name, target.id, request)
         if source.is_kafka and isinstance(request, messages.UpdateVoterRequest):
             request = attrs.evolve(request, is_from_kafka=True)
         super().request(source, attrs.evolve(message, request=request))
 
-    def _refusal(self, call: Call) -> PeerFailure | None:
+    def _delivery_failure(self, call: Call) -> PeerFailure | None:
         target = call.target
-        if not _reaches(call):
+        if not _sender_accepts_target(call):
             return PeerFailure.WRONG_REPLICA
         if _is_pre_vote(call.request) and _lacks_pre_vote(target):
             target.marks["pre-vote is unsupported"] += 1
@@ -113,13 +113,13 @@ class MixedNetwork(Network):
         call = self.calls.get(token)
         if call is not None and response is not None:
             if call.target.is_kafka:
-                response = _from_kafka(call, _without_own_fields(response))
+                response = _from_kafka(call, _without_quorate_fields(response))
             elif call.source.is_kafka:
-                response = _to_kafka(call, _without_own_fields(response))
+                response = _to_kafka(call, _without_quorate_fields(response))
         super().respond(token, response)
 
 
-def _reaches(call: Call) -> bool:
+def _sender_accepts_target(call: Call) -> bool:
     """Whether the sender accepts the process that listens at the address.
 
     Kafka nodes neither report nor check an identity. They guess no address, and get no request at a guessed one.
@@ -142,10 +142,10 @@ def _lacks_pre_vote(node: "SimNode") -> bool:
     return node.is_kafka and not node.options.kafka_has_pre_vote
 
 
-def _without_own_fields(message: _Message) -> _Message:
+def _without_quorate_fields(message: _Message) -> _Message:
     old: Any = message
     fields = attrs.fields_dict(type(old))
-    changes = {name: fields[name].default for name in _OWN_FIELDS.get(type(old), ())}
+    changes = {name: fields[name].default for name in _QUORATE_ONLY_FIELDS.get(type(old), ())}
     if "leader" in fields:
         changes.setdefault("leader", attrs.evolve(old.leader, directory_id=None))
     new: _Message = attrs.evolve(old, **changes)

@@ -15,7 +15,7 @@ def change_fitness(world: "World", every_ms: int) -> None:
     rng = random.Random(f"fitness {world.seed}")
 
     def change() -> None:
-        quorate_controllers = [node for node in world.nodes if _can_be_unfit(node)]
+        quorate_controllers = [node for node in world.nodes if _is_quorate_controller(node)]
         if not world.nemesis.active or not quorate_controllers:
             return
         node = rng.choice(quorate_controllers)
@@ -27,5 +27,5 @@ def change_fitness(world: "World", every_ms: int) -> None:
     world.schedule.after(rng.randint(1, every_ms), change)
 
 
-def _can_be_unfit(node: SimNode) -> bool:
+def _is_quorate_controller(node: SimNode) -> bool:
     return not node.is_kafka and not node.is_broker

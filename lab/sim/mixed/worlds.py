@@ -8,13 +8,13 @@ from quorate.lab.sim import options
 from quorate.lab.sim.options import WorldOptions
 
 
-def draw_mixed(seed: int) -> WorldOptions:
+def generate_mixed(seed: int) -> WorldOptions:
     """Generates a whole cluster in which a broker's partitions take several slices, and brokers are fenced often.
 
     A third of them end with a lasting loss of voters, so no other fault may have cost one by then.
     """
     rng = random.Random(f"mixed {seed}")
-    base_options = options.draw_whole(seed)
+    base_options = options.generate_whole(seed)
     voters = rng.choice([3, 3, 3, 5])
     mixed = attrs.evolve(
         base_options,
@@ -41,7 +41,7 @@ def draw_mixed(seed: int) -> WorldOptions:
     return mixed
 
 
-def draw_drift(seed: int) -> WorldOptions:
+def generate_drift(seed: int) -> WorldOptions:
     """Generates a quiet cluster whose voters have random configurations. Half of them include Kafka voters."""
     rng = random.Random(f"drift {seed}")
     return WorldOptions(

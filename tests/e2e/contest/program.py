@@ -221,7 +221,7 @@ def _plant(bug: str) -> None:
     from quorate.library.coordination import deadline, holding, ticket
 
     if bug == "late-deadline":
-        deadline.SHARE = 3
+        deadline.PROOF_VALIDITY_SHARE = 3
     elif bug == "no-cancellation":
         ticket.cancelled_at = lambda ending: contextlib.nullcontext()
     elif bug == "release-at-close":

@@ -21,7 +21,7 @@ from typing import Any, Final
 import attrs
 import trio
 
-from quorate.lab.sim.history import VALUED, Ending, History, Kind, Observed, Operation
+from quorate.lab.sim.history import KINDS_WITH_VALUE, Ending, History, Kind, Observed, Operation
 from quorate.lab.sim.images import UNIQUE_KEY
 from quorate.lab.sim.sessions import ending_of, request_of
 from quorate.metadata.configs.codes import ResourceType
@@ -201,7 +201,7 @@ class Client:
 
     async def _write(self, client: ClusterClient, whom: str, operation: Operation, timeout_ms: int) -> None:
         request = _request_of(operation)
-        if operation.kind in VALUED and self._rng.random() < self._pace.long_share:
+        if operation.kind in KINDS_WITH_VALUE and self._rng.random() < self._pace.long_share:
             self._record.long_writes.add(operation.value)
             request = _with_long_values(request, operation, [self._rng.choice(LONG_KEYS)])
         (ending,) = await self._endings(client, request, [operation], timeout_ms)

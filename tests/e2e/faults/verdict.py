@@ -14,7 +14,7 @@ from quorate.admin.clusters.cluster_files import ClusterFiles, NodeFiles
 from quorate.admin.directories.image import ImageBuilder
 from quorate.admin.directories.offline_log import LogFiles
 from quorate.admin.errors import Refused
-from quorate.lab.sim.history import VALUED, Ending
+from quorate.lab.sim.history import KINDS_WITH_VALUE, Ending
 from quorate.lab.sim.images import ClientChanges
 from quorate.metadata.image.writer import digest
 from quorate.metadata.records import ConfigRecord
@@ -81,7 +81,7 @@ def judge_history(record: Record, changes: ClientChanges) -> list[str]:
     problems = []
     for one in record.history.operations:
         written = changes.written[one.value]
-        if one.changes and one.ending is Ending.DONE and one.kind in VALUED and not written:
+        if one.changes and one.ending is Ending.DONE and one.kind in KINDS_WITH_VALUE and not written:
             problems.append(f"acknowledged, and not in the log: {one}")
         if one.ending in (Ending.NOTHING_DONE, Ending.REJECTED) and written:
             problems.append(f"the client was told that nothing was done, and it is in the log: {one}")

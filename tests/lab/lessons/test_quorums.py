@@ -10,7 +10,7 @@ from quorate.lab.model import LabError
 from quorate.lab.models.register import Register
 from quorate.lab.protocols.process import Received
 from quorate.lab.protocols.register import Client, Read, Replica, Versioned, Write
-from quorate.lab.sim.options import draw_plain
+from quorate.lab.sim.options import generate_plain
 from quorate.metadata.errors import InvariantViolated
 from quorate.metadata.ids import NodeId
 from tests.lab.models.faults import Faults
@@ -25,7 +25,7 @@ CHOICES = [
 def under_faults(seed: int, excess: int) -> Register:
     """With R + W = N + excess."""
     options = random.Random(seed).choice([one for one in CHOICES if one["r"] + one["w"] == one["n"] + excess])
-    model = Register(seed, options, draw_plain(seed))
+    model = Register(seed, options, generate_plain(seed))
     faults = Faults(model)
     faults.every(100, lambda: faults.request("write", "writer"))
     faults.every(100, lambda: faults.request("read", "reader"))

@@ -6,7 +6,7 @@ from quorate.lab.lessons.zookeeper import LESSON
 from quorate.lab.models.zookeeper import ZooKeeperElection
 from quorate.lab.protocols.zookeeper_election import Candidate
 from quorate.lab.run import Run
-from quorate.lab.sim.options import draw_plain
+from quorate.lab.sim.options import generate_plain
 from quorate.metadata.errors import InvariantViolated
 from tests.lab.models.faults import Faults
 from tests.lab.models.mutation import mutated
@@ -52,7 +52,7 @@ def test_a_running_leader_stops_before_its_session_ends(click: tuple[str, str]) 
 @pytest.mark.slow
 def test_one_candidate_leads_after_any_faults() -> None:
     for seed in range(30):
-        run = Run(ZooKeeperElection(seed, {"herd": seed % 2}, draw_plain(seed)))
+        run = Run(ZooKeeperElection(seed, {"herd": seed % 2}, generate_plain(seed)))
         Faults(run.model).run(events=300)
         run.wait(10_000)
         assert (run.model.settled(), len(run.model.leaders())) == (True, 1), seed

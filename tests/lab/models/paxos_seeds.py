@@ -9,12 +9,12 @@ import sys
 from quorate.lab.models.paxos import LEARNERS, PROPOSERS, MultiPaxos, Paxos
 from quorate.lab.protocols.process import DeadlineReached
 from quorate.lab.run import Run
-from quorate.lab.sim.options import draw_plain
+from quorate.lab.sim.options import generate_plain
 from tests.lab.models.faults import Faults
 
 
 def run_seed(seed: int, *, narrate: bool = False) -> Paxos | MultiPaxos:
-    world = draw_plain(seed)
+    world = generate_plain(seed)
     model = (MultiPaxos if seed % 2 else Paxos)(
         seed, {"nodes": world.voters, "acceptors": world.voters}, world
     )

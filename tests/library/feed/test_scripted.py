@@ -421,7 +421,7 @@ async def test_an_idle_feed_asks_less_often(autojump_clock):
         pass
 
     idle = follower.Follower(types.SimpleNamespace(next=next_piece), deliver)
-    await idle._give(types.SimpleNamespace(reason="change"))
+    await idle._publish(types.SimpleNamespace(reason="change"))
     with trio.move_on_after(10):
         await idle._follow()
 

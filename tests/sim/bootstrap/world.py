@@ -81,18 +81,18 @@ class BootstrapWorld:
         self.configured_id = self._rng.choice([None, None, CLUSTER_ID])
         self.is_healed = False
         self.marks: Counter[str] = Counter()
-        self.schedule = Schedule(self._fork(), shuffle_ties=self.options.shuffle_ties)
+        self.schedule = Schedule(self._fork_rng(), shuffle_ties=self.options.shuffle_ties)
         self.trace = Trace(self.schedule, show)
-        self.network = Network(self.options, self.schedule, self.trace, self._fork())
+        self.network = Network(self.options, self.schedule, self.trace, self._fork_rng())
         self._values = Values()
-        self._clients = Clients(self.schedule, self._values, self.marks, self._fork())
-        self._hosts = [Host(NodeId(id), self, self._fork()) for id in range(1, self.options.voters + 1)]
+        self._clients = Clients(self.schedule, self._values, self.marks, self._fork_rng())
+        self._hosts = [Host(NodeId(id), self, self._fork_rng()) for id in range(1, self.options.voters + 1)]
         self.hosts = {host.address: host for host in self._hosts}
         self.listed = tuple(ListedVoter(host.id, host.address) for host in self._hosts)
         self.invariants = BootstrapInvariants([host.id for host in self._hosts], self.network, self.marks)
         self._pausing: set[Host] = set()
 
-    def _fork(self) -> random.Random:
+    def _fork_rng(self) -> random.Random:
         return random.Random(self._rng.getrandbits(64))
 
     # ---- for the hosts -----------------------------------------------------------------------------------
@@ -134,7 +134,7 @@ class BootstrapWorld:
             make_machine=lambda _: Machine(self._values),
             trace=self.trace,
             marks=self.marks,
-            rng=self._fork(),
+            rng=self._fork_rng(),
         )
         node.on_commit = self._clients.resolve
         self.network.nodes[FIRST_PORT + key.id] = node
